@@ -82,7 +82,7 @@ wait "$load" || stop 1
 load=
 
 "$build/src/cli/pyralog-load" --cluster="$addresses" --verify-against="$data/acks" </dev/null || stop 1
-"$build/src/cli/pyralog" cluster status --server="$addresses" </dev/null || stop 1
+"$build/src/cli/pyralog" cluster status --server="$addresses" </dev/null || [ $? = 4 ] || stop 1
 echo
 echo "No acknowledged record was lost."
 echo

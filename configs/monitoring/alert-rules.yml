@@ -27,6 +27,22 @@ groups:
           summary: "A shard of node {{ $labels.instance }} has failed or does not respond"
           description: "http://{{ $labels.instance }}/health gives the reason. A disk that hangs can block a shard, which then reports no other metrics."
 
+      - alert: PyralogRequestsFailing
+        expr: sum by (job, instance) (pyralog_request_problems) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Requests keep failing or stalling on {{ $labels.instance }}"
+          description: "The clients are not at fault. `pyralog why` names the partitions and shows the last error."
+
+      - alert: PyralogBackgroundWorkFailing
+        expr: sum by (job, instance) (pyralog_background_problems) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Background work keeps failing on {{ $labels.instance }}"
+          description: "`pyralog why` names the work, such as compaction or a repair, and shows the last error."
+
       - alert: PyralogNoController
         expr: max by (job) (pyralog_controller) == 0
         for: 1m

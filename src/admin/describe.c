@@ -129,6 +129,9 @@ static void put_partition(FILE *out, const struct view_partition *partition)
         put_replica(out, partition, &partition->replicas[index]);
     }
     (void)fprintf(out, "]");
+    if (partition->is_failing) {
+        (void)fprintf(out, ",\"is_failing\":true");
+    }
     if (partition->row->is_moving) {
         (void)fprintf(out, ",\"is_moving\":true,\"leaving\":[");
         for (uint32_t index = 0; index < partition->row->leaving_count; index++) {
@@ -156,35 +159,36 @@ void view_put_partitions(FILE *out, const struct view *view)
 
 /* -- Health -- */
 
-bool tally_add(struct tally *tally, const struct view_partition *partition)
+void tally_add(struct tally *tally, const struct view_partition *partition)
 {
-    bool is_in_sync = partition->leader.value > 0;
     bool is_short = false;
     const struct view_replica *leader = view_find_leader(partition);
     tally->partitions++;
-    tally->online += is_in_sync;
+    tally->online += partition->leader.value > 0;
+    tally->failing += partition->is_failing;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
         is_short |=
             !replica->has_response || replica->is_joining || replica->role == VIEW_ROLE_STOPPED;
-        is_in_sync = is_in_sync && lag == 0 && !replica->is_joining;
-        tally->max_lag = lag > tally->max_lag ? lag : tally->max_lag;
+        if (tally->max_lag >= 0 && (lag < 0 || lag > tally->max_lag)) {
+            tally->max_lag = lag;
+        }
     }
-    tally->in_sync += is_in_sync;
     tally->under_replicated += is_short;
+    tally->are_sums_unknown |= !leader;
     tally->records += leader ? leader->committed - leader->start : 0;
     tally->bytes += leader ? leader->bytes : 0;
-    return is_in_sync;
 }
 
 static void put_tally(FILE *out, const struct tally *tally)
 {
     (void)fprintf(out,
-                  ",\"online\":%" PRIu32 ",\"under_replicated\":%" PRIu32 ",\"max_lag\":%" PRId64
-                  ",\"records\":%" PRId64 ",\"bytes\":%" PRIu64,
-                  tally->online, tally->under_replicated, tally->max_lag, tally->records,
-                  tally->bytes);
+                  ",\"online\":%" PRIu32 ",\"under_replicated\":%" PRIu32 ",\"failing\":%" PRIu32,
+                  tally->online, tally->under_replicated, tally->failing);
+    json_number_or_null(out, "max_lag", tally->max_lag >= 0, (uint64_t)tally->max_lag);
+    json_number_or_null(out, "records", !tally->are_sums_unknown, (uint64_t)tally->records);
+    json_number_or_null(out, "bytes", !tally->are_sums_unknown, tally->bytes);
 }
 
 /* Write @topic as an unclosed object. Its partitions in @view start at index @first. */
@@ -195,7 +199,7 @@ static void put_topic(FILE *out,
 {
     struct tally tally = {.partitions = 0};
     for (uint32_t index = first; index < first + topic->partition_count; index++) {
-        (void)tally_add(&tally, &view->partitions[index]);
+        tally_add(&tally, &view->partitions[index]);
     }
     topic_put_json(out, topic);
     put_tally(out, &tally);
@@ -250,17 +254,17 @@ void view_put_cluster(FILE *out, const struct view *view)
     struct tally tally = {.partitions = 0};
     for (uint32_t index = 0; index < view->partition_count; index++) {
         if (view_lists(view, view->partitions[index].topic)) {
-            (void)tally_add(&tally, &view->partitions[index]);
+            tally_add(&tally, &view->partitions[index]);
         }
     }
     (void)fprintf(out, "],\"partition_count\":%" PRIu32, tally.partitions);
     put_tally(out, &tally);
 }
 
-void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats)
+void findings_put_fields(FILE *out, const struct findings *findings)
 {
-    (void)fprintf(out, "{\"is_healthy\":%s,\"findings\":[",
-                  findings->count == 0 ? "true" : "false");
+    (void)fprintf(out, "\"is_healthy\":%s,\"findings\":[",
+                  findings->problem_count == 0 ? "true" : "false");
     for (uint32_t index = 0; index < findings->count; index++) {
         const struct finding *finding = &findings->rows[index];
         (void)fprintf(out, "%s{", index > 0 ? "," : "");
@@ -268,12 +272,20 @@ void findings_put_json(FILE *out, const struct findings *findings, struct append
         json_field_to(out, true, "what", finding->what);
         json_field_to(out, true, "why", finding->why);
         json_field_to(out, true, "next", finding->next);
-        (void)fprintf(out, "}");
+        (void)fprintf(out, ",\"is_warning\":%s}", finding->is_warning ? "true" : "false");
     }
-    (void)fprintf(out,
-                  "],\"omitted\":%" PRIu32 ",\"appends\":%" PRIu64 ",\"append_ns_p50\":%" PRIu64
-                  ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p50\":%" PRIu64 "}\n",
-                  findings->omitted, stats.appends, stats.p50_ns, stats.p99_ns, stats.disk_ns);
+    (void)fprintf(out, "],\"omitted\":%" PRIu32, findings->omitted);
+}
+
+void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats)
+{
+    (void)fputc('{', out);
+    findings_put_fields(out, findings);
+    (void)fprintf(out, ",\"appends\":%" PRIu64, stats.appends);
+    json_number_or_null(out, "append_ns_p50", stats.appends > 0, stats.p50_ns);
+    json_number_or_null(out, "append_ns_p99", stats.appends > 0, stats.p99_ns);
+    json_number_or_null(out, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
+    (void)fputs("}\n", out);
 }
 
 /* -- Groups -- */
@@ -318,10 +330,9 @@ void group_put_json(FILE *out, const char *name, const struct pyr_group *group)
         (void)fputs(index > 0 ? "," : "", out);
         json_open_object(out, "log", log);
         json_field_to(out, true, "topic", row->topic);
-        (void)fprintf(out,
-                      ",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"end\":%" PRId64
-                      ",\"lag\":%" PRId64,
-                      row->partition, row->offset, row->offset_end, row->lag > 0 ? row->lag : 0);
+        (void)fprintf(out, ",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"end\":%" PRId64,
+                      row->partition, row->offset, row->offset_end);
+        json_number_or_null(out, "lag", row->lag >= 0, (uint64_t)row->lag);
         json_field_to(out, true, "member", row->member ? row->member->id : "");
         (void)fputc('}', out);
     }

@@ -51,15 +51,16 @@ void view_put_partitions(FILE *out, const struct view *view);
 struct tally {
     uint32_t partitions;
     uint32_t online;
-    uint32_t in_sync;          /* Partitions whose replicas all responded and have no lag. */
-    int64_t max_lag;           /* Largest lag of any replica. */
+    uint32_t failing;          /* Partitions for which requests or background work keep failing. */
+    int64_t max_lag;           /* Largest lag of any replica; -1 if the lag of one is unknown. */
     uint32_t under_replicated; /* Partitions with a replica that is down, joining or failed. */
+    bool are_sums_unknown;     /* A leader is missing from the next two sums. */
     int64_t records;
     uint64_t bytes; /* Size of the leaders' segments. */
 };
 
-/** Add @partition to @tally. Return whether it is online and fully in sync. */
-bool tally_add(struct tally *tally, const struct view_partition *partition);
+/** Add @partition to @tally. */
+void tally_add(struct tally *tally, const struct view_partition *partition);
 
 /** Write the settings, health and partitions of the only topic of @view. */
 void view_put_topic(FILE *out, const struct view *view);
@@ -69,6 +70,9 @@ void view_put_topics(FILE *out, const struct view *view);
 
 /** Write the nodes and the health of the listed topics of @view, as an unclosed object. */
 void view_put_cluster(FILE *out, const struct view *view);
+
+/** Write the verdict and the @findings as fields of a JSON object, without a leading comma. */
+void findings_put_fields(FILE *out, const struct findings *findings);
 
 /** Write the result of a diagnosis. */
 void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats);

@@ -11,21 +11,56 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "quorum/sizes.h"
 
 /* Maximum number of partitions that the report lists by name for one problem. */
 enum { NAMED_MAX = 3 };
 
-/* Interval between the two snapshots. */
-#define PAUSE_S 1
+/* How long a finding that may pass must last to be a problem, and how often it is checked. */
+enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
+
+/* The kinds of finding that are not a problem at once. */
+static const struct {
+    const char *kind;
+    bool is_warning; /* If false, the finding may pass. */
+} mild_kinds[] = {
+    {"cache_full", true},
+    {"disk_slow", true},
+    {"link_slow", true},
+    {"appends_stalled", false},
+    {"disk_hangs", false},
+    {"no_appends", false},
+    {"no_leader", false},
+    {"peer_unreachable", false},
+    {"replica_lagging", false},
+    {"replica_missing", false},
+    {"replica_unconfirmed", false},
+    {"shard_unresponsive", false},
+};
 
 /* -- Snapshots -- */
 
+static enum pyr_err poll_again(struct client *client,
+                               uint32_t pause_ms,
+                               struct diagnosis *diagnosis,
+                               struct pyr_error *reterr)
+{
+    const struct timespec pause = {pause_ms / 1000, (long)(pause_ms % 1000 * NS_PER_MS)};
+    view_close(client, diagnosis->now);
+    diagnosis->now = NULL;
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+    enum pyr_err err = view_open(client, NULL, &diagnosis->now, reterr);
+    diagnosis->first = 0;
+    diagnosis->count = err == PYR_OK ? diagnosis->now->partition_count + 1 : 0;
+    return err;
+}
+
 enum pyr_err diagnosis_open(struct client *client,
+                            uint32_t pause_ms,
                             struct diagnosis *ret_diagnosis,
                             struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_sec = PAUSE_S};
     struct diagnosis diagnosis = {.first = 0};
     enum pyr_err err = view_open(client, NULL, &diagnosis.before, reterr);
     if (err == PYR_OK && diagnosis.before->is_filtered) {
@@ -34,14 +69,12 @@ enum pyr_err diagnosis_open(struct client *client,
                       "allows 'describe' on the cluster");
     }
     if (err == PYR_OK) {
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = view_open(client, NULL, &diagnosis.now, reterr);
+        err = poll_again(client, pause_ms, &diagnosis, reterr);
     }
     if (err != PYR_OK) {
         diagnosis_close(client, &diagnosis);
         return err;
     }
-    diagnosis.count = diagnosis.now->partition_count + 1;
     *ret_diagnosis = diagnosis;
     return PYR_OK;
 }
@@ -70,19 +103,28 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
                                  : node_is_seen_by_peers(view, replica->node);
 }
 
+const struct view_partition *partition_before(const struct diagnosis *diagnosis,
+                                              const struct view_partition *partition)
+{
+    const struct view_partition *before = view_partition(diagnosis->before, partition->name);
+    return before && log_id_equal(&before->row->log, &partition->row->log) ? before : NULL;
+}
+
 /* Return the leader of @partition in @diagnosis->before, the earlier of the two cluster snapshots,
  * or NULL. */
 static const struct view_replica *leader_before(const struct diagnosis *diagnosis,
                                                 const struct view_partition *partition)
 {
-    const struct view_partition *before = view_partition(diagnosis->before, partition->name);
+    const struct view_partition *before = partition_before(diagnosis, partition);
     return before ? view_find_leader(before) : NULL;
 }
 
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
-    return replica->has_response && (!leader || replica->end >= leader->end);
+    /* A new leader's log can be shorter than that of the previous one. */
+    return replica->has_response &&
+           (!leader || replica->end >= leader->end || view_lag(replica->partition, replica) == 0);
 }
 
 uint32_t partition_election_quorum(const struct view_partition *partition)
@@ -128,11 +170,21 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
 struct finding *finding_add(struct findings *findings, const char *kind)
 {
     ASSERT(findings->count <= FINDINGS_MAX);
-    bool has_space = findings->count < FINDINGS_MAX;
-    struct finding *finding = &findings->rows[has_space ? findings->count : FINDINGS_MAX - 1];
-    findings->count += has_space;
+    bool is_mild = false;
+    bool is_warning = false;
+    for (size_t index = 0; index < sizeof mild_kinds / sizeof *mild_kinds; index++) {
+        if (strcmp(kind, mild_kinds[index].kind) == 0) {
+            is_mild = true;
+            is_warning = mild_kinds[index].is_warning;
+        }
+    }
+    /* Warnings must not crowd out problems. */
+    bool has_space = findings->count < (is_warning ? FINDINGS_MAX / 4 : FINDINGS_MAX);
+    struct finding *finding = has_space ? &findings->rows[findings->count++] : &findings->discarded;
+    *finding = (struct finding){.kind = kind, .is_warning = is_warning};
     findings->omitted += !has_space;
-    *finding = (struct finding){.kind = kind};
+    findings->problem_count += !is_warning;
+    findings->is_certain |= !is_mild;
     return finding;
 }
 
@@ -172,7 +224,6 @@ static bool is_available(const struct view *view, const struct view_replica *rep
 static uint32_t unavailable_nodes(const struct view *view, const struct view_partition *partition)
 {
     uint32_t silent = 0;
-    ASSERT(partition->row->replica_count <= WIRE_REPLICAS_MAX);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         const struct view_node *node = view_find_node(view, replica->node);
@@ -270,7 +321,8 @@ static bool hosts_replica(const struct view *view,
                           bool serves)
 {
     const struct view_replica *replica = view_replica(partition, node->row->node);
-    return replica && is_available(view, replica) == serves;
+    return replica && replica < partition->replicas + partition->row->replica_count &&
+           is_available(view, replica) == serves;
 }
 
 /* Append the nodes whose replica of @partition is available (if @serves) or unavailable (if not):
@@ -305,7 +357,6 @@ static void put_recovery_advice(const struct view *view,
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         silent += !is_available(view, &partition->replicas[index]);
     }
-    ASSERT(missing <= silent);
     strbuf_put(text, "Bring ");
     if (missing < silent) {
         strbuf_format(text, "%s of ", missing == 1 ? "one" : format_count(missing).text);
@@ -402,7 +453,6 @@ static void report_under_quorum(const struct view *view,
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         serving += is_available(view, &partition->replicas[index]);
     }
-    ASSERT(serving < wanted);
     put_group(group, &what);
     strbuf_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
     strbuf_format(&why, "The write quorum is %s, and only ", plural(wanted, "replica").text);
@@ -420,7 +470,8 @@ static void report_group(const struct diagnosis *diagnosis,
     const struct view_partition *one = &view->partitions[index];
     struct group group = {.first = one};
     for (uint32_t other = diagnosis->first; other < index; other++) {
-        if (has_same_problem(view, one, &view->partitions[other])) {
+        if (has_same_problem(view, one, &view->partitions[other]) &&
+            partition_before(diagnosis, &view->partitions[other])) {
             return; /* Already reported together with an earlier partition. */
         }
     }
@@ -439,7 +490,7 @@ static void report_group(const struct diagnosis *diagnosis,
 static void report_failed_replicas(const struct view_partition *partition,
                                    struct findings *findings)
 {
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         if (!replica->has_response || replica->role != VIEW_ROLE_STOPPED) {
             continue;
@@ -468,7 +519,10 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
     const struct view_replica *before = leader_before(diagnosis, partition);
     bool is_stuck = leader && before && leader->committed == before->committed &&
                     before->end > before->committed;
-    if (!is_stuck || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {
+    /* With a relaxed sync policy, records are committed only when their fsync is due. */
+    const struct wire_settings *settings = &partition->topic->settings;
+    bool may_wait = settings->sync != 0 && settings->sync_interval_ms > CONFIRM_MS / 2;
+    if (!is_stuck || may_wait || trouble_of(diagnosis->now, partition) != TROUBLE_NONE) {
         return;
     }
     struct finding *finding = finding_add(findings, "appends_stalled");
@@ -486,17 +540,43 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                    (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 
-void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings)
+static void collect_findings(const struct diagnosis *diagnosis, struct findings *ret_findings)
 {
     const struct view *view = diagnosis->now;
     ASSERT(diagnosis->first + diagnosis->count <= view->partition_count + 1);
     *ret_findings = (struct findings){.count = 0};
     diagnose_nodes(diagnosis, ret_findings);
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
-        if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE) {
+        if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&
+            partition_before(diagnosis, &view->partitions[index])) {
             report_group(diagnosis, index, ret_findings);
         }
         report_failed_replicas(&view->partitions[index], ret_findings);
         report_stalled_appends(diagnosis, &view->partitions[index], ret_findings);
+    }
+}
+
+enum pyr_err diagnose(struct client *client,
+                      struct diagnosis *diagnosis,
+                      const char *name,
+                      struct findings *ret_findings,
+                      struct pyr_error *reterr)
+{
+    for (;;) {
+        enum pyr_err err =
+            name ? view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr)
+                 : PYR_OK;
+        if (err != PYR_OK) {
+            return err;
+        }
+        collect_findings(diagnosis, ret_findings);
+        if (ret_findings->problem_count == 0 || ret_findings->is_certain ||
+            diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS) {
+            return PYR_OK;
+        }
+        err = poll_again(client, CONFIRM_PAUSE_MS, diagnosis, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
     }
 }

@@ -1,7 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Diagnoses a cluster. Compares two polls of every node's status, taken a second apart, and
- * produces findings, each with a problem, its cause and a suggested action.
+ * Diagnoses a cluster. Compares two polls of every node's status, and produces findings, each with
+ * a problem, its cause and a suggested action.
+ *
+ * This is the only verdict on a cluster's health: it is healthy if all findings are warnings.
+ * Elections, new topics and bursts of load look like problems for a moment, so the second poll is
+ * repeated for a few seconds while all findings are of a kind that may pass.
  *
  * Partitions with the same problem share one finding. Causes are listed before consequences: first
  * nodes, disks and network links (diagnosis_nodes.c), then partitions (diagnosis.c).
@@ -19,6 +23,7 @@ enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
 
 struct finding {
     const char *kind;         /* Machine-readable name, such as "node_down". */
+    bool is_warning;          /* Clients are served, so the finding does not change the verdict. */
     char what[FINDING_BYTES]; /* The problem and its duration. */
     char why[FINDING_BYTES];  /* The cause and consequences; may be empty. */
     char next[FINDING_BYTES]; /* The suggested action. */
@@ -26,12 +31,15 @@ struct finding {
 
 struct findings {
     struct finding rows[FINDINGS_MAX];
+    struct finding discarded;
     uint32_t count;
-    uint32_t omitted; /* Findings that did not fit in @rows. */
+    uint32_t omitted;       /* Findings that did not fit in @rows. */
+    uint32_t problem_count; /* Findings that are not warnings, including omitted ones. */
+    bool is_certain;        /* There is a problem that waiting a few seconds would not solve. */
 };
 
-/* The input for diagnosing a cluster: two snapshots of its state, taken a second apart to show what
- * is changing, and the range of partitions to examine. */
+/* The input for diagnosing a cluster: two snapshots of its state, taken some time apart to show
+ * what is changing, and the range of partitions to examine. */
 struct diagnosis {
     struct view *before;
     struct view *now;
@@ -39,17 +47,26 @@ struct diagnosis {
     uint32_t count;
 };
 
-/** Read the cluster's status twice, a second apart, and set up @ret_diagnosis to examine all
+/* The pause between two polls that is long enough to measure rates. */
+enum { DIAGNOSIS_PAUSE_MS = 1000 };
+
+/** Read the cluster's status twice, @pause_ms apart, and set up @ret_diagnosis to examine all
  * partitions. Returns the errors of view_open. The caller must call diagnosis_close. */
 MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
+                                       uint32_t pause_ms,
                                        struct diagnosis *ret_diagnosis,
                                        struct pyr_error *reterr);
 
 /** Free the views of @diagnosis. */
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 
-/** Find the problems of the selected partitions and of the nodes that host them. */
-void diagnose(const struct diagnosis *diagnosis, struct findings *ret_findings);
+/** Find the problems of the topic or partition @name (NULL for all) and of the nodes that host it.
+ * May replace @diagnosis->now with a later poll. Returns the errors of view_open and view_scope. */
+MUST_CHECK enum pyr_err diagnose(struct client *client,
+                                 struct diagnosis *diagnosis,
+                                 const char *name,
+                                 struct findings *ret_findings,
+                                 struct pyr_error *reterr);
 
 /* Number and latency of appends on the selected partitions' leaders, between two cluster
  * snapshots. */
@@ -96,8 +113,12 @@ bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 
 /* -- For diagnosis_nodes.c -- */
 
-/** Add an empty finding of @kind. Never fails: when the list is full, the last entry is overwritten
- * and the overflow is counted. */
+/** Return @partition as it was in the earlier snapshot, or NULL if it was created since. */
+const struct view_partition *partition_before(const struct diagnosis *diagnosis,
+                                              const struct view_partition *partition);
+
+/** Add an empty finding of @kind. Never fails: when the list is full, the finding is only
+ * counted. */
 struct finding *finding_add(struct findings *findings, const char *kind);
 
 /** Find the problems of the nodes that host the selected partitions. */

@@ -145,7 +145,7 @@ static bool report_unreachable_peers(const struct view *view,
 
 /* -- Slowness -- */
 
-/* Report peers with a high round-trip time from @node, once per pair. */
+/* Report the first peer with a high round-trip time from @node. */
 static void report_slow_links(const struct view *view,
                               const struct view_node *node,
                               struct findings *findings)
@@ -169,6 +169,7 @@ static void report_slow_links(const struct view *view,
         (void)snprintf(finding->next, sizeof finding->next,
                        "Measure the round-trip time with ping, and check the load on both machines "
                        "(uptime, vmstat 1).");
+        return;
     }
 }
 
@@ -311,7 +312,8 @@ static void add_lag(const struct diagnosis *diagnosis,
     const struct view_partition *partition = replica->partition;
     const struct view_partition *then = view_partition(diagnosis->before, partition->name);
     int64_t lag = view_lag(partition, replica);
-    if (lag <= 0 || replica_is_in_sync(diagnosis, replica)) {
+    bool is_being_added = replica->is_joining && partition->row->leaving_count > 0;
+    if (lag <= 0 || is_being_added || replica_is_in_sync(diagnosis, replica)) {
         return;
     }
     total_lag->records += (uint64_t)lag;
@@ -370,7 +372,7 @@ static void report_lag(const struct diagnosis *diagnosis,
  * count as missing. */
 static bool is_missing(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
-    const struct view_partition *then = view_partition(diagnosis->before, replica->partition->name);
+    const struct view_partition *then = partition_before(diagnosis, replica->partition);
     const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
     return !replica->has_response && !replica->partition->row->is_moving && before &&
            before->is_up && !before->has_response;
@@ -456,6 +458,74 @@ static void report_replica_problems(const struct diagnosis *diagnosis,
     }
 }
 
+/* -- Problems that the nodes report -- */
+
+static bool problem_matters(const struct diagnosis *diagnosis,
+                            const struct view_node *node,
+                            const struct view_problem *problem)
+{
+    const struct view_partition *first = &diagnosis->now->partitions[diagnosis->first];
+    const struct view_partition *partition = problem->partition;
+    if (!partition) {
+        return diagnosis->count > diagnosis->now->partition_count;
+    }
+    if (problem->is_request && partition->leader.value == 0) {
+        return false; /* The finding no_leader says more. */
+    }
+    return node->omits_problems || (partition >= first && partition < first + diagnosis->count);
+}
+
+/* Report @problem, which @other_count more partitions on @node have too. */
+static void report_problem(const struct view_node *node,
+                           const struct view_problem *problem,
+                           uint32_t other_count,
+                           struct findings *findings)
+{
+    struct finding *finding =
+        finding_add(findings, problem->is_request ? "requests_failing" : "background_failing");
+    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
+    strbuf_format(&what, "On node %" PRId32 ", ", node->row->node.value);
+    strbuf_format(&what, problem->is_request ? "%s requests" : "background work (%s)",
+                  problem->activity);
+    if (problem->partition) {
+        strbuf_format(&what, " for %s", problem->partition->name);
+    }
+    if (other_count > 0) {
+        strbuf_format(&what, " and %s%s", node->omits_problems ? "at least " : "",
+                      plural(other_count, "other partition").text);
+    }
+    strbuf_format(&what, " %s been failing for %s.", problem->is_request ? "have" : "has",
+                  format_span(problem->duration_ms).text);
+    (void)snprintf(finding->why, sizeof finding->why, "Last error: %s", problem->error);
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "Fix the cause of that error. If it is unclear, see the other findings and the "
+                   "log of node %" PRId32 ".",
+                   node->row->node.value);
+}
+
+/* Add one finding for each activity that keeps failing on @node. */
+static void report_problems(const struct diagnosis *diagnosis,
+                            const struct view_node *node,
+                            struct findings *findings)
+{
+    for (uint32_t index = 0; index < node->problem_count; index++) {
+        const struct view_problem *problem = &node->problems[index];
+        bool is_first = problem_matters(diagnosis, node, problem);
+        uint32_t other_count = 0;
+        for (uint32_t number = 0; is_first && number < node->problem_count; number++) {
+            const struct view_problem *other = &node->problems[number];
+            if (strcmp(other->activity, problem->activity) == 0 &&
+                problem_matters(diagnosis, node, other)) {
+                is_first = number >= index;
+                other_count += other->partition != problem->partition;
+            }
+        }
+        if (is_first) {
+            report_problem(node, problem, other_count, findings);
+        }
+    }
+}
+
 /* -- Entry point -- */
 
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings)
@@ -477,6 +547,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         report_full_cache(node, findings);
         report_clock_skew(view, node, findings);
         report_slow_links(view, node, findings);
+        report_problems(diagnosis, node, findings);
         /* Report replication lag only if no network or disk problem already explains it. */
         if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < HANG_MS) {
             report_lag(diagnosis, node, findings);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/json.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -27,6 +28,15 @@ void json_field_to(FILE *out, bool is_next, const char *name, const char *value)
 {
     (void)fprintf(out, "%s\"%s\":", is_next ? "," : "", name);
     json_string_to(out, bytes_of_text(value));
+}
+
+void json_number_or_null(FILE *out, const char *name, bool is_known, uint64_t value)
+{
+    if (is_known) {
+        (void)fprintf(out, ",\"%s\":%" PRIu64, name, value);
+    } else {
+        (void)fprintf(out, ",\"%s\":null", name);
+    }
 }
 
 void json_open_object(FILE *out, const char *name, const char *value)

@@ -26,4 +26,7 @@ void json_bytes_field(FILE *out, bool is_next, const char *name, struct bytes va
  * parser cannot read a NUL back. */
 void json_portable_field(FILE *out, bool is_next, const char *name, struct bytes value);
 
+/** Write a comma and the field @name, with @value if @is_known, or else null. */
+void json_number_or_null(FILE *out, const char *name, bool is_known, uint64_t value);
+
 #endif /* ADMIN_JSON_H */

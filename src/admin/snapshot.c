@@ -26,7 +26,9 @@
 static uint64_t number_of(const cJSON *object, const char *name)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
-    return cJSON_IsNumber(field) && field->valuedouble > 0 ? (uint64_t)field->valuedouble : 0;
+    bool is_valid =
+        cJSON_IsNumber(field) && field->valuedouble > 0 && field->valuedouble < (double)INT64_MAX;
+    return is_valid ? (uint64_t)field->valuedouble : 0;
 }
 
 static bool flag_of(const cJSON *object, const char *name)
@@ -123,6 +125,31 @@ static void parse_peers(const cJSON *shard, struct view_node *node)
     }
 }
 
+static void parse_problems(const cJSON *shard, const struct view *view, struct view_node *node)
+{
+    const cJSON *row = NULL;
+    node->omits_problems |= flag_of(shard, "omits_problems");
+    cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "problems"))
+    {
+        char name[LOG_NAME_BYTES_MAX];
+        copy_string(row, "log", name, sizeof name);
+        struct view_partition *partition = view_partition(view, name);
+        if (partition) {
+            partition->is_failing = true;
+        }
+        if (node->problem_count == VIEW_PROBLEMS_MAX) {
+            node->omits_problems = true;
+        } else if (partition || name[0] == '\0') {
+            struct view_problem *problem = &node->problems[node->problem_count++];
+            problem->partition = partition;
+            problem->is_request = flag_of(row, "is_request");
+            problem->duration_ms = number_of(row, "ms");
+            copy_string(row, "activity", problem->activity, sizeof problem->activity);
+            copy_string(row, "error", problem->error, sizeof problem->error);
+        }
+    }
+}
+
 /* -- Replicas -- */
 
 static enum view_role role_of(const cJSON *row)
@@ -134,7 +161,6 @@ static enum view_role role_of(const cJSON *row)
     while (role < sizeof names / sizeof *names && strcmp(name, names[role]) != 0) {
         role++;
     }
-    ASSERT(role <= VIEW_ROLE_STOPPED);
     return (enum view_role)role;
 }
 
@@ -142,6 +168,7 @@ static void parse_replica(const cJSON *row, struct view_replica *replica)
 {
     replica->has_response = true;
     replica->is_joining = number_of(row, "joins") > 0;
+    replica->is_learner = number_of(row, "learner") > 0;
     replica->is_recovering = number_of(row, "recovering") > 0;
     replica->awaited.value = (int32_t)number_of(row, "awaits");
     replica->is_changing = number_of(row, "changes") > 0;
@@ -160,9 +187,25 @@ static void parse_replica(const cJSON *row, struct view_replica *replica)
     copy_string(row, "error", replica->error, sizeof replica->error);
 }
 
-static void parse_replicas(const cJSON *shard,
-                           const struct view *view,
-                           const struct view_node *node)
+/* Believe the newest leader of the metadata log, or else the replica with the longest log. */
+static void parse_voters(const cJSON *row, const struct view_replica *replica, struct view *view)
+{
+    const cJSON *voters = cJSON_GetObjectItemCaseSensitive(row, "voters");
+    int count = cJSON_GetArraySize(voters);
+    uint64_t rank = replica->role == VIEW_ROLE_LEADER
+                        ? (uint64_t)INT64_MAX + (uint32_t)replica->epoch
+                        : (uint64_t)replica->end;
+    if (count == 0 || count > METADATA_VOTERS_MAX || rank < view->voters_rank) {
+        return;
+    }
+    view->voters_rank = rank;
+    view->voter_count = (uint32_t)count;
+    for (int index = 0; index < count; index++) {
+        view->voters[index].value = cJSON_GetArrayItem(voters, index)->valueint;
+    }
+}
+
+static void parse_replicas(const cJSON *shard, struct view *view, const struct view_node *node)
 {
     const cJSON *row = NULL;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "partitions"))
@@ -173,6 +216,7 @@ static void parse_replicas(const cJSON *shard,
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
         if (replica) { /* Skip partitions that are not in @view. */
             parse_replica(row, replica);
+            parse_voters(row, replica, view);
         }
     }
 }
@@ -199,6 +243,7 @@ uint32_t view_merge_status(struct view *view,
             parse_wal(shard, node);
             parse_requests(shard, node);
             parse_peers(shard, node);
+            parse_problems(shard, view, node);
         }
         parse_replicas(shard, view, node);
     }
@@ -236,7 +281,11 @@ enum pyr_err view_get_metadata(struct client *client,
         return err;
     }
     const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
-    ASSERT(response->topic_count <= 1);
+    if (response->topic_count > 1) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "a node answered a request for topic '%s' with %" PRIu32 " topics", name,
+                       response->topic_count);
+    }
     if (response->topic_count > 0 && response->topics[0].error == PYR_ERR_DENIED) {
         return client_topic_error(PYR_ERR_DENIED, name, reterr);
     }
@@ -302,21 +351,43 @@ static void add_metadata_log(struct view *view)
     const struct wire_metadata_response *response = view->response;
     uint32_t nodes =
         response->node_count < CONFIG_NODES_MAX ? response->node_count : CONFIG_NODES_MAX;
-    uint32_t majority = nodes / 2 + 1;
     ASSERT(!view->meta);
     for (uint32_t index = 0; index < nodes; index++) {
         view->meta_nodes[index].node = response->nodes[index].node;
     }
-    view->meta_topic = (struct wire_topic){.name = bytes_of_text("__meta"),
-                                           .settings = {.replication_factor = nodes,
-                                                        .write_quorum = majority,
-                                                        .read_quorum = majority}};
+    view->meta_topic = (struct wire_topic){.name = bytes_of_text("__meta")};
     struct cluster_id cluster;
     memcpy(cluster.value, response->cluster.value, sizeof cluster.value);
     view->meta_row = (struct wire_partition){.log = cluster_metadata_log_id(&cluster),
                                              .replicas = view->meta_nodes,
                                              .replica_count = nodes};
     view->meta = add_partition(view, view->partition_count, &view->meta_topic, &view->meta_row);
+}
+
+/* Move the voters of the metadata log to the front of its replicas, and set its quorum sizes. */
+static void resolve_voters(struct view *view)
+{
+    struct view_replica *replicas = view->meta->replicas;
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < view->meta->all_replica_count; index++) {
+        struct view_replica replica = replicas[index];
+        /* Version 0.1.0 does not report the voters. It chooses the nodes with the lowest IDs. */
+        bool votes = view->voter_count == 0 && index < METADATA_VOTERS_MAX;
+        for (uint32_t voter = 0; voter < view->voter_count; voter++) {
+            votes |= node_id_equal(view->voters[voter], replica.node);
+        }
+        if (votes) {
+            replica.is_joining |= replica.is_learner; /* The vote belongs to its previous disk. */
+            replicas[index] = replicas[count];
+            replicas[count] = replica;
+            view->meta_nodes[count++].node = replica.node;
+        }
+    }
+    uint32_t voters = view->voter_count > 0 ? view->voter_count : count;
+    view->meta_row.replica_count = count;
+    view->meta_topic.settings = (struct wire_settings){.replication_factor = voters,
+                                                       .write_quorum = voters / 2 + 1,
+                                                       .read_quorum = voters / 2 + 1};
 }
 
 static int names_compare(const void *left, const void *right, void *partitions)
@@ -590,6 +661,7 @@ enum pyr_err view_open(struct client *client,
     }
     view->time_ns = io_now_mono_ns(client_io(client));
     query_nodes(client, view);
+    resolve_voters(view);
     for (uint32_t index = 0; index <= view->partition_count; index++) {
         resolve_leader(view, &view->partitions[index]);
     }

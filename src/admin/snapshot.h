@@ -39,6 +39,17 @@ struct view_counters {
     struct histogram flush_ns;
 };
 
+/* Requests or background work that keep failing on a node; see node/health.h. */
+struct view_problem {
+    const struct view_partition *partition; /* NULL if the problem concerns the whole node. */
+    bool is_request;
+    uint64_t duration_ms;
+    char activity[64]; /* Such as "produce" or "compaction". */
+    char error[PYR_ERROR_MESSAGE_MAX];
+};
+
+enum { VIEW_PROBLEMS_MAX = 64 };
+
 struct view_node {
     const struct wire_node *row;
     bool is_up; /* The node responded. */
@@ -59,6 +70,9 @@ struct view_node {
     struct view_peer peers[CONFIG_NODES_MAX];
     uint32_t peer_count;
     struct view_counters work;
+    struct view_problem problems[VIEW_PROBLEMS_MAX];
+    uint32_t problem_count;
+    bool omits_problems; /* There are too many to list, so any partition may be affected. */
 };
 
 struct view_partition;
@@ -77,6 +91,7 @@ struct view_replica {
     bool is_up;         /* Its node responded. */
     bool has_response;  /* The response listed this replica; false while it is being created. */
     bool is_joining;    /* Catching up as a learner; not yet a voter. */
+    bool is_learner;    /* Does not vote. Reported only for the metadata log. */
     bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
     bool is_written;    /* A leader has written at least one entry to this replica's log. */
     bool is_changing;   /* In a joint configuration. */
@@ -103,8 +118,9 @@ struct view_partition {
     char name[LOG_NAME_BYTES_MAX]; /* "orders-0" */
     struct node_id leader;         /* The partition's leader, or node 0 if it has none. */
     int32_t epoch;
+    bool is_failing; /* A node reports a problem with the partition. */
     /* First the row->replica_count replicas that the partition is assigned to, then any that a
-     * reassignment is removing. */
+     * reassignment is removing. For the metadata log: first the voters, then all other nodes. */
     struct view_replica *replicas;
     uint32_t
         all_replica_count; /* Includes outgoing replicas, one of which may still be the leader. */
@@ -129,6 +145,10 @@ struct view {
     struct wire_topic meta_topic;
     struct wire_partition meta_row;
     struct wire_replica_node meta_nodes[CONFIG_NODES_MAX];
+    /* The voters of the metadata log, according to its most up-to-date replica. */
+    struct node_id voters[METADATA_VOTERS_MAX];
+    uint32_t voter_count;
+    uint64_t voters_rank; /* How up to date that replica is. */
 };
 
 /** Return whether @node receives heartbeats from @other. */

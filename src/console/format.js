@@ -31,4 +31,7 @@ export const time = orDash((ms) => {
 export const label = (name) => name[0].toUpperCase() + name.slice(1).replaceAll("_", " ");
 
 export const sum = (rows, pick) => rows.reduce((total, row) => total + (pick(row) ?? 0), 0);
+/** Like `sum`, but the result is unknown if one of the values is. */
+export const total = (rows, pick) =>
+  (rows.some((row) => pick(row) == null) ? null : sum(rows, pick));
 export const max = (rows, pick) => rows.reduce((most, row) => Math.max(most, pick(row) ?? 0), 0);

@@ -3,7 +3,7 @@
 import { send } from "./api.js";
 import { badge, button, h, link, meter, patch, path, stat, toast } from "./dom.js";
 import { ask, confirmDeletion, field, input, select, showChosen } from "./form.js";
-import { integer, label, max, sum } from "./format.js";
+import { integer, label, max, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { partitionInput } from "./records.js";
 import { column, numeric, Table } from "./table.js";
@@ -39,7 +39,7 @@ function list(page) {
     const rows = (await page.get("groups")).groups;
     patch(stats, stat("Groups", integer(rows.length)),
       stat("Members", integer(sum(rows, (row) => row.members))),
-      stat("Total lag", integer(sum(rows, (row) => known(row.lag)))));
+      stat("Total lag", integer(total(rows, (row) => known(row.lag)))));
     table.update(withLagShares(rows));
   });
 }
@@ -80,7 +80,7 @@ function showGroup(page, name) {
     patch(stats, stat("State", label(group.state), null, toneOf(group.state)),
       stat("Members", integer(group.members.length)),
       stat("Partitions", integer(group.partitions.length)),
-      stat("Total lag", integer(sum(group.partitions, (row) => known(row.lag)))));
+      stat("Total lag", integer(total(group.partitions, (row) => (row.offset < 0 ? 0 : row.lag)))));
     offsets.update(withLagShares(group.partitions));
     members.update(group.members);
   });

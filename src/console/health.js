@@ -9,10 +9,20 @@ const finding = (title, tags, details) =>
   h("section.card.finding", h("header", h("h2", title), tags),
     facts(details.filter(([, text]) => text)));
 
+/** Return the text and tone of the verdict in `report`, which is null if it is unknown. */
+export function verdictOf(report) {
+  if (!report) return ["Health unknown", "plain"];
+  const warnings = report.findings.filter((row) => row.is_warning).length;
+  const others = report.findings.length - warnings;
+  if (!report.is_healthy) return [`Unhealthy: ${plural(others, "problem")}`, "bad"];
+  return warnings > 0 ? [`Healthy, ${plural(warnings, "warning")}`, "warn"] : ["Healthy", "good"];
+}
+
 function problems({ findings, omitted }) {
   if (findings.length === 0) return notice(badge("Healthy", "good"), "Nothing is broken.");
-  return [findings.map(({ kind, what, why, next }) =>
-    finding(what, badge(kind, "bad"), [["Cause and effect", why], ["What to do", next]])),
+  return [findings.map(({ kind, what, why, next, is_warning }) =>
+    finding(what, badge(kind, is_warning ? "warn" : "bad"),
+      [["Cause and effect", why], ["What to do", next]])),
   omitted > 0 && h("p.muted", `${plural(omitted, "more finding")} did not fit.`)];
 }
 

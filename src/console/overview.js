@@ -2,7 +2,8 @@
 // The first page: the cluster's state, and its last 15 minutes.
 import { may } from "./api.js";
 import { badge, h, link, patch, stat } from "./dom.js";
-import { bytes, count, integer, max, nanoseconds, perSecond, plural } from "./format.js";
+import { bytes, count, integer, max, nanoseconds, perSecond } from "./format.js";
+import { verdictOf } from "./health.js";
 import { HistoryCharts } from "./history.js";
 import { needsDescribe } from "./page.js";
 import { healthOf } from "./topics.js";
@@ -12,16 +13,15 @@ export function overview(page) {
   const stats = h(".stats.with-notes");
   const charts = new HistoryCharts(page.signal);
   let cluster = null;
+  let report = null;
   page.show({ title: "Overview", actions: state }, stats,
     may("describe") ? charts.element : needsDescribe("the charts"));
 
   function showStats() {
     const down = cluster.nodes.filter((node) => !node.is_up).length;
     const [text, tone] = healthOf(cluster);
-    const verdict = down > 0 && tone !== "bad"
-      ? [`${plural(down, "node")} down`, "warn"] : [text, tone];
     patch(state, h("small", `Cluster ${cluster.cluster.slice(0, 8)} · last 15 minutes\u2003`),
-      link(badge(...verdict), "health"));
+      link(badge(...verdictOf(report)), "health"));
     patch(stats,
       stat("Nodes up", `${cluster.nodes.length - down} of ${cluster.nodes.length}`,
         cluster.controller ? `Controller: node ${cluster.controller}` : "No controller",
@@ -34,11 +34,17 @@ export function overview(page) {
       stat("Stored", bytes(cluster.bytes), `${count(cluster.records)} records`));
   }
 
+  async function diagnose() {
+    report = await page.get("why").catch(() => null);
+    showStats();
+  }
+
   // The charts are polled separately, because listing a large cluster takes much longer.
   page.poll(async () => {
     const isFirst = !cluster;
     cluster = await page.get("cluster");
     showStats();
     if (isFirst) page.poll(() => charts.update(cluster.nodes).then(showStats), 2000);
+    if (isFirst && may("describe")) page.poll(diagnose, 5000);
   }, 5000);
 }

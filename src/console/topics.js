@@ -3,7 +3,7 @@
 import { badge, button, card, facts, h, link, patch, path, stat, tabs, toast } from "./dom.js";
 import { send } from "./api.js";
 import { confirmDeletion, input } from "./form.js";
-import { bytes, integer, sum } from "./format.js";
+import { bytes, integer, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { produce, records } from "./records.js";
 import { describeSettings, editSettings } from "./settings.js";
@@ -15,8 +15,9 @@ export const topics = (page, name, view = "records") =>
   (name ? showTopic(page, name, view) : list(page));
 
 /** Return the text and tone that sum up the partitions of a topic or a cluster. */
-export function healthOf({ partition_count, online, under_replicated }) {
+export function healthOf({ partition_count, online, under_replicated, failing }) {
   if (online < partition_count) return [`${integer(partition_count - online)} offline`, "bad"];
+  if (failing > 0) return [`${integer(failing)} failing`, "bad"];
   if (under_replicated > 0) return [`${integer(under_replicated)} under-replicated`, "warn"];
   return ["Healthy", "good"];
 }
@@ -44,8 +45,8 @@ function list(page) {
     const rows = (await page.get("topics", { internal: internal.checked ? 1 : null })).topics;
     patch(stats, stat("Topics", integer(rows.length)),
       stat("Partitions", integer(sum(rows, (row) => row.partition_count))),
-      stat("Records", integer(sum(rows, (row) => row.records))),
-      stat("Size", bytes(sum(rows, (row) => row.bytes))));
+      stat("Records", integer(total(rows, (row) => row.records))),
+      stat("Size", bytes(total(rows, (row) => row.bytes))));
     table.update(rows);
   });
 }
@@ -93,6 +94,7 @@ function quorumOf(partition, writeQuorum) {
   const share = `${voters} of ${partition.replicas.length} up`;
   if (!partition.leader) return [`Offline: ${share}`, "bad"];
   if (voters < writeQuorum) return [`No write quorum: ${share}`, "bad"];
+  if (partition.is_failing) return [`Failing: ${share}`, "bad"];
   if (voters === partition.replicas.length) return [`Healthy: ${share}`, "good"];
   return [`${voters === writeQuorum ? "At minimum" : "Under-replicated"}: ${share}`, "warn"];
 }
@@ -118,7 +120,7 @@ function partitions(page, content, name) {
     numeric("Start offset", (row) => row.start),
     numeric("Commit offset", (row) => row.committed),
     numeric("Replica lag",
-      (row) => (row.leader ? Math.max(...row.replicas.map(({ lag }) => lag ?? 0)) : null)),
+      (row) => (row.leader ? Math.max(...row.replicas.map(({ lag }) => lag ?? NaN)) : null)),
     numeric("Size", (row) => row.bytes, bytes),
   ], {
     filter: "Filter partitions",

@@ -31,13 +31,13 @@ void broker_log(struct broker_shard *broker, const char *event, const char *form
 {
     char text[PYR_ERROR_MESSAGE_MAX];
     va_list arguments;
-    if (!broker->env.log_event) {
-        return;
-    }
     va_start(arguments, format);
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    broker->env.log_event(broker->env.ctx, event, text);
+    health_on_event(broker, event, text);
+    if (broker->env.log_event) {
+        broker->env.log_event(broker->env.ctx, event, text);
+    }
 }
 
 struct bytes string_bytes(const char *text)
@@ -304,6 +304,7 @@ void broker_step(struct broker_shard *broker)
     hosted_fire_timers(broker);
     backlog_step(broker);
     in_sync_step(broker);
+    health_step(broker);
     poll_active_partitions(broker);
     validator_step(broker);
     broker->needs_poll = broker->leaders && leaders_step(broker);
@@ -387,6 +388,8 @@ enum pyr_err broker_open(struct io_loop *loop,
     if (!broker) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
     }
+    shard.on_job = health_on_job;
+    shard.on_job_ctx = broker;
     broker->node = options->node;
     broker->env = options->env;
     broker->counters = options->counters;

@@ -196,11 +196,13 @@ static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
 
 /* -- The cluster -- */
 
-/* A node is ready once the cluster has formed, unless it is cut off from most nodes. A missing
- * controller alone does not make it unready, or every election would take all nodes out of
- * service. A missing majority alone does not either: an operator may have declared nodes lost. */
-static void collect_cluster(struct broker_shard *broker, struct stats_cluster *cluster)
+/* A node is ready once the cluster has formed, unless it is cut off from most nodes and knows no
+ * partition with a leader. Nothing else may make it unready: a cause such as an election or full
+ * disks would take all nodes out of service at once, although they still serve reads. */
+static void collect_cluster(struct broker_shard *broker, struct stats_counters *counters)
 {
+    struct stats_cluster *cluster = &counters->cluster;
+    bool knows_leader = counters->summary.offline < counters->summary.cluster_partitions;
     const struct metadata_view *view = service_metadata(broker);
     bool has_controller = view_node_is_alive(view, view->controller);
     *cluster =
@@ -219,7 +221,7 @@ static void collect_cluster(struct broker_shard *broker, struct stats_cluster *c
         const struct pyr_error pending = bootstrap_pending_error(broker);
         string_copy(string_bytes(pending.message), cluster->unready_reason,
                     sizeof cluster->unready_reason);
-    } else if (!has_controller && cluster->live_nodes * 2 <= cluster->nodes) {
+    } else if (!has_controller && !knows_leader && cluster->live_nodes * 2 <= cluster->nodes) {
         (void)snprintf(cluster->unready_reason, sizeof cluster->unready_reason,
                        "cannot reach a majority: %" PRIu32 " of %" PRIu32
                        " nodes are up, and there is no controller",
@@ -237,8 +239,10 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
     }
     shard_collect_stats(broker->shard, counters);
     counters->requests_running = broker->service.running_count;
+    counters->request_problems = health_problem_count(broker, true);
+    counters->background_problems = health_problem_count(broker, false);
     if (broker->manager) {
-        collect_cluster(broker, &counters->cluster);
+        collect_cluster(broker, counters);
     }
 
     struct stats_rows *rows = stats_draft_rows(slot, broker->now_ns);

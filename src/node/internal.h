@@ -12,6 +12,7 @@
 #include "group/coordinator.h"
 #include "kv/time_search.h"
 #include "node/broker_shard.h"
+#include "node/health.h"
 #include "node/leader_changes.h"
 #include "node/service/access_ops.h"
 #include "node/service/admin_ops.h"
@@ -88,6 +89,7 @@ struct service {
     uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
     uint32_t long_poll_count;    /* How many of the pending operations are long polls. */
     uint32_t running_count;      /* Operations running on this shard, wherever submitted. */
+    struct list running;         /* Those operations, oldest first. */
     struct mail_queue completed; /* Operations whose `done` is due. */
     struct mail_queue *outboxes; /* One for each shard of the node. */
     bool has_mail;               /* Some outbox is not empty. */
@@ -394,6 +396,7 @@ struct broker_shard {
 
     uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
     uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
+    struct health health;
 };
 
 /* -- broker_shard.c -- */
@@ -401,7 +404,8 @@ struct broker_shard {
 /** Return the peer @node, or NULL if it has not sent a handshake. */
 struct peer *broker_find_peer(struct broker_shard *broker, struct node_id node);
 
-/** Log a formatted message under the machine-readable name @event. */
+/** Log a formatted message under the machine-readable name @event, a string constant. An event
+ * that is named like a failure makes the node unhealthy if it repeats; see health.h. */
 void broker_log(struct broker_shard *broker, const char *event, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 

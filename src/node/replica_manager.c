@@ -244,6 +244,10 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
     if (err != PYR_OK && err != PYR_ERR_BUSY && msg->retry_ns == 0) {
         broker_log(broker, "replica_failed", "%s", error.message);
     }
+    if (err != PYR_ERR_BUSY && msg->retry_ns != 0) {
+        health_on_job(broker, NULL, "opening or closing a replica",
+                      err == PYR_OK ? NULL : error.message);
+    }
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ||
         err == PYR_ERR_CORRUPT) {
         msg->retry_ns = broker->now_ns + RETRY_NS;

@@ -111,6 +111,8 @@ struct stats_counters {
     uint64_t time_ns; /* When the counters were published; 0 if never. */
     uint64_t cpu_ns;
     uint64_t requests_running;
+    uint64_t request_problems;
+    uint64_t background_problems;
     uint64_t messages_received;
     uint64_t messages_rejected;
     uint64_t elections_started;

@@ -11,7 +11,8 @@ Each round starts a new cluster whose settings, load and faults are derived from
 (harness/clients.py) record their operations while faults.py injects faults. At the end all faults are healed, and
 every partition must accept writes, every replica must serve the whole log, and every node must shut down cleanly.
 checker.py then checks the histories and the data files. Kafka clients and the clients of a served table run
-alongside, and have their own checks (kafka_load.py, table_load.py).
+alongside, and have their own checks (kafka_load.py, table_load.py). A long outage with a healthy verdict fails the round
+too (outages.py).
 
 The files of a failed round are kept in build/chaos/SEED/. Timing is not deterministic, so a seed reproduces a bug
 often but not always.
@@ -35,6 +36,7 @@ import disk_faults  # noqa: E402
 import faults  # noqa: E402
 import harness  # noqa: E402
 import kafka_load  # noqa: E402
+import outages  # noqa: E402
 import reassigner  # noqa: E402
 import table_load  # noqa: E402
 
@@ -70,6 +72,14 @@ class Round:
                      for number in range(self.partitions if topic == self.topic else 1)]
         self.places, self.forced_at, self.kafka, self.table = {}, 0, None, None
         self.producers, self.consumers, self.cluster, self.notes, self.disks = [], [], None, None, None
+        self.outages = outages.Watcher(self.progress, lambda: disk_faults.pyralog(self.cluster, "why")[0] == 0)
+
+    def progress(self):
+        """Return the number of acknowledged writes of each partition."""
+        counts = collections.Counter()
+        for client in self.producers:
+            counts[client.log_name] += client.acknowledged
+        return counts
 
     def build(self):
         """Create the cluster and its topics, and start the clients."""
@@ -185,7 +195,7 @@ class Round:
         return all(node.is_ready() for node in self.cluster.nodes.values())
 
     def clients_must_live(self):
-        for client in self.producers + self.consumers:
+        for client in self.producers + self.consumers + [self.outages]:
             if client.problem:
                 raise harness.ClusterError(client.problem)
 
@@ -197,6 +207,8 @@ class Round:
         if len(self.cluster.nodes) >= faults.QUORUM_NODES:
             self.places = reassigner.settle(self.cluster, self.rng, self.topics)
             self.disks.settle()
+        self.outages.stopping.set()
+        self.outages.join()
         for client in self.producers + self.consumers:
             client.stopping.set()
         for client in self.producers + self.consumers:
@@ -267,6 +279,7 @@ class Round:
         try:
             self.build()
             self.recover()
+            self.outages.start()
             while not is_over(self, time.monotonic() - begun):
                 self.cycle()
             self.finish()
@@ -276,7 +289,7 @@ class Round:
                 problem += "\n" + self.cluster.log_tail()
             self.note(problem)
         finally:
-            for client in self.producers + self.consumers:
+            for client in self.producers + self.consumers + [self.outages]:
                 client.stopping.set()
             if self.kafka:
                 self.kafka.close()

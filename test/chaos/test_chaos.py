@@ -7,11 +7,31 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import outages
+
 HERE = Path(__file__).resolve().parent
 SECONDS_MAX = 300
 KILLS = 4
 BUGGY_KILLS = 40  # A run ends at its first violation, which is usually in the first round.
 BUGS = ("", "forget", "repeat", "lag")
+
+
+class Outages(unittest.TestCase):
+    def watch(self, outage, unhealthy):
+        """Return the problem of a minute with no service in the seconds @outage, and a bad verdict in the seconds @unhealthy."""
+        now = served = 0
+        watcher = outages.Watcher(lambda: {"a-0": now, "b-0": served}, lambda: now not in unhealthy, lambda: now)
+        for now in range(60):
+            served += now not in outage
+            watcher.check()
+        return watcher.problem
+
+    def test_outages(self):
+        """chaos: an outage of more than 10 s needs an unhealthy verdict"""
+        self.assertIn("b-0 has not been served for 11 s", self.watch(range(10, 21), ()))
+        self.assertIsNotNone(self.watch(range(10, 40), range(10, 30)))
+        self.assertIsNone(self.watch(range(10, 20), ()))
+        self.assertIsNone(self.watch(range(10, 40), range(18, 37)))
 
 
 class FakeNode(unittest.TestCase):

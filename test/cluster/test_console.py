@@ -350,7 +350,7 @@ class Console(unittest.TestCase):
         self.open("topics/orders/partitions")
         self.wait_column(2, ["At minimum: 2 of 3 up"] * 2)
         self.capture("partitions")
-        self.open("").wait_text("header .badge", "1 node down")
+        self.open("").wait_text("header .badge", "Unhealthy: ")
         browser.click("header .badge")
         browser.wait_text(".finding", "What to do")
         browser.wait_text(".finding", "Recommended change")

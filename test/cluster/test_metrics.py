@@ -130,14 +130,22 @@ class Metrics(unittest.TestCase):
         self.assertEqual([get(node, "/ready")[0] for node in self.running()], [200, 200])
 
     def test_4_last_node(self):
-        """metrics: the last node of three is healthy but not ready, until a second one returns"""
+        """metrics: the last node of three is ready only while it serves a partition"""
         node = self.cluster.nodes[1]
         self.cluster.kill(2)
 
-        harness.wait_for("the node is not ready", lambda: get(node, "/ready")[0] == 503)
+        self.expect(sum(self.values("pyralog_cluster_partitions")) - 1, "pyralog_offline_partitions")
+        self.expect(0, "pyralog_controller")
+        self.assertEqual(get(node, "/ready")[0], 200)
 
+        self.cluster.launch(2)
+        self.cluster.wait_ready(2)
+        self.run_one("topic", "delete", "single")
+        self.expect([], "isr_count", list, topic="single")
+        self.cluster.kill(2)
+
+        harness.wait_for("the node is not ready", lambda: get(node, "/ready")[0] == 503)
         self.assertIn("1 of 3 nodes are up", get(node, "/ready")[1])
         self.assertEqual(get(node, "/health")[0], 200)
-        self.expect(sum(self.values("pyralog_cluster_partitions")) - 1, "pyralog_offline_partitions")
         self.cluster.launch(2)
         self.cluster.wait_ready(1, 2)

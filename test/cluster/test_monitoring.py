@@ -30,6 +30,8 @@ CRASH_LOOP = {"NodeRestarting"}
 
 # The other alerts get an hour of recorded samples, in promtool's notation.
 SAMPLES = {
+    "RequestsFailing": {"pyralog_request_problems": "1+0x60"},
+    "BackgroundWorkFailing": {"pyralog_background_problems": "1+0x60"},
     "ReplicaFailed": {"pyralog_failed_replicas": "1+0x60"},
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
     "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
@@ -193,7 +195,8 @@ class Live(Monitored):
 
     def test_6_two_nodes_down(self):
         """monitoring: a lost majority raises its alerts"""
-        self.cluster.kill(2)
+        self.cluster.kill(1, 2)
+        self.cluster.launch(1)  # Without a restart, it would stay ready for its partition of `single`.
         self.until_empty(lambda: TWO_NODES_DOWN - self.firing())
 
 

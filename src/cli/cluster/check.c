@@ -145,7 +145,7 @@ static int check_cluster(struct cli_session *reach,
     struct diagnosis diagnosis;
     struct pyr_error error;
     int status = 0;
-    enum pyr_err err = diagnosis_open(reach->client, &diagnosis, &error);
+    enum pyr_err err = diagnosis_open(reach->client, DIAGNOSIS_PAUSE_MS, &diagnosis, &error);
     if (err != PYR_OK) {
         return args_fail(reach->command, &error);
     }

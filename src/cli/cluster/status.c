@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog cluster status`: prints one line per node and topic. Only unhealthy partitions are
- * listed, because a cluster may have thousands.
+ * `pyralog cluster status`: prints one line per node and topic, and the verdict of `pyralog why`.
  */
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "admin/format.h"
+#include "base/assert.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/log/datadir.h"
 
-/* Maximum number of partitions listed. */
-enum { NAMED_MAX = 20 };
+/* The pause between two polls. A follower that keeps up needs less to reach its leader. */
+enum { PAUSE_MS = 100 };
 
 /* -- Text -- */
 
@@ -27,15 +28,30 @@ static void nodes_print(const struct view *view)
     }
 }
 
-static void topics_print(const struct view *view)
+static bool is_in_sync(const struct diagnosis *diagnosis, const struct view_partition *partition)
 {
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = &partition->replicas[index];
+        if (replica->is_joining || replica->role == VIEW_ROLE_STOPPED ||
+            !replica_is_in_sync(diagnosis, replica)) {
+            return false;
+        }
+    }
+    return partition->leader.value > 0;
+}
+
+static void topics_print(const struct diagnosis *diagnosis)
+{
+    const struct view *view = diagnosis->now;
     uint32_t at = 0;
     uint32_t listed = 0;
     for (uint32_t index = 0; index < view->response->topic_count; index++) {
         const struct wire_topic *topic = &view->response->topics[index];
         struct tally tally = {.partitions = 0};
+        uint32_t in_sync = 0;
         for (; at < view->partition_count && view->partitions[at].topic == topic; at++) {
-            (void)tally_add(&tally, &view->partitions[at]);
+            tally_add(&tally, &view->partitions[at]);
+            in_sync += is_in_sync(diagnosis, &view->partitions[at]);
         }
         if (!view_lists(view, topic)) {
             continue;
@@ -46,65 +62,31 @@ static void topics_print(const struct view *view)
         }
         (void)printf("%-32.*s %10" PRIu32 " %8" PRIu32 " %8" PRIu32 " %14s\n",
                      (int)topic->name.count, (const char *)topic->name.data, tally.partitions,
-                     tally.online, tally.in_sync, format_count((uint64_t)tally.max_lag).text);
+                     tally.online, in_sync,
+                     tally.max_lag < 0 ? "unknown" : format_count((uint64_t)tally.max_lag).text);
     }
     if (listed == 0) {
         (void)printf("\nno topics; create one with pyralog topic create\n");
     }
 }
 
-static void print_partition_problems(const struct view_partition *partition)
+static void verdict_print(const struct findings *findings)
 {
-    const char *comma = "";
-    (void)printf("  %s: ", partition->name);
-    if (partition->leader.value == 0) {
-        (void)printf("no leader");
-        comma = ", ";
+    if (!findings) {
+        (void)printf("\nhealth: unknown, because this user may not describe the cluster\n");
+        return;
     }
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
-        int64_t lag = view_lag(partition, replica);
-        if (!replica->has_response) {
-            (void)printf("%snode %" PRId32 " %s", comma, replica->node.value,
-                         replica->is_up ? "has no replica yet" : "is down");
-            comma = ", ";
-        } else if (replica->is_joining) {
-            (void)printf("%snode %" PRId32 " is joining, %s behind", comma, replica->node.value,
-                         plural(lag > 0 ? (uint64_t)lag : 0, "record").text);
-            comma = ", ";
-        } else if (lag > 0) {
-            (void)printf("%snode %" PRId32 " is %s behind", comma, replica->node.value,
-                         plural((uint64_t)lag, "record").text);
-            comma = ", ";
-        }
-    }
-    (void)printf("\n");
-}
-
-static void print_unhealthy(const struct view *view)
-{
-    struct tally tally = {.partitions = 0};
-    uint32_t unhealthy = 0;
-    for (uint32_t index = 0; index < view->partition_count; index++) {
-        const struct view_partition *partition = &view->partitions[index];
-        if (tally_add(&tally, partition)) {
-            continue;
-        }
-        if (unhealthy == 0) {
-            (void)printf("\nunhealthy partitions (run pyralog why for details):\n");
-        }
-        if (unhealthy < NAMED_MAX) {
-            print_partition_problems(partition);
-        }
-        unhealthy++;
-    }
-    if (unhealthy > NAMED_MAX) {
-        (void)printf("  and %" PRIu32 " more\n", unhealthy - NAMED_MAX);
+    (void)printf("\nhealth: %s%s\n", findings->problem_count > 0 ? "unhealthy" : "healthy",
+                 findings->count > 0 ? " (run pyralog why for details)" : "");
+    for (uint32_t index = 0; index < findings->count; index++) {
+        const struct finding *finding = &findings->rows[index];
+        (void)printf("  %s%s\n", finding->is_warning ? "Warning: " : "", finding->what);
     }
 }
 
-static void status_text(const struct view *view)
+static void status_text(const struct diagnosis *diagnosis, const struct findings *findings)
 {
+    const struct view *view = diagnosis->now;
     const struct wire_metadata_response *response = view->response;
     char id[2 * sizeof response->cluster.value + 1];
     format_hex(response->cluster.value, sizeof response->cluster.value, id);
@@ -117,9 +99,9 @@ static void status_text(const struct view *view)
     if (response->node_count > 0) {
         nodes_print(view);
     }
-    topics_print(view);
+    topics_print(diagnosis);
+    verdict_print(findings);
     if (view->partition_count > 0) {
-        print_unhealthy(view);
         view_print_reassignments(view, 0, view->partition_count);
     }
     view_print_quarantine(view, 0, view->partition_count + 1);
@@ -127,15 +109,62 @@ static void status_text(const struct view *view)
 
 /* -- JSON -- */
 
-static void status_json(const struct view *view)
+static void status_json(const struct view *view, const struct findings *findings)
 {
     view_put_cluster(stdout, view);
+    (void)fputs(findings ? "," : ",\"is_healthy\":null", stdout);
+    if (findings) {
+        findings_put_fields(stdout, findings);
+    }
     view_put_partitions(stdout, view);
+}
+
+/* -- The command -- */
+
+static int status_print(struct cli_session *session, const struct connect_options *options)
+{
+    struct diagnosis diagnosis = {.first = 0};
+    struct findings *findings = NULL; /* Stays NULL if the user may not see the verdict. */
+    struct pyr_error error;
+    enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, &diagnosis, &error);
+    if (err == PYR_OK) {
+        findings = calloc(1, sizeof *findings);
+        ASSERT(findings != NULL);
+        err = diagnose(session->client, &diagnosis, NULL, findings, &error);
+    } else if (err == PYR_ERR_DENIED) {
+        err = view_open(session->client, NULL, &diagnosis.before, &error);
+        if (err == PYR_OK) {
+            err = view_open(session->client, NULL, &diagnosis.now, &error);
+        }
+    }
+    if (err == PYR_OK) {
+        diagnosis.now->hides_internal = !options->lists_internal;
+        if (options->is_json) {
+            status_json(diagnosis.now, findings);
+        } else {
+            status_text(&diagnosis, findings);
+        }
+    }
+    int status = findings && findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+    diagnosis_close(session->client, &diagnosis);
+    free(findings);
+    return err == PYR_OK ? status : args_fail(session->command, &error);
 }
 
 static int status_run(const struct args_command *command, int argc, char **argv)
 {
-    return view_run(command, argc, argv, status_text, status_json);
+    struct view_options options = {.reach = {.is_json = false}};
+    struct args_found found;
+    struct cli_session session;
+    int status = args_parse_or_help(command, argc, argv, &options, &found);
+    if (status < 0) {
+        status = connect_open(command, &options.reach, &session);
+    }
+    if (status < 0) {
+        status = status_print(&session, &options.reach);
+        connect_close(&session);
+    }
+    return status;
 }
 
 static const struct args_option status_table[] = {
@@ -146,8 +175,11 @@ static const struct args_option status_table[] = {
 
 static const char *const status_usage[] = {"pyralog cluster status [--server=ADDRESS]", NULL};
 static const char *const status_about[] = {
-    "Shows the nodes and topics, the partitions that are offline, under-replicated or",
-    "lagging, and the reassignments in progress. Lag is measured in", "records.", NULL};
+    "Shows the nodes and topics, the verdict of pyralog why, and the reassignments in",
+    "progress. Lag is measured in records.", NULL};
+static const char *const status_statuses[] = {"0  no problems found",
+                                              "1  failed: the cluster could not be queried",
+                                              "2  usage error", "4  problems found", NULL};
 static const char *const status_examples[] = {
     "pyralog cluster status", "pyralog cluster status --server=10.0.0.7:9192", NULL};
 
@@ -160,5 +192,6 @@ const struct args_command cluster_status_command = {
     .option_count = sizeof status_table / sizeof *status_table,
     .operand = "argument",
     .examples = status_examples,
+    .statuses = status_statuses,
     .run = status_run,
 };

@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/describe.h"
 #include "admin/format.h"
+#include "admin/json.h"
 #include "admin/rates.h"
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -54,7 +56,7 @@ struct partition_rates {
     const struct view_partition *partition;
     uint64_t records; /* Per second. */
     int64_t end;
-    int64_t max_lag; /* Largest lag of any replica. */
+    int64_t max_lag; /* Largest lag of any replica; -1 if unknown. */
 };
 
 static struct partition_rates partition_rates_of(const struct top *top,
@@ -68,10 +70,9 @@ static struct partition_rates partition_rates_of(const struct top *top,
     if (leader && leader_then && leader->end > leader_then->end) {
         rates.records = per_second((uint64_t)leader_then->end, (uint64_t)leader->end, span_ns);
     }
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        int64_t lag = view_lag(partition, &partition->replicas[index]);
-        rates.max_lag = lag > rates.max_lag ? lag : rates.max_lag;
-    }
+    struct tally tally = {.partitions = 0};
+    tally_add(&tally, partition);
+    rates.max_lag = tally.max_lag;
     return rates;
 }
 
@@ -204,9 +205,9 @@ static void put_partitions(const struct top *top, struct screen *screen)
             (void)snprintf(leader, sizeof leader, "%" PRId32, rates->partition->leader.value);
         }
         put_line(screen, "%-32s %6s %11s %15s %11s", rates->partition->name, leader,
-                 format_count(rates->records).text,
+                 rates->end < 0 ? "-" : format_count(rates->records).text,
                  rates->end < 0 ? "-" : format_count((uint64_t)rates->end).text,
-                 format_count((uint64_t)rates->max_lag).text);
+                 rates->max_lag < 0 ? "-" : format_count((uint64_t)rates->max_lag).text);
     }
     free(all_rates);
 }
@@ -229,14 +230,18 @@ void top_print_json(const struct top *top)
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         const struct node_rates rates = node_rates_of(top, node);
-        (void)printf(
-            "%s{\"node\":%" PRId32 ",\"is_up\":%s,\"leads\":%" PRIu32 ",\"records_per_s\":%" PRIu64
-            ",\"bytes_in_per_s\":%" PRIu64 ",\"bytes_out_per_s\":%" PRIu64
-            ",\"append_ns_p50\":%" PRIu64 ",\"append_ns_p99\":%" PRIu64 ",\"flush_ns_p99\":%" PRIu64
-            ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64 "}",
-            index > 0 ? "," : "", node->row->node.value, node->is_up ? "true" : "false",
-            node->leads, rates.records, rates.bytes_in, rates.bytes_out, rates.append_p50_ns,
-            rates.append_p99_ns, rates.flush_p99_ns, node->cache_bytes, node->cache_bytes_max);
+        (void)printf("%s{\"node\":%" PRId32 ",\"is_up\":%s,\"leads\":%" PRIu32,
+                     index > 0 ? "," : "", node->row->node.value, node->is_up ? "true" : "false",
+                     node->leads);
+        json_number_or_null(stdout, "records_per_s", node->is_up, rates.records);
+        json_number_or_null(stdout, "bytes_in_per_s", node->is_up, rates.bytes_in);
+        json_number_or_null(stdout, "bytes_out_per_s", node->is_up, rates.bytes_out);
+        json_number_or_null(stdout, "append_ns_p50", rates.append_p50_ns > 0, rates.append_p50_ns);
+        json_number_or_null(stdout, "append_ns_p99", rates.append_p99_ns > 0, rates.append_p99_ns);
+        json_number_or_null(stdout, "flush_ns_p99", rates.flush_p99_ns > 0, rates.flush_p99_ns);
+        json_number_or_null(stdout, "cache_bytes", node->is_up, node->cache_bytes);
+        json_number_or_null(stdout, "cache_bytes_max", node->is_up, node->cache_bytes_max);
+        (void)printf("}");
     }
     const char *comma = "";
     (void)printf("],\"partitions\":[");
@@ -248,9 +253,11 @@ void top_print_json(const struct top *top)
         (void)printf("%s{", comma);
         comma = ",";
         json_field(false, "log", rates.partition->name);
-        (void)printf(",\"leader\":%" PRId32 ",\"records_per_s\":%" PRIu64 ",\"end\":%" PRId64
-                     ",\"lag\":%" PRId64 "}",
-                     rates.partition->leader.value, rates.records, rates.end, rates.max_lag);
+        (void)printf(",\"leader\":%" PRId32 ",\"end\":%" PRId64, rates.partition->leader.value,
+                     rates.end);
+        json_number_or_null(stdout, "records_per_s", rates.end >= 0, rates.records);
+        json_number_or_null(stdout, "lag", rates.max_lag >= 0, (uint64_t)rates.max_lag);
+        (void)printf("}");
     }
     (void)printf("]}\n");
 }

@@ -8,6 +8,9 @@
 #include "admin/describe.h"
 #include "cli/common/connect.h"
 
+/* Exit status when the cluster is not healthy. */
+enum { STATUS_PROBLEMS = 4 };
+
 /** Print the reassignments in progress among the @count partitions starting at @first. */
 void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count);
 

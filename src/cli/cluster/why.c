@@ -12,14 +12,12 @@
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 
-/* Exit status when problems are found. */
-enum { STATUS_PROBLEMS = 4 };
-
 /* -- Printing -- */
 
 static void finding_print(const struct finding *finding)
 {
-    format_wrapped(stdout, finding->what, 0, 0);
+    int column = printf("%s", finding->is_warning ? "Warning:" : "");
+    format_wrapped(stdout, finding->what, column, 0);
     if (finding->why[0] != '\0') {
         (void)printf("  ");
         format_wrapped(stdout, finding->why, 2, 2);
@@ -29,7 +27,7 @@ static void finding_print(const struct finding *finding)
     (void)printf("\n");
 }
 
-/* Print the summary for a diagnosis without findings. */
+/* Print the summary for a diagnosis without problems. */
 static void print_healthy(const struct diagnosis *diagnosis, const char *name)
 {
     const struct view *view = diagnosis->now;
@@ -59,10 +57,10 @@ static void print_healthy(const struct diagnosis *diagnosis, const char *name)
 static void print_append_stats(const struct append_latency *stats)
 {
     if (stats->appends == 0) {
-        (void)printf("The leaders handled no appends in the last second.\n");
+        (void)printf("The leaders handled no appends during the check.\n");
         return;
     }
-    (void)printf("The leaders handled %s in the last second (all topics).\n"
+    (void)printf("The leaders handled %s during the check (all topics).\n"
                  "Append latency: p50 %s, p99 %s; WAL fsync: p50 %s.\n",
                  plural(stats->appends, "append").text, format_duration(stats->p50_ns).text,
                  format_duration(stats->p99_ns).text, format_duration(stats->disk_ns).text);
@@ -80,7 +78,7 @@ static void why_text(const struct diagnosis *diagnosis,
     if (findings->omitted > 0) {
         (void)printf("And %" PRIu32 " more.\n\n", findings->omitted);
     }
-    if (findings->count == 0) {
+    if (findings->problem_count == 0) {
         print_healthy(diagnosis, name);
     }
     print_append_stats(&stats);
@@ -99,23 +97,18 @@ static int run_diagnosis(struct cli_session *reach,
     struct pyr_error error;
     struct findings *findings = calloc(1, sizeof *findings);
     ASSERT(findings != NULL);
-    enum pyr_err err = diagnosis_open(reach->client, &diagnosis, &error);
+    enum pyr_err err = diagnosis_open(reach->client, DIAGNOSIS_PAUSE_MS, &diagnosis, &error);
     if (err != PYR_OK) {
         free(findings);
         return args_fail(reach->command, &error);
     }
-    if (name) {
-        err = view_scope(diagnosis.now, name, &diagnosis.first, &diagnosis.count, &error);
-    }
-    if (err == PYR_OK) {
-        diagnose(&diagnosis, findings);
-    }
+    err = diagnose(reach->client, &diagnosis, name, findings, &error);
     if (err == PYR_OK && options->reach.is_json) {
         findings_put_json(stdout, findings, diagnosis_latency(&diagnosis));
     } else if (err == PYR_OK) {
         why_text(&diagnosis, findings, name);
     }
-    int status = findings->count > 0 ? STATUS_PROBLEMS : 0;
+    int status = findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
     diagnosis_close(reach->client, &diagnosis);
     free(findings);
     return err == PYR_OK ? status : args_fail(reach->command, &error);
@@ -126,8 +119,7 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
 {
     struct findings *findings = calloc(1, sizeof *findings);
     ASSERT(findings != NULL);
-    struct finding *finding = &findings->rows[findings->count++];
-    finding->kind = "not_formed";
+    struct finding *finding = finding_add(findings, "not_formed");
     (void)snprintf(finding->what, sizeof finding->what, "%s", error->message);
     (void)snprintf(finding->next, sizeof finding->next,
                    "Start every node in node.cluster_nodes. If all are running, check their logs "
@@ -167,9 +159,10 @@ static const struct args_option why_table[] = {
 
 static const char *const why_usage[] = {"pyralog why [TOPIC[-PARTITION]]", NULL};
 static const char *const why_about[] = {
-    "Diagnoses a topic, a partition or the whole cluster: missing leaders, stalled or",
-    "slow appends, and lagging replicas. Prints each problem with its cause and a",
-    "suggested action. It compares two snapshots taken a second apart.", NULL};
+    "Diagnoses a topic, a partition or the whole cluster: missing leaders, lagging",
+    "replicas, and requests or background work that keep failing. Prints each problem",
+    "with its cause and a suggested action. It watches the cluster for a second, or",
+    "for four if a problem may pass. Warnings do not change the exit status.", NULL};
 static const char *const why_examples[] = {"pyralog why", "pyralog why orders",
                                            "pyralog why --json orders-0", NULL};
 static const char *const why_statuses[] = {"0  no problems found",

@@ -86,6 +86,7 @@ static void op_begin(struct broker_shard *broker, struct op *op)
     op->since_ns = broker->now_ns;
     op->deadline_ns = UINT64_MAX;
     broker->service.running_count++;
+    list_push_back(&broker->service.running, &op->running_link);
 }
 
 /* Note that @op, or the request to cancel it, has returned to the shard that serves the client's
@@ -102,6 +103,7 @@ static void op_come_back(struct broker_shard *broker, struct op *op)
 void routing_return(struct broker_shard *broker, struct op *op)
 {
     broker->service.running_count--;
+    list_remove(&op->running_link);
     if (op->origin == broker) {
         op_come_back(broker, op);
     } else {
@@ -385,6 +387,7 @@ bool routing_open(struct broker_shard *broker)
 {
     size_t bytes = broker->node->dir->shards * sizeof(struct mail_queue);
 
+    list_init(&broker->service.running);
     broker->service.outboxes = io_alloc(broker->io, bytes, alignof(struct mail_queue));
     return broker->service.outboxes != NULL;
 }

@@ -273,6 +273,7 @@ void op_complete(struct broker_shard *broker, struct op *op, enum status status)
     op->message = op->message ? op->message : status_text(status);
     tracing_on_complete(broker, op);
     broker_count_op(broker, op);
+    health_on_op(broker, op);
     routing_return(broker, op);
 }
 

@@ -165,6 +165,7 @@ struct op {
 
     /* Private to the shard that runs the operation. */
     bool is_canceled;
+    struct list_node running_link;
     struct op_queue *queue; /* The queue in which the operation waits, or NULL. */
     struct op *next;
     struct op *previous;
@@ -211,7 +212,7 @@ bool service_is_overloaded(const struct broker_shard *broker);
 bool service_lacks_fetch_memory(const struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1344
+#define OP_BLOCK_BYTES 1360
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

@@ -123,6 +123,19 @@ static bool is_joining(const struct hosted_partition *hosted)
     return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
 }
 
+/* The cluster metadata does not say which nodes vote in the metadata log, so its replicas do. */
+static void put_voters(const struct consensus *consensus, struct strbuf *text)
+{
+    const struct quorum_half *half = &consensus->set.halves[0];
+
+    strbuf_format(text, ",\"learner\":%d,\"voters\":[", consensus->number == QUORUM_NO_MEMBER);
+    for (int32_t index = 0; index < half->voter_count; index++) {
+        strbuf_format(text, "%s%" PRId32, index > 0 ? "," : "",
+                      consensus->set.members[half->members[index]].node.value);
+    }
+    strbuf_put(text, "]");
+}
+
 static void put_partition(const struct hosted_partition *hosted, struct strbuf *text)
 {
     static const char *const roles[] = {"follower", "candidate", "leader", "stopped"};
@@ -147,6 +160,9 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     }
     if (partition->offset_end > 0) { /* The log has had a record or a control batch. */
         strbuf_put(text, ",\"written\":1");
+    }
+    if (hosted_is_metadata(hosted)) {
+        put_voters(consensus, text);
     }
     if (is_joining(hosted)) {
         strbuf_put(text, ",\"joins\":1");
@@ -260,6 +276,7 @@ void node_status_start(struct broker_shard *broker, struct op *op)
     } else if (broker->counters) {
         put_wal(broker, &text);
         put_requests(broker, &text);
+        health_put_json(broker, &text);
     }
     put_peers(broker, &text);
     put_partitions(broker, op->session, bucket, &text);

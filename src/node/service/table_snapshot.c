@@ -152,9 +152,12 @@ static void save_done(struct io_job *job)
         return;
     }
     if (save->table && save->error.code == PYR_OK) {
+        health_on_job(save->hosted->broker, &save->hosted->id, "table snapshot", NULL);
         save->table->snapshot_bytes = save->bytes;
         save->table->snapshot_version = save->position.offset;
     } else if (save->table && save->error.code != PYR_ERR_CLOSED) {
+        health_on_job(save->hosted->broker, &save->hosted->id, "table snapshot",
+                      save->error.message);
         broker_log(save->hosted->broker, "table_snapshot_failed",
                    "cannot save a snapshot of table '%s', so a restart will take longer: %s",
                    save->hosted->partition->name, save->error.message);

@@ -257,7 +257,9 @@ static void compaction_end(struct partition *partition, bool is_done)
         cleaner->report.errors++;
         cleaner->report.error = error;
         partition->compaction_failed_ms = clock_now_ms(partition);
+        shard_report_job(partition->shard, partition, "compaction", error.message);
     } else if (is_done) {
+        shard_report_job(partition->shard, partition, "compaction", NULL);
         partition->cleaned_to =
             report.offset_end > partition->cleaned_to ? report.offset_end : partition->cleaned_to;
         partition->tombstones_end = report.tombstones_end;

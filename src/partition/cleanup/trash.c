@@ -469,12 +469,16 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
     work->state = WORK_STATE_FREE;
     deleted->is_removing = false;
     if (work->as.clear.error == 0) {
+        shard_report_job(shard, NULL, "removing deleted logs", NULL);
         deleted_remove(shard, deleted);
         shard->progress++;
         return;
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     deleted->waited_ns = deleted_waited_ns(deleted, now_ns);
+    struct pyr_error error;
+    (void)err_set_errno(&error, work->as.clear.error, "cannot remove '%s'", work->as.clear.path);
+    shard_report_job(shard, NULL, "removing deleted logs", error.message);
     /* Retry the removal later; the next startup also retries it. */
     deleted->since_ns = now_ns + TRASH_RETRY_NS;
 }

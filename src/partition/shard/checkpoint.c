@@ -388,6 +388,7 @@ void shard_checkpoint_step(struct shard *shard)
         !wal_checkpoint_is_running(shard->wal)) {
         struct pyr_error error;
         enum pyr_err err = wal_checkpoint_result(shard->wal, &error);
+        shard_report_job(shard, NULL, "checkpoint", err == PYR_OK ? NULL : error.message);
         if (err != PYR_OK) {
             checkpoint_retry_later(shard);
         }

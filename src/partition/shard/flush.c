@@ -511,7 +511,10 @@ static void sync_apply(struct partition *partition, struct work *work)
 
 static void removal_apply(struct partition *partition, struct work *work)
 {
-    enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, NULL);
+    struct pyr_error error;
+    enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, &error);
+    shard_report_job(partition->shard, partition, "deleting old segments",
+                     err == PYR_OK ? NULL : error.message);
     if (err != PYR_OK) {
         /* The segment removal is retried when the log start advances or the log is reopened. */
         partition->has_removal = false;

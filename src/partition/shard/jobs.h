@@ -120,4 +120,12 @@ void work_start(struct work *work, struct io_loop *loop);
 /** Run the planned @work on the calling thread, for recovery and shutdown. Blocks. */
 void work_run_now(struct work *work);
 
+/** Tell the owner of @shard that @job, a string constant, has failed with the message @error, or
+ * has succeeded if that is NULL. Every job that is retried must report both. @partition may be
+ * NULL. */
+void shard_report_job(struct shard *shard,
+                      const struct partition *partition,
+                      const char *job,
+                      const char *error);
+
 #endif /* SHARD_JOBS_H */

@@ -359,3 +359,14 @@ enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
     }
     return PYR_OK;
 }
+
+void shard_report_job(struct shard *shard,
+                      const struct partition *partition,
+                      const char *job,
+                      const char *error)
+{
+    if (shard->options.on_job) {
+        shard->options.on_job(shard->options.on_job_ctx, partition ? &partition->id : NULL, job,
+                              error);
+    }
+}

@@ -56,6 +56,9 @@ struct shard_options {
     const struct segment_guard *map_guard; /* Optional: protects logs that use mmap. */
     bool accepts_clock_step; /* The operator has confirmed a jump of the wall clock. */
     bool without_direct;     /* Disable direct I/O, to test the fallback. */
+    /* Receives the results of background jobs; see shard_report_job(). May be NULL. */
+    void (*on_job)(void *ctx, const struct log_id *log, const char *job, const char *error);
+    void *on_job_ctx;
 };
 
 /* Compaction statistics of a shard since it was opened. */

@@ -113,12 +113,12 @@ static enum pyr_err get_why(struct http_request *request, struct pyr_error *rete
     if (!findings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings");
     }
-    enum pyr_err err = diagnosis_open(request->client->client, &diagnosis, reterr);
-    if (err == PYR_OK && topic) {
-        err = view_scope(diagnosis.now, topic, &diagnosis.first, &diagnosis.count, reterr);
+    enum pyr_err err =
+        diagnosis_open(request->client->client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr);
+    if (err == PYR_OK) {
+        err = diagnose(request->client->client, &diagnosis, topic, findings, reterr);
     }
     if (err == PYR_OK) {
-        diagnose(&diagnosis, findings);
         findings_put_json(request->out, findings, diagnosis_latency(&diagnosis));
     }
     diagnosis_close(request->client->client, &diagnosis);

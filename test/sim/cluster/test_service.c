@@ -3,7 +3,8 @@
  * Tests of the service layer on one node with three shards, through operations and through native
  * connections.
  *
- * Covers node/service/routing.c, node/service/fetch_result.c, protocol/native/session.c,
+ * Covers node/health.c,
+ * node/service/routing.c, node/service/fetch_result.c, protocol/native/session.c,
  * protocol/native/arguments.c and protocol/native/results.c. All other cluster tests use them too.
  */
 #include "base/time_units.h"
@@ -529,5 +530,116 @@ TEST(service, keeps_leading_while_followers_wait_for_their_disks)
             service_release(&produces[index].op);
         }
     }
+    cluster_sim_destroy(world.cluster);
+}
+
+/* -- Health (node/health.c) -- */
+
+static bool reports_problem(struct world *world, const char *words)
+{
+    static char json[1 << 16];
+    struct strbuf text = strbuf_of(json, sizeof json);
+    health_put_json(world->owner, &text);
+    return strstr(json, words) != NULL;
+}
+
+TEST(health, reports_a_stalled_write_until_it_completes)
+{
+    static uint8_t memory[BATCH_SPACE];
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){0});
+    const struct sim_fault slow = {.kind = SIM_WRITE,
+                                   .name = "wal",
+                                   .effect = SIM_SLOW,
+                                   .delay_ns = 8 * NS_PER_S};
+    struct produce_op produce = produce_of(batch_of(memory, 10, 1));
+    produce.op.timeout_ms = 30000;
+    cluster_sim_disk_fault(world.cluster, 0, &slow);
+
+    submit(&world, &world.session, &produce.op, OP_PRODUCE);
+
+    run_ms(&world, 3000);
+    CHECK(!reports_problem(&world, "produce"));
+    run_ms(&world, 3500);
+    CHECK(reports_problem(&world, "\"log\":\"orders-0\",\"error\":\"requests are waiting"));
+    run_ms(&world, 2000);
+    CHECK_INT(world.done_count, 1);
+    CHECK(!reports_problem(&world, "produce"));
+    service_release(&produce.op);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(health, ignores_long_polls_and_the_mistakes_of_clients)
+{
+    static uint8_t memory[BATCH_SPACE];
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){.nodes = 3});
+    struct fetch_op poll = fetch_of(0, 1000, 7000);
+    submit(&world, &world.session, &poll.op, OP_FETCH);
+    run_ms(&world, 6900);
+    CHECK(reports_problem(&world, "\"problems\":[]"));
+    run_ms(&world, 1000);
+    service_release(&poll.op);
+
+    for (int round = 0; round < 10; round++) {
+        struct produce_op impatient = produce_of(batch_of(memory, 10, 1));
+        struct produce_op corrupt = impatient;
+        struct fetch_op fetch = fetch_of(1000, 1000, 0);
+        struct table_read_op read = {.op.timeout_ms = 1000};
+        impatient.op.timeout_ms = 0;
+        CHECK_INT(perform(&world, &impatient.op, OP_PRODUCE), STATUS_TIMEOUT);
+        memory[corrupt.batch.count - 2] ^= 1;
+        CHECK_INT(perform(&world, &corrupt.op, OP_PRODUCE), STATUS_CORRUPT_BATCH);
+        CHECK_INT(perform(&world, &fetch.op, OP_FETCH), STATUS_OFFSET_OUT_OF_RANGE);
+        CHECK(perform(&world, &read.op, OP_TABLE_READ) != STATUS_OK);
+        service_release(&impatient.op);
+        service_release(&corrupt.op);
+        service_release(&fetch.op);
+        service_release(&read.op);
+        run_ms(&world, 500);
+    }
+
+    CHECK(reports_problem(&world, "\"problems\":[]"));
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(health, reports_an_unforeseen_error_while_it_is_logged_repeatedly)
+{
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){0});
+
+    for (int attempt = 0; attempt < 3; attempt++) {
+        CHECK_INT(health_problem_count(world.owner, false), 0);
+        broker_log(world.owner, "upload_failed", "attempt %d", attempt);
+        broker_log(world.owner, "upload_started", "not a failure");
+        run_ms(&world, 2000);
+    }
+
+    CHECK_INT(health_problem_count(world.owner, false), 1);
+    CHECK(reports_problem(&world, "attempt 2"));
+    run_ms(&world, 8000);
+    CHECK_INT(health_problem_count(world.owner, false), 0);
+    cluster_sim_destroy(world.cluster);
+}
+
+TEST(health, reports_a_job_that_keeps_failing_until_it_succeeds)
+{
+    struct world world;
+    world_begin(&world, (struct cluster_sim_options){.grace_ns = NS_PER_S});
+    const struct sim_fault fault = {.kind = SIM_REMOVE,
+                                    .name = ASK_TOPIC,
+                                    .times = UINT64_MAX,
+                                    .effect = SIM_FAIL};
+    append(&world, 10, 1);
+    run_ms(&world, 3000);
+    cluster_sim_disk_fault(world.cluster, 0, &fault);
+
+    CHECK_INT(ask_delete_or_restore(world.cluster, 1, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
+
+    run_ms(&world, 150000);
+    CHECK(reports_problem(&world, "cannot remove"));
+    cluster_sim_disk_fault(world.cluster, 0, NULL);
+    run_ms(&world, 62000);
+    CHECK(reports_problem(&world, "\"problems\":[]"));
     cluster_sim_destroy(world.cluster);
 }

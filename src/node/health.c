@@ -1,0 +1,269 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/health.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/time_units.h"
+#include "node/service/table_host.h"
+
+#define PROBLEM_NS   (3 * NS_PER_S)    /* A series this long is a problem. A failover is shorter. */
+#define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
+#define RECOVERED_NS (2 * NS_PER_S)    /* The same, if there is also a sign of recovery. */
+#define JOB_RETRY_NS (3600 * NS_PER_S) /* How long to remember the first failure of a job. */
+#define PATIENCE_NS  (250 * NS_PER_MS) /* A client that waits less causes its own timeouts. */
+
+/* A check examines only this many of the oldest operations. */
+enum { CHECKED_OPS_MAX = 16384 };
+
+static const struct log_id no_log;
+
+/* -- Series of failures -- */
+
+static bool is_problem(const struct failure_series *series)
+{
+    return series->last_ns - series->first_ns >= PROBLEM_NS;
+}
+
+static bool is_of_requests(const struct failure_series *series)
+{
+    return series->kind == FAILURE_STALL || series->kind == FAILURE_REFUSAL;
+}
+
+static struct failure_series *series_find(struct health *health,
+                                          const struct log_id *log,
+                                          const char *activity)
+{
+    for (uint32_t index = 0; index < health->count; index++) {
+        struct failure_series *series = &health->series[index];
+        if (log_id_equal(&series->log, log) && strcmp(series->activity, activity) == 0) {
+            return series;
+        }
+    }
+    return NULL;
+}
+
+static void record_failure(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity,
+                           enum failure_kind kind,
+                           const char *error)
+{
+    struct health *health = &broker->health;
+    struct failure_series *series = series_find(health, log, activity);
+    uint64_t retry_ns = series ? 3 * (broker->now_ns - series->last_ns) : JOB_RETRY_NS;
+
+    if (!series && health->count == HEALTH_SERIES_MAX) {
+        return; /* The other series soon either end or become problems. */
+    }
+    if (!series) {
+        series = &health->series[health->count++];
+        *series = (struct failure_series){*log, activity, .first_ns = broker->now_ns};
+    }
+    series->kind = kind;
+    series->last_ns = broker->now_ns;
+    series->expiry_ns =
+        broker->now_ns + (kind == FAILURE_JOB && retry_ns > QUIET_NS ? retry_ns : QUIET_NS);
+    string_copy(string_bytes(error), series->error, sizeof series->error);
+}
+
+static void record_success(struct broker_shard *broker,
+                           const struct log_id *log,
+                           const char *activity)
+{
+    struct failure_series *series = series_find(&broker->health, log, activity);
+
+    if (series &&
+        (series->kind != FAILURE_REFUSAL || broker->now_ns >= series->last_ns + RECOVERED_NS)) {
+        *series = broker->health.series[--broker->health.count];
+    }
+}
+
+static bool has_ended(struct broker_shard *broker, const struct failure_series *series)
+{
+    const struct hosted_partition *hosted = hosted_find(broker, &series->log);
+    uint64_t quiet_ns = broker->now_ns - series->last_ns;
+
+    if (!hosted && !log_id_equal(&series->log, &no_log)) {
+        return true;
+    }
+    if (hosted && is_of_requests(series) && hosted->last_leader > 0 &&
+        hosted->leader_ns >= series->last_ns) {
+        return quiet_ns >= RECOVERED_NS; /* The clients have moved on to a new leader. */
+    }
+    if (broker->health.count > HEALTH_SERIES_MAX / 2 && !is_problem(series)) {
+        return quiet_ns >= QUIET_NS; /* Jobs that have failed once must not fill the table. */
+    }
+    return broker->now_ns >= series->expiry_ns;
+}
+
+/* -- Requests -- */
+
+static const struct log_id *log_of(const struct op *op)
+{
+    return op_rules_of(op)->start_on ? &op->log : &no_log;
+}
+
+/* Return whether @op can wait, or be told to retry, although the server works. */
+static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
+{
+    const struct op_rules *rule = op_rules_of(op);
+    const struct hosted_partition *hosted = hosted_find(broker, log_of(op));
+
+    if (hosted && op_is_table_read(op)) {
+        int64_t version_min = ((const struct table_read_op *)op)->args.query.version_min;
+        return !hosted->table || !hosted->table->settings.is_enabled ||
+               version_min > partition_record_bounds(hosted->partition).committed;
+    }
+    /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
+    return (rule->start_on && !hosted) || op->kind == OP_LOGIN || rule->operation == ACL_ALTER ||
+           op->status == STATUS_NOT_A_TABLE;
+}
+
+/* Return whether a client that this node rejects as "not the leader" has nowhere else to go. */
+static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
+{
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), log_of(op));
+    if (!partition || op->status != STATUS_NOT_LEADER) {
+        return false;
+    }
+    struct node_id leader = view_leader(partition).node;
+    return leader.value == 0 || node_id_equal(leader, broker->node->self.node);
+}
+
+void health_on_op(struct broker_shard *broker, const struct op *op)
+{
+    bool is_stall = false;
+    bool is_refusal = false;
+
+    switch ((int)status_error(op->status)) {
+    case PYR_OK:
+        record_success(broker, log_of(op), op_rules_of(op)->name);
+        return;
+    case PYR_ERR_TIMEOUT:
+        is_stall = broker->now_ns >= op->since_ns + PATIENCE_NS;
+        break;
+    case PYR_ERR_NOT_LEADER:
+        is_stall = lacks_other_leader(broker, op);
+        break;
+    case PYR_ERR_BUSY:
+        is_refusal = op->status == STATUS_OFFSETS_FULL || op->status == STATUS_NOT_ENOUGH_REPLICAS;
+        is_stall = true;
+        break;
+    case PYR_ERR_CORRUPT:
+    case PYR_ERR_IO:
+    case PYR_ERR_DISK_FULL:
+    case PYR_ERR_FAILED:
+    case PYR_ERR_NO_MEMORY:
+        is_refusal = op->status != STATUS_CORRUPT_BATCH;
+        break;
+    default: /* The other codes say what is wrong with the request. */
+        is_refusal = op->status == STATUS_TABLE_FULL;
+        break;
+    }
+    if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
+        record_failure(broker, log_of(op), op_rules_of(op)->name,
+                       is_refusal ? FAILURE_REFUSAL : FAILURE_STALL, op->message);
+    }
+}
+
+static void find_stalled_ops(struct broker_shard *broker)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &broker->service.running) {
+        const struct op *op = container_of(link, struct op, running_link);
+        const struct op_rules *rule = op_rules_of(op);
+        bool may_use_timeout = rule->is_audited || rule->is_long_poll;
+        uint64_t due_ns = may_use_timeout ? op_timeout_ns(op) : op->since_ns;
+        if (++count > CHECKED_OPS_MAX || op->since_ns + NS_PER_S > broker->now_ns) {
+            return;
+        }
+        if (due_ns + NS_PER_S <= broker->now_ns && op->kind != OP_GROUP_JOIN &&
+            op->kind != OP_GROUP_SYNC && !is_delay_expected(broker, op)) {
+            record_failure(broker, log_of(op), rule->name, FAILURE_STALL,
+                           "requests are waiting, and none completes");
+        }
+    }
+}
+
+/* -- Background work -- */
+
+void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error)
+{
+    if (error) {
+        record_failure(ctx, log ? log : &no_log, job, FAILURE_JOB, error);
+    } else {
+        record_success(ctx, log ? log : &no_log, job);
+    }
+}
+
+void health_on_event(struct broker_shard *broker, const char *event, const char *text)
+{
+    const char *suffix = strrchr(event, '_');
+
+    if (suffix && (strcmp(suffix, "_error") == 0 || strcmp(suffix, "_failed") == 0 ||
+                   strcmp(suffix, "_unreadable") == 0 || strcmp(suffix, "_stalled") == 0)) {
+        record_failure(broker, &no_log, event, FAILURE_EVENT, text);
+    }
+}
+
+void health_step(struct broker_shard *broker)
+{
+    struct health *health = &broker->health;
+
+    if (broker->now_ns < health->check_ns) {
+        return;
+    }
+    health->check_ns = broker->now_ns + NS_PER_S;
+    for (uint32_t index = health->count; index > 0; index--) {
+        if (has_ended(broker, &health->series[index - 1])) {
+            health->series[index - 1] = health->series[--health->count];
+        }
+    }
+    find_stalled_ops(broker);
+    /* Without current metadata, the Kafka front end rejects requests before they are operations. */
+    const struct metadata_view *view = service_metadata(broker);
+    bool is_stale = broker->manager && view->controller.value != 0 && !view->is_current;
+    const char *reason = view->not_ready ? view->not_ready : "the node is behind the controller";
+    health_on_job(broker, NULL, "loading the cluster metadata", is_stale ? reason : NULL);
+}
+
+/* -- Reporting -- */
+
+uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests)
+{
+    uint32_t count = 0;
+
+    for (uint32_t index = 0; index < broker->health.count; index++) {
+        const struct failure_series *series = &broker->health.series[index];
+        count += is_problem(series) && is_of_requests(series) == of_requests;
+    }
+    return count;
+}
+
+void health_put_json(struct broker_shard *broker, struct strbuf *text)
+{
+    const char *comma = "";
+
+    strbuf_format(text, ",\"omits_problems\":%s,\"problems\":[",
+                  broker->health.count == HEALTH_SERIES_MAX ? "true" : "false");
+    for (uint32_t index = 0; index < broker->health.count; index++) {
+        const struct failure_series *series = &broker->health.series[index];
+        const struct hosted_partition *hosted = hosted_find(broker, &series->log);
+        if (!is_problem(series) || has_ended(broker, series)) {
+            continue;
+        }
+        strbuf_format(text,
+                      "%s{\"activity\":\"%s\",\"is_request\":%s,\"ms\":%" PRIu64 ",\"log\":", comma,
+                      series->activity, is_of_requests(series) ? "true" : "false",
+                      (series->last_ns - series->first_ns) / NS_PER_MS);
+        strbuf_put_json_string(text, string_bytes(hosted ? hosted->partition->name : ""));
+        strbuf_put(text, ",\"error\":");
+        strbuf_put_json_string(text, string_bytes(series->error));
+        strbuf_put(text, "}");
+        comma = ",";
+    }
+    strbuf_put(text, "]");
+}

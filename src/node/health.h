@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Detects that a shard keeps failing at something, whatever the cause.
+ *
+ * The shard tracks a series of failures for each pair of partition and activity, such as "produce"
+ * or "compaction". A series that has lasted three seconds is a problem, which the node's status
+ * lists with the text of its last error. A series ends with a success, or when the failures stop.
+ *
+ * Failures come from three places that know nothing about causes: operations that fail or stall
+ * through the server's fault, the results of background jobs, and logged events whose name ends in
+ * "_error", "_failed", "_unreadable" or "_stalled".
+ *
+ * Threads: the shard's thread. Memory: fixed, so that a lack of memory can be reported too.
+ */
+#ifndef NODE_HEALTH_H
+#define NODE_HEALTH_H
+
+#include "base/strbuf.h"
+#include "node/service/service.h"
+
+enum { HEALTH_SERIES_MAX = 64 };
+
+enum failure_kind {
+    FAILURE_STALL,   /* A request waits or must be retried. Any success shows progress. */
+    FAILURE_REFUSAL, /* A request fails, although others may succeed, such as smaller writes. */
+    FAILURE_EVENT,   /* Background work fails, and nothing will report its success. */
+    FAILURE_JOB,     /* A background job fails. Its next attempt may be minutes away. */
+};
+
+struct failure_series {
+    struct log_id log;    /* All zeros if the activity concerns no partition. */
+    const char *activity; /* A string constant. */
+    enum failure_kind kind;
+    uint64_t first_ns;
+    uint64_t last_ns;
+    uint64_t expiry_ns;
+    char error[PYR_ERROR_MESSAGE_MAX];
+};
+
+struct health {
+    uint32_t count;
+    uint64_t check_ns; /* When to look for stalled operations next. */
+    struct failure_series series[HEALTH_SERIES_MAX];
+};
+
+/** Record the result of the completed @op. */
+void health_on_op(struct broker_shard *broker, const struct op *op);
+
+/** Record that the background @job, a string constant, has failed with the message @error, or has
+ * succeeded if that is NULL. @ctx is the struct broker_shard. @log may be NULL. */
+void health_on_job(void *ctx, const struct log_id *log, const char *job, const char *error);
+
+/** Record that @event, a string constant, was logged with @text. */
+void health_on_event(struct broker_shard *broker, const char *event, const char *text);
+
+/** Once a second, look for stalled operations, and forget the failures that have stopped. */
+void health_step(struct broker_shard *broker);
+
+/** Return the number of problems with requests if @of_requests, or else with background work. */
+uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests);
+
+/** Append the problems to the JSON object in @text, after a comma. */
+void health_put_json(struct broker_shard *broker, struct strbuf *text);
+
+#endif /* NODE_HEALTH_H */
