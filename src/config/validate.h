@@ -32,6 +32,11 @@ void config_report_invalid(const struct config_target *target,
                            const char *what,
                            struct config_problems *problems);
 
+/** Return the default Kafka port of a node with @client_port. The first ten nodes of a machine get
+ * 9092, 9102 and so on. That series then reaches the client ports, so any other node gets the port
+ * after its HTTP port. */
+int64_t config_kafka_port(int64_t client_port);
+
 /** Return whether @node listens for Kafka clients. */
 bool config_has_kafka(const struct config_node *node);
 

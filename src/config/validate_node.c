@@ -13,6 +13,15 @@
 #include "config/nodes.h"
 #include "config/validate.h"
 
+int64_t config_kafka_port(int64_t client_port)
+{
+    int64_t shift = client_port - PORT_CLIENTS;
+    if (shift >= 0 && PORT_KAFKA + shift < PORT_CLIENTS) {
+        return PORT_KAFKA + shift;
+    }
+    return PORT_HTTP + shift + 1;
+}
+
 /* Write the default address of node @id in a single-machine cluster, given the base @port. */
 static void set_default_address(char *address, int64_t port, int64_t id)
 {
@@ -46,7 +55,8 @@ static void fill_addresses(struct config_node *node)
         set_default_address(node->client_address, PORT_CLIENTS, place);
     }
     if (node->kafka_address[0] == '\0') {
-        set_default_address(node->kafka_address, PORT_KAFKA, place);
+        int64_t port = config_kafka_port(PORT_CLIENTS + PORT_STEP * (place - 1));
+        set_default_address(node->kafka_address, port, 1);
     }
     if (node->http_address[0] == '\0') {
         set_default_address(node->http_address, PORT_HTTP, place);

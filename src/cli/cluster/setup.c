@@ -60,9 +60,9 @@ size_t setup_place(const struct setup *setup, size_t index)
 
 static int64_t port_of(const struct setup *setup, size_t index, enum setup_port port)
 {
+    int64_t first = setup->port + PORT_STEP * (int64_t)setup_place(setup, index);
     bool is_usual = port == SETUP_PORT_KAFKA && setup->port == PORT_CLIENTS;
-    return (is_usual ? PORT_KAFKA : setup->port + port) +
-           PORT_STEP * (int64_t)setup_place(setup, index);
+    return is_usual ? config_kafka_port(first) : first + port;
 }
 
 struct setup_text setup_address(const struct setup *setup, size_t index, enum setup_port port)

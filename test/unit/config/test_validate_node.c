@@ -2,6 +2,9 @@
 /*
  * Tests validation of a node's listeners and peers (config/validate_node.c).
  */
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "config/config_case.h"
 #include "config/validate.h"
 #include "lib/case.h"
@@ -44,6 +47,25 @@ TEST(config_validate_node, assigns_distinct_ports_on_one_machine)
     CHECK_TEXT(node->client_address, "127.0.0.1:9212");
     CHECK_TEXT(node->http_address, "127.0.0.1:9214");
     CHECK_TEXT(node->kafka_address, "127.0.0.1:9112");
+}
+
+TEST(config_validate_node, never_assigns_a_port_twice)
+{
+    static bool is_taken[UINT16_MAX];
+    char text[80];
+
+    for (int id = 1; id <= CONFIG_NODES_MAX; id++) {
+        (void)snprintf(text, sizeof text, "{\"node\": {\"node_id\": %d, \"cluster_nodes\": [%d]}}",
+                       id, id);
+        const struct config_node *node = parse_and_validate(text);
+        const char *all[] = {node->peer_address, node->client_address, node->http_address,
+                             node->kafka_address};
+        for (size_t index = 0; index < sizeof all / sizeof *all; index++) {
+            long port = strtol(all[index] + strlen("127.0.0.1:"), NULL, 10);
+            CHECK(!is_taken[port]);
+            is_taken[port] = true;
+        }
+    }
 }
 
 /* The listen address defaults to the one in cluster_nodes, but may differ, as behind NAT. */
