@@ -54,6 +54,7 @@ static const struct args_command *const commands[] = {
     &cluster_transfer_command,
     &cluster_elect_command,
     &cluster_add_command,
+    &cluster_set_address_command,
     &cluster_rebalance_command,
     &cluster_remove_command,
     &backup_create_command,
@@ -206,7 +207,7 @@ void commands_help(const char *noun, FILE *out)
         bool has_word = command_word(commands_at(index), 0, first);
         ASSERT(has_word);
         if (!noun || strcmp(first, noun) == 0) {
-            (void)fprintf(out, "  %-17s  %s\n", commands_at(index)->words + PROGRAM_BYTES,
+            (void)fprintf(out, "  %-19s  %s\n", commands_at(index)->words + PROGRAM_BYTES,
                           commands_at(index)->summary);
         }
     }

@@ -48,6 +48,7 @@ extern const struct args_command cluster_check_command;
 extern const struct args_command cluster_transfer_command;
 extern const struct args_command cluster_elect_command;
 extern const struct args_command cluster_add_command;
+extern const struct args_command cluster_set_address_command;
 extern const struct args_command cluster_rebalance_command;
 extern const struct args_command cluster_remove_command;
 extern const struct args_command backup_create_command;

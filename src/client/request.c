@@ -534,10 +534,14 @@ enum pyr_err client_call_start(struct client *client,
                        CLIENT_CALLS_MAX);
     }
     /* A request is encoded before its node is known, so it uses the oldest version that has all its
-     * fields. Only topic settings have grown. */
+     * fields. */
     bool has_settings = message->kind == WIRE_METADATA || message->kind == WIRE_TOPIC_CREATE ||
                         message->kind == WIRE_TOPIC_ALTER;
     message->version = has_settings ? WIRE_VERSION_TOPIC_SETTINGS : WIRE_VERSION_MIN;
+    if ((message->kind == WIRE_NODE_ADD && message->as.node_add.is_existing) ||
+        (message->kind == WIRE_PARTITION_MOVE && message->as.partition_move.bytes_per_s > 0)) {
+        message->version = WIRE_VERSION_CLUSTER_OPS;
+    }
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;

@@ -176,7 +176,7 @@ struct config {
 
     /* Set by validation (config/validate.h). */
     bool has_node_list; /* node.cluster_nodes was given, and is not empty. */
-    /* The replication factor and the quorums were not given, and should rise if nodes are added. */
+    /* The replication factor and the quorums were not given, and follow the size of the cluster. */
     bool has_growing_quorums;
 };
 

@@ -84,9 +84,8 @@ static void validate_quorums(struct config_target *target, struct config_problem
     struct config *config = target->values;
     struct config_topic *topic = &config->topic;
     size_t nodes = config->node.cluster_nodes.count;
-    config->has_growing_quorums = nodes < REPLICATION_FACTOR_DEFAULT &&
-                                  topic->replication_factor == 0 && topic->write_quorum == 0 &&
-                                  topic->read_quorum == 0;
+    config->has_growing_quorums =
+        topic->replication_factor == 0 && topic->write_quorum == 0 && topic->read_quorum == 0;
     if (topic->replication_factor == 0) {
         if (config_is_rejected(target, "node.cluster_nodes")) {
             config_mark_rejected(target, bytes_of_text("replication.quorum.replication_factor"));

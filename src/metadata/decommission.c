@@ -29,7 +29,9 @@ static enum pyr_err check_replication_factors(const struct metadata_image *meta,
     struct cluster_topic topic = {0};
 
     while (metadata_image_next_topic(meta, &topic)) {
-        if ((uint32_t)topic.rules.voter_count > count) {
+        /* An internal topic shrinks with the cluster; see cluster_replicate_internal_topic(). */
+        if ((uint32_t)topic.rules.voter_count > count &&
+            !cluster_topic_is_internal(bytes_of_text(topic.name))) {
             return err_set(reterr, PYR_ERR_CONDITION, "%s would remain, but topic '%s' needs %s",
                            plural(count, "node").text, topic.name,
                            plural((uint64_t)topic.rules.voter_count, "replica").text);
@@ -230,7 +232,28 @@ static int32_t choose_replica_to_remove(const struct controller_ctx *ctx,
     for (int32_t index = 0; ctx->is_unresponsive && index < partition->replica_count; index++) {
         position = ctx->is_unresponsive[partition->replicas[index].node.value] ? index : position;
     }
+    for (int32_t index = 0; index < partition->replica_count; index++) {
+        struct cluster_node node;
+        if (!metadata_image_node(ctx->meta, partition->replicas[index].node, &node)) {
+            return index;
+        }
+        position = node.is_decommissioning ? index : position;
+    }
     return position;
+}
+
+/* Return how many of the @count @replicas are on nodes that were removed from the cluster. */
+static int32_t count_lost(const struct metadata_image *meta,
+                          const struct replica_id *replicas,
+                          int32_t count)
+{
+    struct cluster_node node;
+    int32_t lost = 0;
+
+    for (int32_t index = 0; index < count; index++) {
+        lost += !metadata_image_node(meta, replicas[index].node, &node);
+    }
+    return lost;
 }
 
 static enum pyr_err partition_resize(struct drain *drain,
@@ -243,7 +266,8 @@ static enum pyr_err partition_resize(struct drain *drain,
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     ASSERT(count >= 1);
 
-    while (next.replica_count > count) {
+    while (next.replica_count > count ||
+           count_lost(drain->ctx->meta, next.replicas, next.replica_count) > 0) {
         int32_t position = choose_replica_to_remove(drain->ctx, &next);
         next.replica_count--;
         memmove(&next.replicas[position], &next.replicas[position + 1],
@@ -277,6 +301,41 @@ enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx 
     while (err == PYR_OK && metadata_image_next_partition(ctx->meta, &record.as.partition) &&
            record.as.partition.replica_count != topic->rules.voter_count) {
         err = partition_resize(&drain, &record.as.partition, topic->rules.voter_count, reterr);
+        if (err == PYR_OK) {
+            err = controller_result_add(result, &record, reterr);
+        }
+    }
+    return err;
+}
+
+enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ctx,
+                                                 const struct cluster_topic *topic,
+                                                 struct controller_result *result,
+                                                 struct pyr_error *reterr)
+{
+    const struct quorum_rules *rules = &topic->rules;
+    struct drain drain = {.ctx = ctx};
+    struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
+                                     .as.partition = {.topic = topic->id, .number = -1}};
+    struct cluster_partition *partition = &record.as.partition;
+    enum pyr_err err = PYR_OK;
+
+    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, partition)) {
+        int32_t left = rules->voter_count -
+                       count_lost(ctx->meta, partition->replicas, partition->replica_count);
+        if (cluster_partition_is_reassigning(partition)) { /* Outgoing replicas may still vote. */
+            left -= count_lost(ctx->meta, partition->removed, partition->removed_count);
+        }
+        if (left == rules->voter_count) {
+            continue;
+        }
+        if (left < rules->write_quorum || left < quorum_election(rules)) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "partition %" PRId32 " has no quorum without the nodes that were "
+                           "removed from the cluster; use a backup instead",
+                           partition->number);
+        }
+        err = partition_resize(&drain, partition, rules->voter_count, reterr);
         if (err == PYR_OK) {
             err = controller_result_add(result, &record, reterr);
         }

@@ -7,14 +7,14 @@
  * The state is stored in the node's metadata record, so a new controller continues where the
  * previous one stopped. The controller chooses a replacement node for each partition and limits the
  * number of concurrent reassignments, since each copies a whole log. It skips partitions without a
- * quorum, and those of deleted topics, which have no leader and will be removed anyway.
+ * quorum, and those of deleted topics, which have no leader and do not delay the removal.
  *
  * A replacement must be responding, must not be decommissioning, and must not already host the
  * partition. Among those nodes, the controller prefers racks with the fewest other replicas of the
  * partition, then the node with the fewest replicas.
  *
  * Invariants:
- *   DRN-1  A node cannot be decommissioned if fewer nodes would remain than some topic's
+ *   DRN-1  A node cannot be decommissioned if fewer nodes would remain than some user topic's
  *          replication factor.
  *
  * Threads: the controller's thread. Pure functions.
@@ -48,8 +48,9 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
 
 /**
  * Add to @result the reassignments that bring the partitions of @topic to its replication factor.
- * New replicas are placed by the rules at the top of this file. Replicas on unresponsive nodes are
- * removed first, then those at the end of the partition's replica list.
+ * New replicas are placed by the rules at the top of this file. Replicas on decommissioning nodes
+ * are removed first, then those on unresponsive nodes, then those at the end of the partition's
+ * replica list.
  *
  * PYR_ERR_INVALID: not enough nodes. PYR_ERR_BUSY: a partition already has too many replicas being
  * removed.
@@ -58,5 +59,13 @@ MUST_CHECK enum pyr_err cluster_topic_apply_replication_factor(const struct cont
                                                                const struct cluster_topic *topic,
                                                                struct controller_result *result,
                                                                struct pyr_error *reterr);
+
+/** Add to @result the reassignments that replace the replicas of @topic on nodes that were removed
+ * while the topic was deleted. PYR_ERR_CONDITION: a partition has lost its quorum. Other errors are
+ * those of cluster_topic_apply_replication_factor(). */
+MUST_CHECK enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ctx,
+                                                            const struct cluster_topic *topic,
+                                                            struct controller_result *result,
+                                                            struct pyr_error *reterr);
 
 #endif /* METADATA_DECOMMISSION_H */

@@ -145,9 +145,10 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_INVALID,
                        "node %" PRId32 ": an address or the rack name is too long", node->id.value);
     }
-    struct cluster_node known;
+    struct cluster_node known = {0};
     bool is_found = metadata_image_node(ctx->meta, node->id, &known);
-    if (is_found && !storage_id_equal(&known.storage, &node->storage)) {
+    /* A new node may have the id of a removed one, which deleted topics still refer to. */
+    if (!storage_id_equal(&known.storage, &node->storage)) {
         enum pyr_err err = reassign_to_new_disk(ctx, node, &known.storage, ret_result, reterr);
         if (err != PYR_OK || ret_result->batch.count > 0) {
             return err;

@@ -4,11 +4,17 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "metadata/decommission.h"
 #include "metadata/placement.h"
-#include "metadata/reassignment.h"
+
+static bool is_down(const struct controller_ctx *ctx, struct node_id node)
+{
+    return ctx->is_unresponsive && ctx->is_unresponsive[node.value];
+}
 
 /* Create the object that chooses nodes for new partitions of @replica_count replicas each. It is
- * loaded with the current nodes and the replica sets of the existing partitions. */
+ * loaded with the current nodes and the replica sets of the existing partitions. Nodes that are
+ * down are used only to make up the number of replicas. */
 static enum pyr_err make_placement(const struct controller_ctx *ctx,
                                    int32_t replica_count,
                                    struct placement **ret_placement,
@@ -21,11 +27,18 @@ static enum pyr_err make_placement(const struct controller_ctx *ctx,
         return err;
     }
     struct cluster_node node = {0};
+    int32_t missing = replica_count;
     while (metadata_image_next_node(ctx->meta, &node)) {
-        if (!node.is_decommissioning && (!ctx->is_excluded || !ctx->is_excluded[node.id.value])) {
-            placement_add_node(placement, node.id, node.rack,
-                               metadata_image_node_load(ctx->meta, node.id));
+        missing -= !node.is_decommissioning && !is_down(ctx, node.id);
+    }
+    node = (struct cluster_node){0};
+    while (metadata_image_next_node(ctx->meta, &node)) {
+        if (node.is_decommissioning || (is_down(ctx, node.id) && missing <= 0)) {
+            continue;
         }
+        missing -= is_down(ctx, node.id);
+        placement_add_node(placement, node.id, node.rack,
+                           metadata_image_node_load(ctx->meta, node.id));
     }
     struct cluster_copyset copyset = {0};
     while (metadata_image_next_copyset(ctx->meta, &copyset)) {
@@ -106,6 +119,19 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
     return err;
 }
 
+/* Move the replicas of @partition that are on live nodes to the front. */
+static void put_live_replicas_first(const struct controller_ctx *ctx,
+                                    struct cluster_partition *partition)
+{
+    for (int32_t index = 0, live = 0; index < partition->replica_count; index++) {
+        const struct replica_id replica = partition->replicas[index];
+        if (!is_down(ctx, replica.node)) {
+            partition->replicas[index] = partition->replicas[live];
+            partition->replicas[live++] = replica;
+        }
+    }
+}
+
 /* A replica derives its first membership configuration from the replication factor that @topic was
  * created with. So if the factor has changed since, create the new @partition with the original
  * factor and reassign it to the current one. Each of the two replica sets takes as many nodes as it
@@ -119,7 +145,7 @@ static enum pyr_err apply_initial_replication_factor(const struct controller_ctx
     int32_t count = topic->rules.voter_count;
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     ASSERT(partition->replica_count >= count);
-    if (first_count == 0 || first_count == count) {
+    if (first_count == 0 || first_count == count || first_count > partition->replica_count) {
         return PYR_OK;
     }
     for (int32_t position = 0; position < count; position++) {
@@ -145,6 +171,9 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
     struct placement *placement = NULL;
     ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
     enum pyr_err err = PYR_OK;
+    if ((uint32_t)most > cluster_active_node_count(ctx->meta) && !ctx->has_old_nodes) {
+        most = count;
+    }
     if (assignment->partition_count > 0) {
         err = check_assignment(ctx, topic, topic->partition_count - first, assignment, reterr);
     }
@@ -157,6 +186,9 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
             .as.partition = {.topic = topic->id, .number = number, .replica_count = most}};
         err = choose_replicas(ctx, placement, assignment, (uint32_t)(number - first),
                               &record.as.partition, reterr);
+        if (first_count > 0 && first_count != count && assignment->partition_count == 0) {
+            put_live_replicas_first(ctx, &record.as.partition);
+        }
         if (err == PYR_OK) {
             err = apply_initial_replication_factor(ctx, topic, &record.as.partition, reterr);
         }

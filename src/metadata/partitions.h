@@ -6,7 +6,9 @@
  * that its topic was created with. The reason is that a new replica has no membership configuration
  * in its log yet, and falls back on those original values. If the topic's replication factor has
  * changed since, the metadata record that creates a partition also starts a reassignment, which
- * adds or removes replicas to reach the current factor.
+ * adds or removes replicas to reach the current factor. The exception is a cluster that has shrunk
+ * below the original factor. There, a partition starts with the current factor and majority
+ * quorums.
  *
  * Threads: the controller's thread.   Memory: records go into the caller's controller_result.
  */

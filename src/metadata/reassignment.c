@@ -122,6 +122,7 @@ enum pyr_err cluster_partition_assign(const struct metadata_image *meta,
                        "reassignment to finish");
     }
     after.reassignments++;
+    after.rate_code = 0;
     after.is_reassignment_done = false;
     *partition = after;
     return PYR_OK;
@@ -160,6 +161,16 @@ enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *c
     return PYR_OK;
 }
 
+/* Return the code of the highest rate up to @bytes_per_s, or that of the lowest rate. */
+static uint8_t encode_rate(uint64_t bytes_per_s)
+{
+    uint8_t code = UINT8_MAX;
+    while (code > 2 && cluster_copy_rate(code) > bytes_per_s) {
+        code--;
+    }
+    return bytes_per_s > 0 ? code : 0;
+}
+
 static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
                                       const struct cluster_topic *topic,
                                       struct cluster_partition *partition,
@@ -179,7 +190,9 @@ static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
     struct controller_result result;
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     result.topic = *topic;
+    partition->rate_code = encode_rate(move->bytes_per_s);
     if (before.reassignments != partition->reassignments ||
+        before.rate_code != partition->rate_code ||
         memcmp(before.replicas, partition->replicas, sizeof before.replicas) != 0) {
         const struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                                .as.partition = *partition};

@@ -38,6 +38,7 @@ struct cluster_reassignment {
     struct log_id log;
     int32_t node_count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* The first node is the preferred leader. */
+    uint64_t bytes_per_s; /* The rate at which each new replica may copy; 0 for no limit. */
 };
 
 /**

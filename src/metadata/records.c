@@ -310,7 +310,7 @@ static void put_members(struct writer *writer, const struct replica_id *members,
 
 static void put_partition(struct writer *writer, const struct cluster_partition *partition)
 {
-    put_8(writer, partition->is_opened);
+    put_8(writer, partition->rate_code);
     put_members(writer, partition->replicas, partition->replica_count);
     if (partition->initial_count > 0) {
         put_members(writer, partition->initial, partition->initial_count);
@@ -358,7 +358,7 @@ static bool take_partition(struct reader *reader,
                            uint8_t version,
                            struct cluster_partition *ret_partition)
 {
-    ret_partition->is_opened = take_8(reader) != 0;
+    ret_partition->rate_code = take_8(reader);
     ret_partition->replica_count = take_members(reader, ret_partition->replicas);
     if (version >= RECORD_VERSION_INITIAL_CONFIG) {
         ret_partition->initial_count = take_members(reader, ret_partition->initial);

@@ -157,8 +157,8 @@ struct cluster_partition {
     struct topic_id topic;
     int32_t number;
     struct log_id log; /* Derived from the topic id and the partition number. */
-    /* Unused: the record format reserves this flag, and it is always false. */
-    bool is_opened;
+    /* The rate limit of the latest reassignment; see cluster_copy_rate(). */
+    uint8_t rate_code;
     int32_t replica_count;
     struct replica_id replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
@@ -239,6 +239,14 @@ bool topic_id_equal(const struct topic_id *a, const struct topic_id *b);
 static inline bool cluster_partition_is_reassigning(const struct cluster_partition *partition)
 {
     return partition->reassignments > 0 && !partition->is_reassignment_done;
+}
+
+/** Return the bytes per second that @rate_code stands for, or 0 for no limit. The code is a small
+ * floating-point number, so that it fits in a byte that version 0.1.0 ignores, and rewrites as
+ * 1. */
+static inline uint64_t cluster_copy_rate(uint8_t rate_code)
+{
+    return rate_code <= 1 ? 0 : (8 + (uint64_t)rate_code % 8) << (10 + rate_code / 8);
 }
 
 /** Return the id of the log of partition @number of @topic. */

@@ -476,7 +476,7 @@ static enum pyr_err change_overrides(struct cluster_topic *topic,
     return PYR_OK;
 }
 
-/* Derive the topic's write quorum from min.insync.replicas and pyralog.write.quorum. */
+/* Give @topic the default write quorum, unless pyralog.write.quorum is set. */
 static enum pyr_err derive_write_quorum(struct cluster_topic *topic,
                                         const struct cluster_topic *defaults,
                                         struct pyr_error *reterr)
@@ -487,10 +487,8 @@ static enum pyr_err derive_write_quorum(struct cluster_topic *topic,
 
     if (!topic_config_override(topic, TOPIC_CONFIG_WRITE_QUORUM)) {
         int32_t usual = defaults->rules.write_quorum;
-        usual = usual > majority ? usual : majority; /* TCF-2 */
-        rules->write_quorum = least > usual ? least : usual;
-    }
-    if (least > rules->write_quorum) {
+        rules->write_quorum = usual > majority ? usual : majority; /* TCF-2 */
+    } else if (least > rules->write_quorum) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "min.insync.replicas (%" PRId32 ") must not be greater than "
                        "pyralog.write.quorum (%" PRId32 "); change or delete one of them",
@@ -561,9 +559,7 @@ static bool is_described(const struct cluster_topic *topic,
     }
     if (!topic_config_override(topic, key)) {
         (void)get_setting(before, key, &implied);
-        return number == implied || (is_quorum && number == topic->rules.voter_count / 2 + 1) ||
-               (key == TOPIC_CONFIG_WRITE_QUORUM && number > topic->rules.voter_count / 2 &&
-                number == topic_config_quorum_min(topic));
+        return number == implied || (is_quorum && number == topic->rules.voter_count / 2 + 1);
     }
     struct cluster_topic derived = *topic;
     put_setting(&derived, key, topic_config_number(topic, key));
@@ -577,7 +573,10 @@ enum pyr_err topic_configs_record(struct cluster_topic *topic,
 {
     enum pyr_err err = PYR_OK;
 
-    if (topic_config_quorum_min(topic) > topic->rules.write_quorum) {
+    /* A native client that lowers the write quorum asks for fewer acknowledgements. */
+    if (topic->rules.voter_count == before->rules.voter_count &&
+        topic->rules.write_quorum < before->rules.write_quorum &&
+        topic->rules.write_quorum < topic_config_quorum_min(topic)) {
         remove_override(topic, TOPIC_CONFIG_MIN_IN_SYNC);
     }
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT && err == PYR_OK; key++) {

@@ -122,7 +122,7 @@ MUST_CHECK enum pyr_err topic_configs_record(struct cluster_topic *topic,
                                              const struct cluster_topic *before,
                                              struct pyr_error *reterr);
 
-/** Return the smallest write quorum that min.insync.replicas allows on @topic; 1 if it is unset. */
+/** Return min.insync.replicas of @topic, capped at its replication factor; 1 if it is unset. */
 int32_t topic_config_quorum_min(const struct cluster_topic *topic);
 
 /* The table options of a topic; see struct pyr_table_options. */

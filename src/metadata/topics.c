@@ -263,6 +263,15 @@ static enum pyr_err check_table(const struct cluster_topic *topic,
     return PYR_OK;
 }
 
+/* A leader of version 0.1.0 enforces min.insync.replicas only through the write quorum. */
+static void raise_quorum_for_old_nodes(const struct controller_ctx *ctx,
+                                       struct cluster_topic *topic)
+{
+    if (ctx->has_old_nodes && topic->rules.write_quorum < topic_config_quorum_min(topic)) {
+        topic->rules.write_quorum = topic_config_quorum_min(topic);
+    }
+}
+
 /* Apply the config @changes to @topic and validate the result. First, record each quorum size or
  * setting in which @topic differs from @before as a per-topic override, so that Kafka clients see
  * it. @before is the topic's previous state, or NULL for a new topic, which is compared with the
@@ -401,6 +410,7 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
     err = check_new_topic(ctx, &topic, reterr);
     if (err == PYR_OK) {
         err = configure(ctx, &topic, NULL, &creation->configs, reterr);
+        raise_quorum_for_old_nodes(ctx, &topic);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
@@ -467,6 +477,9 @@ static enum pyr_err change_state(const struct controller_ctx *ctx,
     init_result(ctx, &result);
     topic->since_ms = result.time_ms;
     enum pyr_err err = add_topic(ctx, &result, topic, id, action, reterr);
+    if (err == PYR_OK && action == CLUSTER_ACTION_RESTORE) {
+        err = cluster_topic_replace_lost_replicas(ctx, topic, &result, reterr);
+    }
     if (err == PYR_OK) {
         controller_result_finish(&result);
         *ret_result = result;
@@ -544,8 +557,7 @@ static void alter_quorums(struct cluster_topic *topic, const struct quorum_rules
     if (is_changed(wanted->voter_count, rules->voter_count)) {
         rules->voter_count = wanted->voter_count;
         int32_t majority = wanted->voter_count / 2 + 1;
-        int32_t least = topic_config_quorum_min(topic);
-        rules->write_quorum = least > majority ? least : majority;
+        rules->write_quorum = majority;
         rules->read_quorum = majority;
     }
     rules->write_quorum = wanted->write_quorum != 0 ? wanted->write_quorum : rules->write_quorum;
@@ -567,6 +579,9 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
         bool is_by_name = alteration->is_incremental && alteration->rules.voter_count == 0;
         alter_quorums(topic, &alteration->rules);
         err = configure(ctx, topic, is_by_name ? topic : before, &alteration->configs, reterr);
+    }
+    if (topic_config_quorum_min(before) <= before->rules.write_quorum) {
+        raise_quorum_for_old_nodes(ctx, topic);
     }
     bool is_same = topic->rules.voter_count == before->rules.voter_count &&
                    topic->rules.write_quorum == before->rules.write_quorum &&
@@ -648,12 +663,16 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     struct controller_result result;
     struct cluster_topic topic;
 
-    if (!metadata_image_topic_by_name(ctx->meta, name, &topic) || topic.rules.voter_count > 1 ||
-        cluster_active_node_count(ctx->meta) < REPLICAS_DEFAULT) {
+    uint32_t nodes = cluster_active_node_count(ctx->meta);
+    int32_t count = nodes < REPLICAS_DEFAULT ? (int32_t)nodes : REPLICAS_DEFAULT;
+    if (count == 0 || !metadata_image_topic_by_name(ctx->meta, name, &topic) ||
+        topic.rules.voter_count == count || (topic.rules.voter_count == 1 && count == 2)) {
         return;
     }
-    topic.initial_rules = topic.rules;
-    alter_quorums(&topic, &(struct quorum_rules){.voter_count = REPLICAS_DEFAULT});
+    if (topic.initial_rules.voter_count == 0) {
+        topic.initial_rules = topic.rules;
+    }
+    alter_quorums(&topic, &(struct quorum_rules){.voter_count = count});
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = topic};
     if (controller_result_add(&result, &record, NULL) == PYR_OK &&

@@ -53,10 +53,9 @@ struct controller_ctx {
     /* Minimum number of other nodes with which each node should share partitions; 0 selects the
      * default (metadata/placement.h). */
     int32_t scatter_width;
-    /* Nodes that get no new partitions. EPOCH_NODES elements, indexed by node id; may be NULL. */
-    const bool *is_excluded;
-    /* Nodes that are currently not responding, indexed by node id like `is_excluded`. */
+    /* Nodes that are not responding. EPOCH_NODES elements, indexed by node id; may be NULL. */
     const bool *is_unresponsive;
+    bool has_old_nodes; /* Some node runs version 0.1.0, or its version is unknown. */
     /* Number of request results kept for retries; 0 means CLUSTER_REQUESTS_MAX. */
     uint32_t requests_max;
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
@@ -153,8 +152,8 @@ MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
                                             struct controller_result *ret_result,
                                             struct pyr_error *reterr);
 
-/** If the internal topic @name has a single replica, raise its replication factor to the default.
- * A topic with two keeps them, or a cluster of two could not replace a node by adding a third.
+/** Give the internal topic @name the default replication factor, or one replica per active node if
+ * that is less. A single replica is not raised to two, which would tolerate no failure either.
  * @ret_result is left unchanged if there is nothing to do, or if too few nodes are up. */
 void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       const char *name,

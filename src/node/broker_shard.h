@@ -139,7 +139,8 @@ struct broker_node {
     const char *rack;
     const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;
-    bool can_grow; /* The setting is not empty, so nodes may be added to the cluster. */
+    bool can_grow;      /* The setting is not empty, so nodes may be added to the cluster. */
+    bool prefers_seeds; /* The setting node.prefer_configured_addresses. */
 
     /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
     struct quorum_rules topic_rules;

@@ -148,6 +148,7 @@ struct in_sync {
 /* The topic configurations that apply to a batch from a producer. */
 struct produce_limits {
     uint32_t batch_bytes_max;
+    int32_t in_sync_min; /* min.insync.replicas */
     bool sets_append_time;
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;

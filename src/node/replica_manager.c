@@ -174,6 +174,7 @@ static enum pyr_err start_replica(struct broker_shard *broker,
     }
     if (err == PYR_OK) {
         hosted->limits = msg->limits;
+        replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
         hosted->is_closing = false;
         err = table_configure(hosted, &msg->table, reterr);
     }

@@ -353,6 +353,7 @@ static void node_fill(struct server *server)
         .auto_create_topics = config->auto_create_topics,
         .seeds = server->seeds,
         .can_grow = server->options.config->has_node_list,
+        .prefers_seeds = config->prefer_configured_addresses,
         .use_mmap = config->use_mmap,
         .tables = &server->tables,
         .topic_rules = settings_quorums(server->options.config),

@@ -221,7 +221,8 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
     bool is_done = link->dial.is_done;
     bool has_moved = link_update_address(link);
     io_mutex_unlock(&transport->lock);
-    const char *reason = has_moved ? "the node was removed" : "the control connection was lost";
+    const char *reason =
+        has_moved ? "the node was removed or has a new address" : "the control connection was lost";
     uint64_t id = atomic_load(&link->connection);
 
     switch (link->state) {

@@ -571,6 +571,7 @@ TEST(help, matches_golden_files)
         "pyralog cluster init",
         "pyralog cluster status",
         "pyralog cluster add",
+        "pyralog cluster set-address",
         "pyralog cluster rebalance",
         "pyralog cluster remove",
         "pyralog cluster check",

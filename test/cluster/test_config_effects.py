@@ -214,6 +214,19 @@ key("profiling.retention_ms", 3600000, beside=PROFILING)(
     saves_profiles(lambda paths: paths and "-19990101T" not in paths[0].name, plant_old_profile))
 
 
+@key("node.prefer_configured_addresses", True, nodes=3)
+def ignores_a_wrong_address(cluster):
+    cluster.start()
+    unused = harness.Port()
+    cluster.closing.callback(unused.holder.close)
+    cluster.kill(3)
+    typed(cluster, "cluster", "set-address", "3", str(unused))
+    harness.wait_for("the address is saved", lambda: all((cluster.nodes[one].data / "pyralog.peers").exists() for one in (1, 2)))
+    position = len(cluster.nodes[1].log.read_text())
+    cluster.launch(3)
+    return lambda: f"peer_connected peer=3 address={cluster.nodes[3].peer}" in cluster.nodes[1].log.read_text()[position:]
+
+
 @key("node.rack", lambda node: "left" if node.number < 4 else "right", nodes=4)
 def spreads_over_racks(cluster):
     cluster.start()

@@ -141,9 +141,10 @@ class KafkaAdmin(unittest.TestCase):
         self.admin.create("shared", {"retention.ms": 60000, "min.insync.replicas": 3, "pyralog.sync": "batch",
                                      "compression.type": "lz4", "preallocate": "true"})
         shown = json.loads(self.native("topic", "describe", "--json", "shared"))
-        self.assertEqual([shown[key] for key in ("retention_ms", "write_quorum", "sync", "compression")], [60000, 3, "batch", "lz4"])
-        self.native("topic", "alter", "--retention=2h", "--write-quorum=2", "shared")
-        expected = {"retention.ms": ("7200000", OVERRIDE), "min.insync.replicas": ("2", BUILT_IN), "preallocate": ("true", OVERRIDE),
+        self.assertEqual([shown[key] for key in ("retention_ms", "write_quorum", "sync", "compression")], [60000, 2, "batch", "lz4"])
+        self.native("topic", "alter", "--retention=2h", "--write-quorum=3", "shared")
+        expected = {"retention.ms": ("7200000", OVERRIDE), "min.insync.replicas": ("3", OVERRIDE), "preallocate": ("true", OVERRIDE),
+                    "pyralog.write.quorum": ("3", OVERRIDE),
                     "min.cleanable.dirty.ratio": ("0.4", NODE_DEFAULT), "cleanup.policy": ("delete", BUILT_IN)}
         harness.wait_for("Kafka clients see the change", lambda: expected.items() <= self.admin.describe("shared").items())
         broker = self.admin.describe("2", BROKER)

@@ -2,6 +2,7 @@
 /*
  * `pyralog cluster add`: records a new node with the controller (node/controller/node_list.h),
  * prints the node's configuration, and waits until the node has joined.
+ * `pyralog cluster set-address` replaces the address in that record.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -35,6 +36,7 @@ static void print_network(const struct address *peer, bool is_protected)
     bool is_local = config_is_local(peer->text);
     int host_bytes = (int)peer->host_bytes;
     long shift = strtol(peer->text + host_bytes + 1, NULL, 10) - PORT_PEERS;
+    long kafka = (long)config_kafka_port(PORT_CLIENTS + shift);
 
     (void)printf("  \"network\": {\n    \"client_address\": \"%.*s:%ld\",\n"
                  "    \"advertised_address\": \"%.*s:%ld\",\n",
@@ -42,8 +44,8 @@ static void print_network(const struct address *peer, bool is_protected)
                  host_bytes, peer->text, PORT_CLIENTS + shift);
     (void)printf("    \"kafka_address\": \"%.*s:%ld\",\n"
                  "    \"kafka_advertised_address\": \"%.*s:%ld\",\n",
-                 is_local ? host_bytes : 7, is_local ? peer->text : "0.0.0.0", PORT_KAFKA + shift,
-                 host_bytes, peer->text, PORT_KAFKA + shift);
+                 is_local ? host_bytes : 7, is_local ? peer->text : "0.0.0.0", kafka, host_bytes,
+                 peer->text, kafka);
     (void)printf("    \"http_address\": \"127.0.0.1:%ld\"%s\n  }", PORT_HTTP + shift,
                  is_local || is_protected ? "" : ",\n    \"allow_insecure\": true");
 }
@@ -161,7 +163,7 @@ static enum pyr_err parse_operands(const struct args_found *found,
 {
     static const struct parse_range nodes = {1, EPOCH_NODES - 1};
     /* The configuration must have valid ports for the other listeners too. */
-    static const struct parse_range ports = {PORT_PEERS - PORT_KAFKA + 1, UINT16_MAX - 1};
+    static const struct parse_range ports = {2, UINT16_MAX - 2};
     int64_t number = 0;
 
     if (parse_number(found->operands[0], nodes, &number, reterr) != PYR_OK) {
@@ -180,25 +182,65 @@ static enum pyr_err parse_operands(const struct args_found *found,
     return PYR_OK;
 }
 
+/* Return an exit status, or a negative number once @ret_session is open. */
+static int parse_and_connect(const struct args_command *command,
+                             int argc,
+                             char **argv,
+                             struct add_options *options,
+                             struct cli_session *ret_session)
+{
+    struct args_found found;
+    struct pyr_error error;
+    int status = args_parse_or_help(command, argc, argv, options, &found);
+    if (status < 0 && parse_operands(&found, options, &error) != PYR_OK) {
+        status = args_fail(command, &error);
+    }
+    return status < 0 ? connect_open(command, &options->reach, ret_session) : status;
+}
+
 static int add_run(const struct args_command *command, int argc, char **argv)
 {
     struct add_options options = {.is_async = false};
-    struct args_found found;
     struct cli_session reach;
     struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0 && parse_operands(&found, &options, &error) != PYR_OK) {
-        status = args_fail(command, &error);
-    }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
+    int status = parse_and_connect(command, argc, argv, &options, &reach);
     if (status >= 0) {
         return status;
     }
     enum pyr_err err = node_add(&reach, &options, &error);
     connect_close(&reach);
     return err == PYR_OK ? 0 : args_fail(command, &error);
+}
+
+static int set_address_run(const struct args_command *command, int argc, char **argv)
+{
+    struct add_options options = {.is_async = false};
+    struct cli_session reach;
+    struct pyr_error error;
+    int status = parse_and_connect(command, argc, argv, &options, &reach);
+    if (status >= 0) {
+        return status;
+    }
+    struct wire_message message = {.kind = WIRE_NODE_ADD,
+                                   .as.node_add = {.node = options.node,
+                                                   .address = bytes_of_text(options.address.text),
+                                                   .timeout_ms = reach.timeout_ms,
+                                                   .is_existing = true}};
+    enum pyr_err err = client_call_controller(reach.client, &message, &error);
+    connect_close(&reach);
+    if (err != PYR_OK) {
+        return args_fail(command, &error);
+    }
+    if (options.reach.is_json) {
+        (void)printf("{\"node\":%" PRId32 ",\"address\":", options.node.value);
+        json_string_to(stdout, message.as.node_add.address);
+        (void)printf("}\n");
+    } else {
+        (void)printf("the other nodes now connect to node %" PRId32
+                     " at %s: update its configuration, and start it there\n",
+                     options.node.value, options.address.text);
+    }
+    return 0;
 }
 
 static const struct args_option add_table[] = {
@@ -230,4 +272,30 @@ const struct args_command cluster_add_command = {
     .operands_max = 2,
     .examples = add_examples,
     .run = add_run,
+};
+
+static const struct args_option set_address_table[] = {
+    CONNECT_ROWS(offsetof(struct add_options, reach), "print one JSON object"),
+};
+
+static const char *const set_address_usage[] = {"pyralog cluster set-address NODE ADDRESS", NULL};
+static const char *const set_address_about[] = {
+    "Makes the other nodes connect to NODE at the peer address ADDRESS, whatever their",
+    "configurations say. Stop the node, run this command, and start the node at its",
+    "new address. It keeps its data, and no other node has to restart.", NULL};
+static const char *const set_address_examples[] = {"pyralog cluster set-address 3 f.example:9193",
+                                                   NULL};
+
+const struct args_command cluster_set_address_command = {
+    .words = "pyralog cluster set-address",
+    .summary = "change the peer address of a node",
+    .usage = set_address_usage,
+    .about = set_address_about,
+    .options = set_address_table,
+    .option_count = sizeof set_address_table / sizeof *set_address_table,
+    .operand = "NODE ADDRESS",
+    .operands_min = 2,
+    .operands_max = 2,
+    .examples = set_address_examples,
+    .run = set_address_run,
 };

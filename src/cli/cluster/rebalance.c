@@ -12,6 +12,7 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/cluster/rebalance_plan.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
@@ -28,6 +29,7 @@
 struct rebalance_options {
     struct connect_options reach;
     int64_t concurrency;
+    int64_t bytes_per_s;
     bool is_dry;
 };
 
@@ -60,7 +62,8 @@ static void request_reassignment(struct cli_session *reach,
     for (uint32_t place = 0; place < row->count; place++) {
         nodes[place].node = row->nodes[place];
     }
-    enum pyr_err err = client_replicas_move(reach->client, partition, nodes, row->count, &error);
+    enum pyr_err err =
+        client_replicas_move(reach->client, partition, nodes, row->count, row->bytes_per_s, &error);
     row->is_requested = err == PYR_OK;
     if (err != PYR_OK) {
         row->error = error;
@@ -129,19 +132,50 @@ static uint32_t plan_step(struct cli_session *reach,
     return over;
 }
 
-/* Execute @plan with at most @concurrency concurrent reassignments. */
+/* Divide the bandwidth limit among the replicas that can be copying at the same time. */
+static void share_bandwidth(struct plan *plan, const struct rebalance_options *options)
+{
+    uint64_t moves =
+        plan->copies < options->concurrency ? plan->copies : (uint64_t)options->concurrency;
+    for (uint32_t index = 0; index < plan->count; index++) {
+        struct plan_row *row = &plan->rows[index];
+        if (row->new_replicas > 0) {
+            row->bytes_per_s = (uint64_t)options->bytes_per_s / moves / row->new_replicas;
+        }
+    }
+}
+
+/* Return how many moves may be in progress after @elapsed_ns. The nodes pause only between the
+ * messages of one move, so a series of small partitions has to be paced here. */
+static int64_t moves_allowed(const struct plan *plan,
+                             const struct rebalance_options *options,
+                             uint64_t elapsed_ns)
+{
+    uint64_t bytes = 0;
+    for (uint32_t index = 0; index < plan->count; index++) {
+        const struct plan_row *row = &plan->rows[index];
+        if (row->is_done && !row->partition->row->is_moving) {
+            bytes += row->bytes * row->new_replicas;
+        }
+    }
+    uint64_t rate = (uint64_t)options->bytes_per_s;
+    return rate > 0 && bytes / rate > elapsed_ns / NS_PER_S ? 0 : options->concurrency;
+}
+
 static enum pyr_err plan_run(struct cli_session *reach,
                              struct plan *plan,
-                             int64_t concurrency,
+                             const struct rebalance_options *options,
                              struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
-    uint64_t progress_ns = io_now_mono_ns(reach->io);
+    const uint64_t start_ns = io_now_mono_ns(reach->io);
+    uint64_t progress_ns = start_ns;
     uint32_t over = 0;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && over < plan->count) {
         struct client_call call;
         uint32_t before = over;
+        int64_t concurrency = moves_allowed(plan, options, io_now_mono_ns(reach->io) - start_ns);
         bool is_stuck = io_now_mono_ns(reach->io) - progress_ns > BUSY_NS;
         err = connect_get_metadata(reach, NULL, &call, reterr);
         if (err == PYR_OK) {
@@ -176,15 +210,19 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
         nodes_put(&plan->rows[index], false);
         (void)printf(" -> ");
         nodes_put(&plan->rows[index], true);
-        (void)printf("%s\n", plan->rows[index].has_new_replica ? "" : " (preferred leader only)");
+        const struct plan_row *row = &plan->rows[index];
+        (void)printf(" (%s%s)\n",
+                     row->new_replicas > 0 ? format_bytes(row->bytes).text
+                                           : "preferred leader only",
+                     row->partition->row->is_moving ? ", already moving" : "");
     }
     if (plan->count == 0) {
         (void)printf("nothing to do: the cluster is balanced\n");
     } else {
-        (void)printf("%s, of which %" PRIu32 " %s copied, %" PRId64 " at a time%s\n",
+        (void)printf("%s, of which %" PRIu32 " %s copied (%s), %" PRId64 " at a time%s\n",
                      plural(plan->count, "partition").text, plan->copies,
-                     plan->copies == 1 ? "is" : "are", options->concurrency,
-                     options->is_dry ? "; dry run, nothing was changed" : "");
+                     plan->copies == 1 ? "is" : "are", format_bytes(plan->bytes).text,
+                     options->concurrency, options->is_dry ? "; dry run, nothing was changed" : "");
     }
     (void)fflush(stdout);
 }
@@ -250,7 +288,8 @@ static enum pyr_err rebalance(struct cli_session *reach,
             plan_put(&plan);
         }
     } else {
-        err = plan_run(reach, &plan, options->concurrency, reterr);
+        share_bandwidth(&plan, options);
+        err = plan_run(reach, &plan, options, reterr);
         *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json);
     }
     plan_free(&plan);
@@ -291,18 +330,24 @@ static const struct args_option rebalance_table[] = {
      FIELD(concurrency),
      .range = {1, 1000},
      .help = "maximum number of concurrent reassignments"},
+    {.name = "bandwidth",
+     .value = "SIZE",
+     .kind = ARGS_BYTES,
+     FIELD(bytes_per_s),
+     .range = {(int64_t)MIB, INT64_MAX},
+     .help = "maximum bytes per second for all copies together; no limit by default"},
     CONNECT_ROWS(offsetof(struct rebalance_options, reach), "print one JSON object"),
 };
 
 static const char *const rebalance_usage[] = {
-    "pyralog cluster rebalance [--dry-run] [--concurrency=N]", NULL};
+    "pyralog cluster rebalance [--dry-run] [--concurrency=N] [--bandwidth=SIZE]", NULL};
 static const char *const rebalance_about[] = {
-    "Spreads replicas and leaders evenly, for example after adding a node. Prints the",
-    "plan and waits until it is complete. Partitions stay available: each new replica",
-    "catches up before the old one is removed. The command can be interrupted and",
-    "rerun at any time.", NULL};
-static const char *const rebalance_examples[] = {"pyralog cluster rebalance --dry-run",
-                                                 "pyralog cluster rebalance --concurrency=2", NULL};
+    "Spreads the bytes and the leaders of each topic evenly, for example after adding",
+    "a node. Prints the plan and waits until it is complete. Partitions stay available:",
+    "each new replica catches up before the old one is removed. The command can be",
+    "interrupted and rerun at any time, also to change the bandwidth.", NULL};
+static const char *const rebalance_examples[] = {
+    "pyralog cluster rebalance --dry-run", "pyralog cluster rebalance --bandwidth=50MiB", NULL};
 
 const struct args_command cluster_rebalance_command = {
     .words = "pyralog cluster rebalance",

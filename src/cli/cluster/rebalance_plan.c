@@ -6,22 +6,43 @@
 
 #include "base/assert.h"
 
-/* A node that can receive replicas. */
+/* Partitions up to this size count as equal. Their totals are balanced separately, or all empty
+ * topics would end up on the nodes that happen to have the fewest bytes. */
+#define SMALL_BYTES MIB
+
+enum { ROUNDS_MAX = 16 };
+
 struct node_load {
-    struct node_id node;
-    const char *rack;
-    size_t rack_bytes;
-    uint32_t load;
+    bool is_eligible; /* The node is up, and is not being decommissioned. */
+    struct bytes rack;
+    int64_t topic;        /* The weight of its partitions of the current topic. */
+    int64_t totals[2];    /* The weight of all its small partitions, and of all its large ones. */
+    struct plan_row *via; /* For shift_leaders(): the leadership that this node could take over. */
 };
 
-/* Planner state. A node's load is its replica count in the first pass, and its preferred-leader
- * count in the second. */
 struct planner {
     const struct view *view;
-    struct plan_row *rows; /* One for each partition. */
-    struct node_load *bins;
-    uint32_t bin_count;
+    struct plan_row *rows;  /* One for each partition, sorted by topic and then by falling size. */
+    struct plan_row *first; /* The rows of the current topic. */
+    struct plan_row *end;
+    bool is_leaders;                     /* Balance preferred leaders instead of bytes. */
+    struct node_load loads[EPOCH_NODES]; /* By node id. */
 };
+
+/* A possible move. The first three fields say how much it improves, in order of importance. */
+struct move {
+    int64_t racks;
+    int64_t topic;
+    int64_t total;
+    uint32_t place; /* The index of the replica that moves. */
+    struct node_id to;
+};
+
+/* Return the index of @node in planner.loads. Node ids come from the network. */
+static int32_t slot_of(struct node_id node)
+{
+    return node.value > 0 && node.value < EPOCH_NODES ? node.value : 0;
+}
 
 /* Return the index of @node in @row, or row->count if absent. */
 static uint32_t index_of(const struct plan_row *row, struct node_id node)
@@ -33,155 +54,279 @@ static uint32_t index_of(const struct plan_row *row, struct node_id node)
     return place;
 }
 
-/* @row holds the planned replicas of one partition. Count those that are in the same rack as the
- * node @node_load, ignoring a replica on the node @excluded. */
-static uint32_t in_rack(const struct planner *planner,
-                        const struct plan_row *row,
-                        const struct node_load *node_load,
-                        struct node_id excluded)
+/* Count the replicas of @row in the rack of @node, other than the one at index @excluded. */
+static int64_t in_rack(const struct planner *planner,
+                       const struct plan_row *row,
+                       struct node_id node,
+                       uint32_t excluded)
 {
-    uint32_t count = 0;
-    for (uint32_t place = 0; place < row->count && node_load->rack_bytes > 0; place++) {
-        const struct view_node *node = view_find_node(planner->view, row->nodes[place]);
-        count += node && !node_id_equal(row->nodes[place], excluded) &&
-                 node->row->rack.count == node_load->rack_bytes &&
-                 memcmp(node->row->rack.data, node_load->rack, node_load->rack_bytes) == 0;
+    const struct bytes rack = planner->loads[slot_of(node)].rack;
+    int64_t count = 0;
+    for (uint32_t place = 0; place < row->count && rack.count > 0; place++) {
+        count +=
+            place != excluded && bytes_equal(planner->loads[slot_of(row->nodes[place])].rack, rack);
     }
     return count;
 }
 
-/* Find the most and least loaded nodes. Return false if they are already balanced. */
-static bool find_extremes(const struct planner *planner,
-                          struct node_load **ret_full,
-                          struct node_load **ret_empty)
+static bool is_large(const struct planner *planner, const struct plan_row *row)
 {
-    struct node_load *full = planner->bins;
-    struct node_load *empty = planner->bins;
-    for (uint32_t index = 1; index < planner->bin_count; index++) {
-        struct node_load *node_load = &planner->bins[index];
-        full = node_load->load > full->load ? node_load : full;
-        empty = node_load->load < empty->load ? node_load : empty;
-    }
-    *ret_full = full;
-    *ret_empty = empty;
-    return full->load > empty->load + 1;
+    return !planner->is_leaders && row->bytes > SMALL_BYTES;
 }
 
-/* Move one replica from the more loaded node @full to the less loaded node @empty. Return false if
- * no replica can move. */
-static bool move_replica(const struct planner *planner,
-                         struct node_load *full,
-                         struct node_load *empty)
+static int64_t weight_of(const struct planner *planner, const struct plan_row *row)
 {
-    ASSERT(full != empty);
+    return (int64_t)(is_large(planner, row) ? row->bytes : SMALL_BYTES);
+}
+
+/* Add @row @to_topic times to the topic loads of its nodes, and @to_total times to their totals. */
+static void count_row(struct planner *planner,
+                      const struct plan_row *row,
+                      int to_topic,
+                      int to_total)
+{
+    for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
+        struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
+        load->topic += to_topic * weight_of(planner, row);
+        load->totals[is_large(planner, row)] += to_total * weight_of(planner, row);
+    }
+}
+
+/* Put node @to at index @place of @row. If it already has a replica, the two change places. */
+static void apply_move(struct planner *planner,
+                       struct plan_row *row,
+                       uint32_t place,
+                       struct node_id to)
+{
+    uint32_t other = index_of(row, to);
+    count_row(planner, row, -1, -1);
+    if (other < row->count) {
+        row->nodes[other] = row->nodes[place];
+    }
+    row->nodes[place] = to;
+    count_row(planner, row, 1, 1);
+}
+
+static bool is_better(const struct move *move, const struct move *best)
+{
+    if (move->racks != best->racks) {
+        return move->racks > best->racks;
+    }
+    return move->topic != best->topic ? move->topic > best->topic : move->total > best->total;
+}
+
+/* Make the best move of @row that improves its topic or, if @for_totals, the totals. The margins
+ * keep partitions of similar sizes from moving back and forth. Return whether there was a move. */
+static bool improve_row(struct planner *planner, struct plan_row *row, bool for_totals)
+{
+    const int64_t weight = weight_of(planner, row);
+    const bool large = is_large(planner, row);
+    struct move best = {.topic = INT64_MIN};
+
+    for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
+        const struct node_load *from = &planner->loads[slot_of(row->nodes[place])];
+        for (uint32_t index = 0; index < planner->view->response->node_count; index++) {
+            const struct node_id node = planner->view->nodes[index].row->node;
+            const struct node_load *to = &planner->loads[slot_of(node)];
+            bool has_replica = index_of(row, node) < row->count;
+            if (!from->is_eligible || !to->is_eligible || has_replica != planner->is_leaders) {
+                continue;
+            }
+            struct move move = {.topic = from->topic - to->topic - weight,
+                                .total = from->totals[large] - to->totals[large] - weight,
+                                .place = place,
+                                .to = node};
+            if (!has_replica) {
+                move.racks = in_rack(planner, row, row->nodes[place], place) -
+                             in_rack(planner, row, node, place);
+            }
+            bool helps_totals = for_totals && move.total > weight / 2 && move.topic >= -weight / 4;
+            if ((move.racks > 0 || move.topic > weight / 2 || helps_totals) &&
+                is_better(&move, &best)) {
+                best = move;
+            }
+        }
+    }
+    if (best.to.value != 0) {
+        apply_move(planner, row, best.place, best.to);
+    }
+    return best.to.value != 0;
+}
+
+/* Search for a node that leads at least two partitions of the topic fewer than @from, and that a
+ * chain of leadership moves can reach from there. Return it, or node 0. */
+static struct node_id find_chain(struct planner *planner, struct node_id from)
+{
+    struct node_id queue[EPOCH_NODES] = {from};
+
+    for (uint32_t next = 0, count = 1; next < count; next++) {
+        if (planner->loads[slot_of(from)].topic - planner->loads[slot_of(queue[next])].topic >
+            (int64_t)SMALL_BYTES) {
+            return queue[next];
+        }
+        for (struct plan_row *row = planner->first; row < planner->end; row++) {
+            bool can_move =
+                node_id_equal(row->nodes[0], queue[next]) && !row->partition->row->is_moving;
+            for (uint32_t place = 1; can_move && place < row->count; place++) {
+                struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
+                bool is_new =
+                    load->is_eligible && !load->via && !node_id_equal(row->nodes[place], from);
+                load->via = is_new ? row : load->via;
+                queue[count] = row->nodes[place];
+                count += is_new;
+            }
+        }
+    }
+    return (struct node_id){0};
+}
+
+/* Take one leadership of the topic from node @from, even if it shares no partition with a node that
+ * has too few. Return whether that was possible. */
+static bool shift_leaders(struct planner *planner, struct node_id from)
+{
+    if (!planner->loads[slot_of(from)].is_eligible ||
+        planner->loads[slot_of(from)].topic <= (int64_t)SMALL_BYTES) {
+        return false;
+    }
+    for (int32_t id = 0; id < EPOCH_NODES; id++) {
+        planner->loads[id].via = NULL;
+    }
+    struct node_id to = find_chain(planner, from);
+    while (planner->loads[slot_of(to)].via) {
+        struct plan_row *row = planner->loads[slot_of(to)].via;
+        const struct node_id previous = row->nodes[0];
+        apply_move(planner, row, 0, to);
+        to = previous;
+    }
+    return to.value != 0;
+}
+
+/* Try to move each partition of the current topic once. Return whether any moved. */
+static bool improve_topic(struct planner *planner, bool for_totals)
+{
+    bool has_moved = false;
+    for (struct plan_row *row = planner->first; row < planner->end; row++) {
+        count_row(planner, row, 1, 0);
+    }
+    for (struct plan_row *row = planner->first; row < planner->end; row++) {
+        has_moved |= !row->partition->row->is_moving && improve_row(planner, row, for_totals);
+    }
+    bool needs_chains = planner->is_leaders && !has_moved && !for_totals;
+    for (uint32_t index = 0; needs_chains && index < planner->view->response->node_count; index++) {
+        has_moved |= shift_leaders(planner, planner->view->nodes[index].row->node);
+    }
+    for (struct plan_row *row = planner->first; row < planner->end; row++) {
+        count_row(planner, row, -1, 0);
+    }
+    return has_moved;
+}
+
+/* Improve all topics until nothing moves any more. */
+static void improve_topics(struct planner *planner, bool for_totals)
+{
+    const struct plan_row *end = planner->rows + planner->view->partition_count;
+    bool has_moved = true;
+
+    for (int round = 0; round < ROUNDS_MAX && has_moved; round++) {
+        has_moved = false;
+        for (planner->end = planner->rows; planner->end < end;) {
+            planner->first = planner->end;
+            while (planner->end < end &&
+                   planner->end->partition->topic == planner->first->partition->topic) {
+                planner->end++;
+            }
+            has_moved |= improve_topic(planner, for_totals);
+        }
+    }
+}
+
+static void balance(struct planner *planner, bool is_leaders)
+{
+    planner->is_leaders = is_leaders;
+    for (int32_t id = 0; id < EPOCH_NODES; id++) {
+        memset(planner->loads[id].totals, 0, sizeof planner->loads[id].totals);
+    }
     for (uint32_t index = 0; index < planner->view->partition_count; index++) {
-        struct plan_row *row = &planner->rows[index];
-        uint32_t place = index_of(row, full->node);
-        bool may_go =
-            place < row->count && index_of(row, empty->node) == row->count &&
-            !row->partition->row->is_moving &&
-            in_rack(planner, row, empty, full->node) <= in_rack(planner, row, full, full->node);
-        if (may_go) {
-            row->nodes[place] = empty->node;
-            full->load--;
-            empty->load++;
-            return true;
-        }
+        count_row(planner, &planner->rows[index], 0, 1);
     }
-    return false;
+    improve_topics(planner, false);
+    improve_topics(planner, true);
 }
 
-/* Make the less loaded node @empty the preferred leader of a partition in place of the more loaded
- * node @full, if possible. */
-static bool move_leader(const struct planner *planner,
-                        struct node_load *full,
-                        struct node_load *empty)
-{
-    ASSERT(full != empty);
-    for (uint32_t index = 0; index < planner->view->partition_count; index++) {
-        struct plan_row *row = &planner->rows[index];
-        uint32_t place = index_of(row, empty->node);
-        if (node_id_equal(row->nodes[0], full->node) && place < row->count &&
-            !row->partition->row->is_moving) {
-            row->nodes[place] = row->nodes[0];
-            row->nodes[0] = empty->node;
-            full->load--;
-            empty->load++;
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Count each node's replicas, or its preferred leaderships if @is_led is set. */
-static void loads_count(const struct planner *planner, bool is_led)
-{
-    for (uint32_t index = 0; index < planner->bin_count; index++) {
-        struct node_load *node_load = &planner->bins[index];
-        node_load->load = 0;
-        for (uint32_t row = 0; row < planner->view->partition_count; row++) {
-            uint32_t place = index_of(&planner->rows[row], node_load->node);
-            node_load->load += is_led ? place == 0 : place < planner->rows[row].count;
-        }
-    }
-}
-
-/* Omit from @plan the partitions whose replica list is unchanged. */
+/* Keep in @plan the partitions that change, and those that are already moving to eligible nodes,
+ * so that they count toward the limits of the rebalance. */
 static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
 {
     for (uint32_t index = 0; index < planner->view->partition_count; index++) {
         struct plan_row *row = &planner->rows[index];
         const struct wire_partition *now = row->partition->row;
-        bool is_same = true;
+        bool can_finish = true;
         for (uint32_t place = 0; place < row->count; place++) {
-            struct node_id before = now->replicas[place].node;
-            is_same &= node_id_equal(row->nodes[place], before);
             /* If a current replica is missing from the plan, a new one replaces it. */
-            row->has_new_replica |= index_of(row, before) == row->count;
+            row->new_replicas += index_of(row, now->replicas[place].node) == row->count;
+            can_finish &= planner->loads[slot_of(row->nodes[place])].is_eligible;
         }
-        if (!is_same) {
-            plan->copies += row->has_new_replica;
+        if (now->is_moving && can_finish) {
+            row->new_replicas = now->leaving_count;
+        }
+        if (row->new_replicas > 0 || !node_id_equal(row->nodes[0], now->replicas[0].node)) {
+            plan->copies += row->new_replicas > 0;
+            plan->bytes += row->new_replicas * row->bytes;
             plan->rows[plan->count++] = *row;
         }
     }
 }
 
+static int compare_rows(const void *left_row, const void *right_row)
+{
+    const struct plan_row *left = left_row;
+    const struct plan_row *right = right_row;
+    if (left->partition->topic == right->partition->topic && left->bytes != right->bytes) {
+        return left->bytes > right->bytes ? -1 : 1;
+    }
+    return (left->partition > right->partition) - (left->partition < right->partition);
+}
+
+static int compare_moving_first(const void *left_row, const void *right_row)
+{
+    const struct plan_row *left = left_row;
+    const struct plan_row *right = right_row;
+    int order = right->partition->row->is_moving - left->partition->row->is_moving;
+    return order != 0 ? order : compare_rows(left, right);
+}
+
 void plan_make(const struct view *view, struct plan *ret_plan)
 {
-    struct planner planner = {.view = view};
-    struct node_load *full = NULL;
-    struct node_load *empty = NULL;
-    planner.rows = calloc((size_t)view->partition_count + 1, sizeof *planner.rows);
-    planner.bins = calloc((size_t)view->response->node_count + 1, sizeof *planner.bins);
-    ASSERT(planner.rows && planner.bins);
+    struct planner *planner = calloc(1, sizeof *planner);
+    struct plan_row *rows = calloc((size_t)view->partition_count + 1, sizeof *rows);
+    ASSERT(planner && rows);
+    planner->view = view;
+    planner->rows = rows;
     for (uint32_t index = 0; index < view->partition_count; index++) {
-        struct plan_row *row = &planner.rows[index];
+        struct plan_row *row = &rows[index];
         row->partition = &view->partitions[index];
         row->count = row->partition->row->replica_count;
         for (uint32_t place = 0; place < row->count; place++) {
             row->nodes[place] = row->partition->row->replicas[place].node;
         }
+        for (uint32_t place = 0; place < row->partition->all_replica_count; place++) {
+            uint64_t bytes = row->partition->replicas[place].bytes;
+            row->bytes = bytes > row->bytes ? bytes : row->bytes;
+        }
     }
+    qsort(rows, view->partition_count, sizeof *rows, compare_rows);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct wire_node *node = view->nodes[index].row;
-        if (view->nodes[index].is_up && !node->is_leaving) {
-            planner.bins[planner.bin_count++] =
-                (struct node_load){.node = node->node,
-                                   .rack = (const char *)node->rack.data,
-                                   .rack_bytes = node->rack.count};
-        }
+        planner->loads[slot_of(node->node)] = (struct node_load){
+            .is_eligible = view->nodes[index].is_up && !node->is_leaving && slot_of(node->node) > 0,
+            .rack = node->rack};
     }
-    *ret_plan = (struct plan){.rows = planner.rows};
-    for (int is_led = 0; is_led < 2 && planner.bin_count > 0; is_led++) {
-        loads_count(&planner, is_led != 0);
-        bool has_more = true;
-        while (has_more && find_extremes(&planner, &full, &empty)) {
-            has_more = is_led != 0 ? move_leader(&planner, full, empty)
-                                   : move_replica(&planner, full, empty);
-        }
-    }
-    drop_unchanged_rows(&planner, ret_plan);
-    free(planner.bins);
+    balance(planner, false);
+    balance(planner, true);
+    *ret_plan = (struct plan){.rows = rows};
+    drop_unchanged_rows(planner, ret_plan);
+    qsort(rows, ret_plan->count, sizeof *rows, compare_moving_first);
+    free(planner);
 }
 
 void plan_free(struct plan *plan)

@@ -2,9 +2,10 @@
 /*
  * Computes the reassignments that balance replicas and preferred leaders.
  *
- * The planner moves replicas from the most loaded node to the least loaded one until their counts
- * differ by at most one, then does the same for preferred leaders. A move never reduces rack
- * diversity. Each partition appears in the plan at most once.
+ * The planner first evens out the bytes of each topic over the nodes, largest partitions first. It
+ * then evens out the nodes' totals, with moves that leave each topic as even as it was. Preferred
+ * leaders follow in the same two steps. Rack diversity takes precedence over balance. Each
+ * partition appears in the plan at most once. A reassignment that is in progress keeps its target.
  *
  * Threads: no shared state. Memory: heap.
  */
@@ -18,9 +19,11 @@ struct plan_row {
     const struct view_partition *partition;
     uint32_t count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* Target replicas, preferred leader first. */
-    bool has_new_replica;                         /* At least one node gets a new replica. */
+    uint32_t new_replicas;                        /* Nodes that have to copy the partition. */
+    uint64_t bytes;                               /* The size of its largest replica. */
 
     /* Execution state. */
+    uint64_t bytes_per_s; /* The limit for each new replica, or 0. */
     bool is_requested;
     bool is_done;
     struct pyr_error error; /* Why the reassignment failed. */
@@ -29,7 +32,8 @@ struct plan_row {
 struct plan {
     struct plan_row *rows;
     uint32_t count;
-    uint32_t copies; /* Number of rows with @has_new_replica set. */
+    uint32_t copies; /* Number of rows with new replicas. */
+    uint64_t bytes;  /* The total to copy. */
 };
 
 /** Compute a rebalance plan from @view, a snapshot of the cluster's state. Nodes that are down or

@@ -128,8 +128,8 @@ static void outcome_print(struct node_id node,
     } else {
         (void)printf("node %" PRId32 " is decommissioned: you can stop it now\n", node.value);
         if (remaining->deleted > 0) {
-            (void)printf("It still hosts %s of deleted topics, which will be one replica short if "
-                         "restored.\n",
+            (void)printf("It still hosts %s of deleted topics, which can be restored only "
+                         "if the other nodes have a quorum of their replicas.\n",
                          plural(remaining->deleted, "partition").text);
         }
     }

@@ -220,6 +220,7 @@ enum pyr_err client_replicas_move(struct client *client,
                                   const struct wire_partition *row,
                                   const struct wire_replica_node *nodes,
                                   uint32_t count,
+                                  uint64_t bytes_per_s,
                                   struct pyr_error *reterr)
 {
     struct wire_message message = {
@@ -228,6 +229,7 @@ enum pyr_err client_replicas_move(struct client *client,
                               .moves = row->moves,
                               .nodes = nodes,
                               .node_count = count,
+                              .bytes_per_s = bytes_per_s,
                               .timeout_ms = client_request_timeout_ms(client)}};
     ASSERT(count <= WIRE_REPLICAS_MAX);
 
@@ -255,7 +257,7 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
     enum pyr_err err = partition_metadata_fetch(client, topic, partition, &call, &row, reterr);
     if (err == PYR_OK) {
         ASSERT(row);
-        err = client_replicas_move(client->client, row, rows, (uint32_t)node_count, reterr);
+        err = client_replicas_move(client->client, row, rows, (uint32_t)node_count, 0, reterr);
         client_call_release(client->client, &call);
     }
     return err;

@@ -8,12 +8,14 @@
 
 #include "client/client.h"
 
-/** Ask the controller to reassign the partition whose metadata is @row to the @count @nodes. Errors
- * are those of pyr_replicas_move. */
+/** Ask the controller to reassign the partition whose metadata is @row to the @count @nodes. Each
+ * new replica copies at most @bytes_per_s, unless that is 0. Errors are those of
+ * pyr_replicas_move. */
 MUST_CHECK enum pyr_err client_replicas_move(struct client *client,
                                              const struct wire_partition *row,
                                              const struct wire_replica_node *nodes,
                                              uint32_t count,
+                                             uint64_t bytes_per_s,
                                              struct pyr_error *reterr);
 
 /** Ask @leader to transfer leadership of @log to @node. @shard is the hash from client_shard(),

@@ -53,6 +53,20 @@ static void update_lost_nodes(struct metadata_manager *manager)
     }
 }
 
+static bool has_old_nodes(const struct metadata_manager *manager)
+{
+    struct cluster_node node = {0};
+
+    while (metadata_image_next_node(manager->meta, &node)) {
+        const struct peer *peer = broker_find_peer(manager->broker, node.id);
+        bool is_self = node_id_equal(node.id, manager->broker->node->self.node);
+        if (!is_self && (!peer || peer->version < WIRE_VERSION_CLUSTER_OPS)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static struct controller_ctx make_context(struct metadata_manager *manager)
 {
     update_unreachable_nodes(manager);
@@ -173,7 +187,9 @@ static enum pyr_err evaluate_reassignment(struct metadata_manager *manager,
                                           struct pyr_error *reterr)
 {
     uint32_t count = args->assignment.partition_count > 0 ? args->assignment.replica_count : 0;
-    struct cluster_reassignment move = {.log = args->op.log, .node_count = (int32_t)count};
+    struct cluster_reassignment move = {.log = args->op.log,
+                                        .node_count = (int32_t)count,
+                                        .bytes_per_s = args->bytes_per_s};
     if (count > REPLICATION_FACTOR_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
                        count, REPLICATION_FACTOR_MAX);
@@ -210,6 +226,7 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     }
     topic->rejected = REQUEST_PART_NONE;
     ctx.ret_rejected = &topic->rejected;
+    ctx.has_old_nodes = has_old_nodes(manager);
     enum pyr_err err = op->kind == OP_REASSIGN ? evaluate_reassignment(manager, &ctx, topic, reterr)
                                                : evaluate_topic_op(manager, &ctx, topic, reterr);
     if (topic->is_dry_run) {

@@ -125,6 +125,11 @@ static struct quorum_config first_config(const struct cluster_topic *topic,
     struct quorum_config others = {.learner_count = 0};
     bool is_first = false;
 
+    int32_t count = has_moved ? partition->initial_count : partition->replica_count;
+    if (count < config.rules.voter_count) { /* See metadata/partitions.h. */
+        config.rules.voter_count = count;
+        config.rules.write_quorum = config.rules.read_quorum = count / 2 + 1;
+    }
     memcpy(config.voters, first, sizeof partition->replicas);
     for (int32_t index = 0; index < config.rules.voter_count; index++) {
         is_first |= replica_id_equal(&first[index], self);
@@ -184,6 +189,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
     const struct topic_table table = topic_config_table(topic);
     msg->limits = (struct produce_limits){
         .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
+        .in_sync_min = topic_config_quorum_min(topic),
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
         .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
         .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS),
@@ -197,6 +203,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
     memcpy(msg->wanted.voters, partition->replicas, sizeof partition->replicas);
     msg->has_target = is_moved(topic, partition) && manager->is_current;
     msg->move = cluster_partition_is_reassigning(partition) ? partition->reassignments : 0;
+    msg->copy_bytes_per_s = msg->move > 0 ? cluster_copy_rate(partition->rate_code) : 0;
     msg->is_current = manager->is_current; /* OFC-3 */
 }
 

@@ -36,11 +36,16 @@ static void merge_record(struct metadata_manager *manager, const struct cluster_
     if (record->version <= entry->version) {
         return;
     }
+    bool has_moved =
+        entry->address[0] && record->address[0] && strcmp(entry->address, record->address) != 0;
     list->version += record->version - entry->version;
     list->next_ns = 0;
     *entry = *record;
     count_nodes(manager);
-    if (manager->log) { /* Otherwise the node is starting. */
+    if (manager->log && has_moved) {
+        broker_log(manager->broker, "node_address_changed", "node %" PRId32 " is now at %s",
+                   entry->id.value, entry->address);
+    } else if (manager->log) { /* Otherwise the node is starting. */
         broker_log(manager->broker, entry->address[0] ? "node_added" : "node_removed",
                    "node %" PRId32 " was %s%s", entry->id.value,
                    entry->address[0] ? "added at " : "removed from the cluster", entry->address);
@@ -95,6 +100,20 @@ enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *
     return PYR_OK;
 }
 
+/* Return the address at which to connect to @node, or "" if it was removed. */
+static const char *address_of(const struct broker_shard *broker, struct node_id node)
+{
+    const struct broker_node *self = broker->node;
+    const char *address = broker->manager->node_list.nodes[node.value].address;
+
+    for (uint32_t seed = 0; self->prefers_seeds && address[0] && seed < self->seed_count; seed++) {
+        if (node_id_equal(self->seeds[seed].node, node)) {
+            return self->seeds[seed].address;
+        }
+    }
+    return address;
+}
+
 /* Tell the host about the nodes in @message, and write it to the file. */
 static enum pyr_err save(struct broker_shard *broker,
                          const struct wire_message *message,
@@ -105,7 +124,7 @@ static enum pyr_err save(struct broker_shard *broker,
 
     for (uint32_t index = 0; index < message->as.added_nodes.node_count; index++) {
         struct node_id node = message->as.added_nodes.nodes[index].node;
-        const char *address = broker->manager->node_list.nodes[node.value].address;
+        const char *address = address_of(broker, node);
         if (!node_id_equal(node, broker->node->self.node)) {
             enum pyr_err one = broker->env.peer_set(broker->env.ctx, node, address, reterr);
             err = err == PYR_OK ? one : err;
@@ -225,11 +244,12 @@ static enum pyr_err build_change(struct metadata_manager *manager,
     return err;
 }
 
-/* Check that a new node can be added at @address. */
+/* Check that the node of @op can have the address of @op. */
 static enum pyr_err check_addition(const struct metadata_manager *manager,
-                                   struct bytes address,
+                                   const struct node_op *op,
                                    struct pyr_error *reterr)
 {
+    const struct bytes address = op->address;
     uint32_t count = manager->broker->node->identity->node_count;
     char text[WIRE_ADDRESS_BYTES_MAX + 1];
 
@@ -238,7 +258,7 @@ static enum pyr_err check_addition(const struct metadata_manager *manager,
                        "this node has no address for other nodes: list it in node.cluster_nodes, "
                        "and restart it");
     }
-    if (count >= CONFIG_NODES_MAX) {
+    if (count >= CONFIG_NODES_MAX && !op->is_existing) {
         return err_set(reterr, PYR_ERR_CONDITION, "the cluster already has the maximum of %d nodes",
                        CONFIG_NODES_MAX);
     }
@@ -248,7 +268,7 @@ static enum pyr_err check_addition(const struct metadata_manager *manager,
                        "an address must not be empty or contain a NUL byte");
     }
     for (int32_t other = 1; other < EPOCH_NODES; other++) {
-        if (strcmp(text, manager->node_list.nodes[other].address) == 0) {
+        if (other != op->node.value && strcmp(text, manager->node_list.nodes[other].address) == 0) {
             return err_set(reterr, PYR_ERR_EXISTS, "node %" PRId32 " already has the address '%s'",
                            other, text);
         }
@@ -277,17 +297,23 @@ enum pyr_err node_list_evaluate(struct metadata_manager *manager,
         return err_set(reterr, PYR_ERR_INVALID, "a node id must be between 1 and %d",
                        EPOCH_NODES - 1);
     }
+    if (op->is_existing && !has_joined && !is_expected) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the cluster has no node %" PRId32 "; add it with pyralog cluster add",
+                       op->node.value);
+    }
     /* The list already has the node if this is a retry, which can arrive after the node has joined,
      * or if this node's configuration was written before the addition. */
     bool is_retry = entry->address[0] && bytes_equal(op->address, string_bytes(entry->address)) &&
                     (!has_joined || (entry->version > 0 && !node.is_decommissioning));
-    if (!is_retry && (has_joined || entry->address[0])) {
+    if (!is_retry && !op->is_existing && (has_joined || entry->address[0])) {
         return err_set(reterr, PYR_ERR_EXISTS,
-                       "node %" PRId32 " is already in the cluster, at '%s'; choose another id",
+                       "node %" PRId32 " is already in the cluster, at '%s'; choose another id, or "
+                       "use pyralog cluster set-address",
                        op->node.value, has_joined ? node.peer_address : entry->address);
     }
     /* A retry writes the record again, because only an append proves that the list is current. */
-    enum pyr_err err = is_retry ? PYR_OK : check_addition(manager, op->address, reterr);
+    enum pyr_err err = is_retry ? PYR_OK : check_addition(manager, op, reterr);
     return err == PYR_OK ? build_change(manager, ctx, op->node, op->address, reterr) : err;
 }
 
@@ -297,11 +323,17 @@ static bool is_drained(const struct metadata_manager *manager, struct node_id id
     const struct quorum_set *voters = &replica_consensus(manager->log->replica)->set;
     struct cluster_node node;
     bool is_needed = !metadata_image_node(manager->meta, id, &node) || !node.is_decommissioning ||
-                     metadata_image_node_load(manager->meta, id).hosted > 0 ||
                      node_id_equal(id, manager->broker->node->self.node);
 
     for (int32_t index = 0; index < voters->member_count; index++) {
         is_needed |= node_id_equal(voters->members[index].node, id);
+    }
+    /* The replicas of deleted topics cannot move. They are replaced if the topic is restored. */
+    struct cluster_partition hosted = {0};
+    while (!is_needed && metadata_image_next_hosted(manager->meta, id, &hosted)) {
+        struct cluster_topic topic;
+        is_needed = !metadata_image_topic(manager->meta, &hosted.topic, &topic) ||
+                    topic.state == CLUSTER_TOPIC_ACTIVE;
     }
     return !is_needed;
 }

@@ -2,9 +2,9 @@
 /*
  * The node list: the nodes that this node connects to and accepts, with their peer addresses.
  *
- * The list starts as `node.cluster_nodes`. Each node that was added or removed has a record in the
- * metadata log, which overrides the configuration. The record's version counts the changes for that
- * node id, and the highest version wins.
+ * The list starts as `node.cluster_nodes`. Each node that was added, moved or removed has a record
+ * in the metadata log, which overrides the configuration. The record's version counts the changes
+ * for that node id, and the highest version wins.
  *
  * A node may need an added node in order to read the metadata log at all, because that node may be
  * the controller. So the list also takes committed records from the file pyralog.peers, which has

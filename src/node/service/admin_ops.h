@@ -30,6 +30,7 @@ struct topic_op {
     /* For OP_REASSIGN: the partition's expected number of earlier reassignments, which detects a
      * concurrent one. */
     uint32_t reassignments;
+    uint64_t bytes_per_s;       /* For a direct OP_REASSIGN: see struct cluster_reassignment. */
     bool is_dry_run;            /* Only check the change. */
     struct access_table access; /* The entries to store or delete, in any order of users. */
 
@@ -74,7 +75,8 @@ struct replicas_op {
 struct node_op {
     struct op op;
     struct node_id node;
-    bool is_undo; /* Cancel the decommissioning of the node. */
+    bool is_undo;     /* Cancel the decommissioning of the node. */
+    bool is_existing; /* OP_NODE_ADD only changes the address of a node of the cluster. */
     struct bytes address;
 };
 

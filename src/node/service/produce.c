@@ -15,6 +15,36 @@
 #include "node/service/validator.h"
 #include "record/compress.h"
 
+/* -- min.insync.replicas -- */
+
+/* Return whether @produce needs more copies than its commit proves. The setting does not raise the
+ * write quorum, because a partition without that quorum has no leader and cannot be read. */
+static bool needs_extra_copies(const struct hosted_partition *hosted,
+                               const struct produce_op *produce)
+{
+    bool waits = produce->op.kind == OP_TABLE_WRITE ||
+                 (produce->op.kind == OP_PRODUCE && produce->acks == ACKS_ALL);
+    return waits && hosted->limits.in_sync_min > hosted_write_quorum(hosted);
+}
+
+/* Fail if @hosted leads with fewer in-sync replicas than min.insync.replicas. */
+static enum pyr_err check_in_sync(const struct hosted_partition *hosted, struct pyr_error *reterr)
+{
+    const struct leader_report *report = &hosted->in_sync.report;
+    int32_t count = hosted_live_voter_count(hosted);
+
+    count = report->in_sync_count < count ? report->in_sync_count : count;
+    if (!report->is_leading || count >= hosted->limits.in_sync_min ||
+        count == replica_consensus(hosted->replica)->set.member_count) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "log '%s' has %s in sync, but min.insync.replicas is %" PRId32
+                   "; start the other nodes, or lower the setting",
+                   hosted->partition->name, plural((uint64_t)count, "replica").text,
+                   hosted->limits.in_sync_min);
+}
+
 /* -- Completing -- */
 
 static enum status append_status(const struct replica_response *response)
@@ -98,11 +128,26 @@ static void respond_to_committed(struct hosted_partition *hosted)
         enum replica_commit_status fate =
             replica_response_status(hosted->replica, &produce->response);
         bool is_over = hosted_deadline_ns(hosted, op) <= hosted->broker->now_ns;
-        if (fate == COMMIT_STATUS_PENDING && !is_over) {
+        bool is_acked = fate == COMMIT_STATUS_COMMITTED || fate == COMMIT_STATUS_ACKNOWLEDGED;
+        bool lacks_copies =
+            is_acked && needs_extra_copies(hosted, produce) &&
+            !replica_has_copies(hosted->replica, produce->response.depends_on.offset_end,
+                                hosted->limits.in_sync_min);
+        /* Only the leader learns of further copies. */
+        bool awaits_copies = lacks_copies &&
+                             node_id_equal(hosted_leader(hosted), hosted->self.node) &&
+                             check_in_sync(hosted, NULL) == PYR_OK;
+        if ((fate == COMMIT_STATUS_PENDING || awaits_copies) && !is_over) {
             return;
         }
         (void)queue_pop(queue);
-        bool is_acked = fate == COMMIT_STATUS_COMMITTED || fate == COMMIT_STATUS_ACKNOWLEDGED;
+        if (lacks_copies) {
+            op->leader = hosted_leader(hosted);
+            op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
+                       "the batch was written, but fewer replicas than min.insync.replicas have "
+                       "confirmed it");
+            continue;
+        }
         if (op->kind == OP_DELETE_RECORDS && is_acked) {
             queue_push(&hosted->awaiting_trim, op);
             continue;
@@ -417,6 +462,10 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     if (op->kind == OP_DELETE_RECORDS && hosted->limits.table.count > 0) {
         op_fail_as(hosted->broker, op, status_of(PYR_ERR_INVALID),
                    "records cannot be deleted from the start of a table; delete its keys instead");
+        return;
+    }
+    if (needs_extra_copies(hosted, produce) && check_in_sync(hosted, &error) != PYR_OK) {
+        op_fail_as(hosted->broker, op, STATUS_NOT_ENOUGH_REPLICAS, error.message);
         return;
     }
     produce->append_time_ms = -1;

@@ -67,6 +67,7 @@ struct replica_install {
     uint32_t source;      /* Selects the replica to ask; see source_of(). */
     uint32_t failures;    /* Requests in a row that brought no batches. */
     uint64_t due_ns;      /* When to stop waiting for a response, or to poll again. */
+    uint64_t request_ns;  /* When the rate limit of a reassignment allows the next request. */
     uint64_t checkpoints; /* Wait until the shard has completed this many checkpoints. */
 };
 
@@ -331,6 +332,9 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     install->failures = 0;
     install->internal_count = response->internal_count;
     install->offset = response->offset_end;
+    if (replica->consensus.number == QUORUM_NO_MEMBER) {
+        install->request_ns = replicator_next_copy_ns(replica, msg->batches.count);
+    }
     job_start(install, INSTALL_WRITING);
 }
 
@@ -488,6 +492,8 @@ static void staging_step(struct replica_install *install, bool is_due)
         if (is_due) {
             request_retry(install);
         }
+    } else if (install->request_ns > now_of(replica)) {
+        install->due_ns = install->request_ns;
     } else if (install->offset < install->files.manifest.end.offset) {
         request_send(install);
     } else {

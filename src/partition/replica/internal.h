@@ -93,6 +93,7 @@ struct replica {
         /* The time at which the leader set catch_up_end, the offset that learners must reach to
          * become voters. 0 if no learner is catching up. */
         catch_up_ns;
+    uint64_t copy_bytes_per_s; /* See replica_set_copy_rate(). */
     struct io_timer timer;
     struct replica_turn turn;
     /* The replica's status as last reported to the code that opened it. */
@@ -337,6 +338,9 @@ bool replicator_send(struct replica *replica);
 /** Sample the leader's commit latency. The shard uses the samples to throttle sends to followers
  * that are catching up. */
 void replicator_sample_latency(struct replica *replica);
+
+/** Return when a learner that has just been sent @bytes may get more, or 0 if it has no limit. */
+uint64_t replicator_next_copy_ns(const struct replica *replica, size_t bytes);
 
 /** Return when the next throttled follower may be sent more, or UINT64_MAX. */
 uint64_t replicator_due_ns(const struct replica *replica);

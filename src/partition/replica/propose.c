@@ -223,3 +223,23 @@ enum pyr_err replica_receipt(const struct replica *replica,
     *ret_receipt = receipt;
     return PYR_OK;
 }
+
+bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32_t count)
+{
+    const struct consensus *consensus = &replica->consensus;
+    bool needs_sync = replica->partition->options.policy == PARTITION_POLICY_ALWAYS;
+    bool has_copies = consensus->role == CONSENSUS_LEADER;
+
+    for (int32_t index = 0; has_copies && index < consensus->set.half_count; index++) {
+        const struct quorum_half *half = &consensus->set.halves[index];
+        int32_t copies = 0;
+        for (int32_t voter = 0; voter < half->voter_count; voter++) {
+            int32_t number = half->members[voter];
+            int64_t end = needs_sync ? consensus->matches[number]
+                                     : consensus_voter_buffered_offset(consensus, number);
+            copies += end >= offset_end;
+        }
+        has_copies = copies >= count || copies == half->voter_count;
+    }
+    return has_copies;
+}

@@ -284,6 +284,11 @@ struct replica_receipt {
     uint32_t replicas_durable; /* Voters that have the append on stable storage. */
 };
 
+/** Return whether @replica leads and knows that @count voters, or all if there are fewer, have the
+ * log up to @offset_end, as durably as its sync policy requires. During a membership change, this
+ * must hold for both the old and the new voters. */
+bool replica_has_copies(const struct replica *replica, int64_t offset_end, int32_t count);
+
 /** Fill *@ret_receipt with how far @proposal has been replicated. Returns PYR_ERR_NOT_LEADER on a
  * non-leader, or PYR_ERR_NOT_FOUND if the append was overwritten. */
 MUST_CHECK enum pyr_err replica_receipt(const struct replica *replica,
@@ -482,6 +487,10 @@ void replica_config(const struct replica *replica, struct replica_config *ret_co
 /** Return whether the newest membership configuration is @wanted and committed. Returns false while
  * corruption makes it unreadable. */
 bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted);
+
+/** Limit the rate at which a replica that does not vote yet copies the log; 0 for no limit. The
+ * limit is exceeded if that replica would otherwise not gain on the leader (PAC-2). */
+void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s);
 
 /** Return whether @replica leads and is replicating to a lagging learner. Unresponsive learners,
  * which are only probed, do not count. */

@@ -16,6 +16,7 @@
  * Segments hold only committed data (PAR-9), so a job's range cannot be truncated during the read.
  * Cached data can be, but it is sent synchronously.
  */
+#include "base/time_units.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
@@ -27,6 +28,17 @@ enum { SEND_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batc
 static uint64_t now_ns_of(const struct replica *replica)
 {
     return io_now_mono_ns(replica->partition->shard->io);
+}
+
+void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s)
+{
+    replica->copy_bytes_per_s = bytes_per_s;
+}
+
+uint64_t replicator_next_copy_ns(const struct replica *replica, size_t bytes)
+{
+    uint64_t rate = replica->copy_bytes_per_s;
+    return rate > 0 ? now_ns_of(replica) + bytes * NS_PER_S / rate : 0;
 }
 
 void replicator_sample_latency(struct replica *replica)
@@ -80,6 +92,11 @@ static void charge_throttle(struct replica *replica,
     if (!throttle_debt_is_due(&stream->debt, partition->offset_end) &&
         !is_stalled(replica, now_ns)) {
         stream->throttled_until_ns = throttle_schedule(&partition->shard->throttle, bytes, now_ns);
+        bool is_learner = stream - replica->streams >= replica->consensus.set.member_count;
+        uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, bytes) : 0;
+        if (next_ns > stream->throttled_until_ns) {
+            stream->throttled_until_ns = next_ns;
+        }
         replica->counts.throttles += stream->throttled_until_ns > now_ns;
     }
 }

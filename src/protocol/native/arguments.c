@@ -399,6 +399,7 @@ static void other_request_in(struct native_request *request, const struct wire_m
         address(op, OP_REASSIGN, &move->log, move->timeout_ms);
         request->as.topic.is_direct = true;
         request->as.topic.reassignments = move->moves;
+        request->as.topic.bytes_per_s = move->bytes_per_s;
         request->as.topic.assignment = (struct cluster_assignment){
             1, move->node_count, nodes_in(op, move->nodes, move->node_count)};
         break;
@@ -420,6 +421,7 @@ static void other_request_in(struct native_request *request, const struct wire_m
         address(op, OP_NODE_ADD, NULL, message->as.node_add.timeout_ms);
         request->as.node.node = message->as.node_add.node;
         request->as.node.address = message->as.node_add.address;
+        request->as.node.is_existing = message->as.node_add.is_existing;
         break;
     case WIRE_NODE_STATUS:
         op->kind = OP_NODE_STATUS;

@@ -33,8 +33,7 @@ static struct wire_settings settings_out(const struct cluster_topic *topic)
                                   .table_indexes = bytes_of_text(table.indexes)};
 }
 
-/* Add the overrides of @topic that struct wire_settings cannot express to @row. The write quorum
- * stands for min.insync.replicas. */
+/* Add the overrides of @topic that struct wire_settings cannot express to @row. */
 static void configs_out(struct region *rows,
                         const struct cluster_topic *topic,
                         struct wire_topic *row)
@@ -46,6 +45,7 @@ static void configs_out(struct region *rows,
         const struct topic_config_info *info = topic_config_info(key);
         bool is_extra =
             info->use != TOPIC_CONFIG_USE_EFFECTIVE || key == TOPIC_CONFIG_SEGMENT_MS ||
+            key == TOPIC_CONFIG_MIN_IN_SYNC ||
             (key >= TOPIC_CONFIG_MAX_MESSAGE_BYTES && key <= TOPIC_CONFIG_TIMESTAMP_AFTER_MS);
         const char *value = is_extra ? topic_config_override(topic, key) : NULL;
         if (value) {

@@ -518,3 +518,115 @@ TEST(add_nodes, controller_that_is_behind_keeps_the_added_voters)
     manager->meta = current;
     cluster_sim_destroy(growing.cluster);
 }
+
+static const struct view_topic *topic_of(const struct growing *growing, const char *name)
+{
+    const struct view_topic *topic = view_topic_by_name(view_of(growing, 0), ask_text(name));
+    ASSERT(topic);
+    return topic;
+}
+
+static void alter_topic0(const struct growing *growing, uint8_t replicas, uint32_t partitions)
+{
+    struct wire_message request = {.kind = WIRE_TOPIC_ALTER,
+                                   .as.topic_alter = {.partition_count = partitions,
+                                                      .settings.replication_factor = replicas,
+                                                      .timeout_ms = 5000}};
+    memcpy(request.as.topic_alter.topic.value, topic_of(growing, "topic0")->topic.id.value,
+           TOPIC_ID_BYTES);
+    CHECK_INT(ask_topic_change(growing->cluster, growing->nodes, &request), PYR_OK);
+}
+
+/* Check that topic0 has @count partitions, and that each has a leader and its target replicas. */
+static void check_online(const struct growing *growing, int32_t count)
+{
+    cluster_sim_run(growing->cluster, 10 * NS_PER_S);
+    const struct view_topic *topic = topic_of(growing, "topic0");
+    CHECK_INT(topic->topic.partition_count, count);
+    for (int32_t number = 0; number < count; number++) {
+        CHECK(view_leader(&topic->partitions[number]).node.value > 0);
+        CHECK(!topic->partitions[number].is_reassigning);
+    }
+}
+
+TEST(membership, new_partitions_are_online_while_a_minority_is_down)
+{
+    for (int32_t nodes = 3; nodes <= 5; nodes += 2) {
+        struct growing growing = growing_start_from(nodes, nodes, 13);
+        CHECK(settle(&growing, (uint32_t)nodes));
+        for (int32_t number = nodes / 2 + 1; number < nodes; number++) {
+            cluster_sim_crash(growing.cluster, number);
+        }
+        cluster_sim_run(growing.cluster, 10 * NS_PER_S);
+        create_topic(&growing, 10);
+        check_online(&growing, 10);
+        alter_topic0(&growing, 0, 20);
+        check_online(&growing, 20);
+        cluster_sim_destroy(growing.cluster);
+    }
+}
+
+/* Delete a topic with @replicas, remove a node that hosts it, and restore the topic. */
+static void restore_after_removal(uint8_t replicas, bool reuses_id, enum pyr_err expected)
+{
+    struct growing growing = growing_start(4, 14);
+    grow(&growing, FOUNDERS, 4);
+    CHECK(settle(&growing, 4));
+    create_topic(&growing, 8);
+    check_online(&growing, 8);
+    alter_topic0(&growing, replicas, 0);
+    check_online(&growing, 8);
+    CHECK_INT(ask_delete_or_restore(growing.cluster, 4, WIRE_TOPIC_DELETE, "topic0", 7), PYR_OK);
+    decommission(&growing, 3);
+    cluster_sim_run(growing.cluster, 10 * NS_PER_S);
+    CHECK_INT(view_of(&growing, 0)->node_count, 3);
+    cluster_sim_crash(growing.cluster, 3);
+    if (reuses_id) {
+        cluster_sim_disk_replace(growing.cluster, 3);
+        grow(&growing, FOUNDERS, 4);
+        cluster_sim_run(growing.cluster, 10 * NS_PER_S);
+    }
+    CHECK_INT(ask_delete_or_restore(growing.cluster, 4, WIRE_TOPIC_RESTORE, "topic0", 8), expected);
+    if (expected == PYR_OK) { /* Three replicas again, so another node may fail. */
+        check_online(&growing, 8);
+        cluster_sim_crash(growing.cluster, 1);
+        check_online(&growing, 8);
+    }
+    cluster_sim_destroy(growing.cluster);
+}
+
+TEST(membership, deleted_topic_does_not_keep_a_removed_node)
+{
+    restore_after_removal(3, false, PYR_OK);
+    restore_after_removal(3, true, PYR_OK);
+    restore_after_removal(1, false, PYR_ERR_CONDITION);
+}
+
+TEST(membership, cluster_with_groups_shrinks_to_one_node)
+{
+    static struct readers readers;
+    struct growing growing = growing_start(3, 15);
+    create_topic(&growing, 3);
+    readers_begin(&readers, growing.cluster, 3, "app");
+    while (readers.commit_count == 0) {
+        (void)reader_step(&readers, 0);
+    }
+    int64_t offset = readers_offset(&readers, 0);
+    alter_topic0(&growing, 1, 0);
+    decommission(&growing, 2);
+    decommission(&growing, 1);
+    cluster_sim_run(growing.cluster, 30 * NS_PER_S);
+    for (int32_t number = 0; number < 3; number++) {
+        cluster_sim_crash(growing.cluster, number);
+    }
+    start(&growing, 0);
+    check_online(&growing, 3);
+    readers.nodes = 1;
+    CHECK_INT(readers_offset(&readers, 0), offset);
+
+    cluster_sim_run(growing.cluster, 125 * NS_PER_S);
+    CHECK_INT(view_of(&growing, 0)->node_count, 1);
+    alter_topic0(&growing, 0, 5);
+    check_online(&growing, 5);
+    cluster_sim_destroy(growing.cluster);
+}

@@ -226,3 +226,40 @@ TEST(topic_config, limits_produced_batches)
     produce(cluster, leader, now_ms, STATUS_NOT_ENOUGH_REPLICAS);
     cluster_sim_destroy(cluster);
 }
+
+TEST(topic_config, min_insync_replicas_stops_writes_but_not_reads)
+{
+    int32_t leader = 0;
+    struct cluster_sim *cluster = start_cluster(5, &leader);
+    struct topic_op change = change_of(OP_TOPIC_CREATE, 1);
+    struct log_id log;
+    char values[16];
+    run(cluster, 0, &change.op, STATUS_OK);
+    configure(cluster, "min.insync.replicas", "3");
+    CHECK(ask_partition(cluster, 0, "__orders", &log, &leader));
+    int32_t follower = (leader + 1) % NODES;
+    cluster_sim_slow_disk(cluster, follower, 50 * NS_PER_MS);
+    CHECK_INT(ask_produce(cluster, leader, &log, "a").replicas_durable, 3);
+
+    /* "b" commits before the leader notices the crash. It must not be acknowledged. */
+    struct batch_identity stamp = BATCH_IDENTITY_NONE;
+    stamp.producer_id = ask_producer_id(cluster, leader);
+    stamp.producer_epoch = 0;
+    stamp.base_sequence = 0;
+    cluster_sim_pause(cluster, follower, true);
+    CHECK_INT(ask_produce_as(cluster, leader, &log, "b", &stamp, -1).error, PYR_ERR_TIMEOUT);
+    cluster_sim_crash(cluster, follower);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    CHECK_INT(ask_produce_as(cluster, leader, &log, "b", &stamp, -1).error, PYR_ERR_BUSY);
+    cluster_sim_start(cluster, follower);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    CHECK_INT(ask_produce_as(cluster, leader, &log, "b", &stamp, -1).replicas_durable, 3);
+
+    cluster_sim_crash(cluster, leader);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    CHECK(ask_partition(cluster, follower, "__orders", &log, &leader) && leader >= 0);
+    produce(cluster, leader, 1, STATUS_NOT_ENOUGH_REPLICAS);
+    ask_read(cluster, leader, &log, values);
+    CHECK_TEXT(values, "ab");
+    cluster_sim_destroy(cluster);
+}

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "base/prng.h"
 #include "cli/cluster/rebalance_plan.h"
 #include "lib/case.h"
 
@@ -17,6 +18,8 @@ struct fixture {
     struct wire_replica_node replicas[PARTITIONS_MAX][COPIES];
     struct wire_partition partitions[PARTITIONS_MAX];
     struct view_partition views[PARTITIONS_MAX];
+    struct view_replica sizes[PARTITIONS_MAX];
+    struct wire_topic topics[PARTITIONS_MAX];
     struct wire_metadata_response response;
     struct view view;
 };
@@ -45,6 +48,8 @@ static void fixture_init(uint32_t nodes, uint32_t partitions)
         fixture.partitions[index] =
             (struct wire_partition){.replicas = fixture.replicas[index], .replica_count = COPIES};
         fixture.views[index].row = &fixture.partitions[index];
+        fixture.views[index].replicas = &fixture.sizes[index];
+        fixture.views[index].all_replica_count = 1;
     }
 }
 
@@ -116,4 +121,76 @@ TEST(cluster_plan, skips_ineligible_nodes)
         CHECK((found & (1U << 2 | 1U << 3)) == (1U << 2 | 1U << 3)); /* Node 6 replaces node 1. */
     }
     plan_free(&plan);
+}
+
+/* Carry out a rebalance, and check that a second one finds nothing to do. */
+static void rebalance(void)
+{
+    struct plan plan;
+    plan_make(&fixture.view, &plan);
+    for (uint32_t move = 0; move < plan.count; move++) {
+        for (int32_t copy = 0; copy < COPIES; copy++) {
+            fixture.replicas[plan.rows[move].partition - fixture.views][copy].node =
+                plan.rows[move].nodes[copy];
+        }
+    }
+    plan_free(&plan);
+    plan_make(&fixture.view, &plan);
+    CHECK_INT(plan.count, 0);
+    plan_free(&plan);
+}
+
+/* Return the difference in bytes between the fullest and the emptiest of five nodes. */
+static uint64_t bytes_spread(void)
+{
+    uint64_t bytes[NODES_MAX] = {0};
+    uint64_t most = 0;
+    uint64_t least = UINT64_MAX;
+    for (uint32_t index = 0; index < fixture.view.partition_count * COPIES; index++) {
+        bytes[fixture.replicas[index / COPIES][index % COPIES].node.value] +=
+            fixture.sizes[index / COPIES].bytes;
+    }
+    for (int32_t node = 1; node <= 5; node++) {
+        most = bytes[node] > most ? bytes[node] : most;
+        least = bytes[node] < least ? bytes[node] : least;
+    }
+    return most - least;
+}
+
+TEST(cluster_plan, balances_bytes_and_leaders_of_each_topic)
+{
+    for (uint64_t seed = 0; seed < 100; seed++) {
+        struct prng prng = prng_of(seed, 0);
+        fixture_init(5, 60); /* The last 50 partitions are an empty topic. */
+        for (uint32_t index = 0; index < 10; index++) {
+            fixture.views[index].topic = fixture.topics;
+            fixture.sizes[index].bytes = (100 - prng_below(&prng, seed + 1)) * MIB;
+        }
+        rebalance();
+        CHECK(bytes_spread() <= 150 * MIB);
+        fixture.view.partition_count = 10;
+        CHECK_INT(spread(&(struct plan){0}, 5, true), 0);
+    }
+}
+
+TEST(cluster_plan, balances_topics_with_one_partition)
+{
+    fixture_init(5, 60);
+    for (uint32_t index = 0; index < 60; index++) {
+        fixture.views[index].topic = &fixture.topics[index];
+        fixture.sizes[index].bytes = index < 50 ? 0 : 100 * MIB;
+    }
+    rebalance();
+    CHECK_INT(bytes_spread(), 0);
+    CHECK_INT(spread(&(struct plan){0}, 5, false), 0);
+    CHECK(spread(&(struct plan){0}, 5, true) <= 2);
+}
+
+/* A topic that was created while a rack was down has two replicas in another rack. */
+TEST(cluster_plan, restores_rack_diversity)
+{
+    fixture_init(4, 4);
+    fixture.rows[0].rack = fixture.rows[1].rack = bytes_of_text("a");
+    rebalance();
+    CHECK_INT(spread(&(struct plan){0}, 4, false), 2);
 }

@@ -34,6 +34,8 @@ static const struct expected_key expected_keys[] = {
     {"node.data_dir", AT(node.data_dir), "\"pyralog-data\"", "a", "/var/lib/pyralog", 16, "", NULL},
     {"node.cluster_nodes", AT(node.cluster_nodes), "[]", "", "1=a:1,2=[::1]:9193,1023=c:3", 3, "0",
      "1,1"},
+    {"node.prefer_configured_addresses", AT(node.prefer_configured_addresses),
+     FLAG("false", "true", 1)},
     {"node.cluster_name", AT(node.cluster_name), "\"pyralog\"", "a", "west", 4, "", LONG_TEXT},
     {"node.rack", AT(node.rack), "\"\"", "", "r1", 2, NULL, LONG_TEXT},
     {"network.peer_address", AT(node.peer_address), "\"\"", "", "a:1", 3, NULL, NULL},

@@ -63,7 +63,6 @@ struct controller_ctx fixture_controller_ctx(struct fixture *cluster)
     return (struct controller_ctx){.meta = cluster->meta,
                                    .prng = &cluster->prng,
                                    .now_ms = cluster->now_ms,
-                                   .is_excluded = cluster->is_excluded,
                                    .memory = {cluster->memory, CLUSTER_DECISION_BYTES_MAX}};
 }
 

@@ -15,7 +15,6 @@ struct fixture {
     struct metadata_image *meta;
     struct prng prng;
     int64_t now_ms;
-    bool is_excluded[EPOCH_NODES];
     uint8_t *memory; /* The batch buffer for controller operations. */
     uint8_t *log;    /* All batches, concatenated. */
     size_t log_bytes;

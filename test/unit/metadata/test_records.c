@@ -63,7 +63,7 @@ static struct metadata_record sample(enum metadata_record_kind kind)
         decoded.as.partition = (struct cluster_partition){.topic = topic,
                                                           .number = 5,
                                                           .log = cluster_log_id(&topic, 5),
-                                                          .is_opened = true,
+                                                          .rate_code = 1,
                                                           .replica_count = 2,
                                                           .replicas = {{{1}, {{1}}}, {{2}, {{2}}}}};
     } else {

@@ -296,8 +296,8 @@ TEST(topic_config, derives_the_write_quorum)
         const char *value; /* NULL deletes the override. */
         int32_t write_quorum;
     } steps[] = {
-        {"min.insync.replicas", "1", 2},  {"min.insync.replicas", "3", 3},
-        {"min.insync.replicas", "9", 3},  {"retention.ms", "5", 3},
+        {"min.insync.replicas", "1", 2},  {"min.insync.replicas", "3", 2},
+        {"min.insync.replicas", "9", 2},  {"retention.ms", "5", 2},
         {"min.insync.replicas", "1", 2},  {"pyralog.write.quorum", "1", 1},
         {"min.insync.replicas", "2", 0},  {"pyralog.write.quorum", NULL, 2},
         {"pyralog.write.quorum", "3", 3}, {"min.insync.replicas", NULL, 3},
@@ -318,7 +318,17 @@ TEST(topic_config, derives_the_write_quorum)
     CHECK_INT(alter(&test,
                     (struct cluster_alter_request){.is_incremental = true, .rules.voter_count = 5}),
               PYR_OK);
+    CHECK_INT(test.topic.rules.write_quorum, 3);
+    CHECK_INT(topic_config_quorum_min(&test.topic), 4);
+
+    /* An old leader would acknowledge at the write quorum. */
+    CHECK_INT(change(&test, unset("min.insync.replicas")), PYR_OK);
+    test.ctx.has_old_nodes = true;
+    CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
     CHECK_INT(test.topic.rules.write_quorum, 4);
+    test.ctx.has_old_nodes = false;
+    CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
+    CHECK_INT(test.topic.rules.write_quorum, 3);
     CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_WRITE_QUORUM));
     fixture_destroy(test.fixture);
 }

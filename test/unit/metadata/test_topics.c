@@ -25,7 +25,7 @@ TEST(cluster_topic_create, gives_each_partition_its_replicas)
     int32_t count = 0;
     while (metadata_image_next_partition(fixture->meta, &partition)) {
         CHECK_INT(partition.replica_count, 3);
-        CHECK(!partition.is_opened);
+        CHECK_INT(partition.rate_code, 0);
         count++;
     }
     CHECK_INT(count, 10);
