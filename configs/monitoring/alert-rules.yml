@@ -131,13 +131,21 @@ groups:
           summary: "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"
           description: "pyralog_topic_bytes shows the largest topics. Lower their retention, or add space."
 
+      - alert: PyralogDiskFillingUp
+        expr: pyralog_disk_time_left_seconds < 3600 and pyralog_disk_low == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will refuse produces in {{ $value | humanizeDuration }} for lack of disk space"
+          description: "pyralog_topic_bytes shows the largest topics. Trim them, lower their retention, or add space."
+
       - alert: PyralogDiskFull
         expr: max by (job, instance) (pyralog_disk_full_seconds) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has been full for {{ $value | humanizeDuration }}"
-          description: "The node cannot write. Free some space; it resumes without a restart."
+          description: "The node refuses produces. Delete or trim topics, or add space; it resumes without a restart."
 
       - alert: PyralogWalStalled
         expr: max by (job, instance) (pyralog_wal_waiting_seconds) > 5

@@ -173,6 +173,35 @@ static void report_slow_links(const struct view *view,
     }
 }
 
+static void report_disk_space(const struct view_node *node, struct findings *findings)
+{
+    enum { FORECAST_MS_MAX = 24 * 3600 * 1000 };
+
+    int32_t id = node->row->node.value;
+    if (node->full_ms == 0 && node->time_left_ms == 0) {
+        return;
+    }
+    struct finding *finding = finding_add(findings, node->full_ms > 0 ? "disk_full" : "disk_low");
+    if (node->full_ms > 0) {
+        (void)snprintf(finding->what, sizeof finding->what,
+                       "The disk of node %" PRId32 " has been full for %s.", id,
+                       format_span(node->full_ms).text);
+        (void)snprintf(finding->why, sizeof finding->why,
+                       "It refuses produces, and its replicas may fall behind. Reads continue.");
+    } else {
+        (void)snprintf(finding->what, sizeof finding->what,
+                       "Node %" PRId32 " has only %s of disk space left.", id,
+                       format_bytes(node->free_bytes).text);
+        (void)snprintf(finding->why, sizeof finding->why,
+                       "At the current rate, it will refuse produces in %s.",
+                       node->time_left_ms < FORECAST_MS_MAX ? format_span(node->time_left_ms).text
+                                                            : "more than a day");
+    }
+    (void)snprintf(finding->next, sizeof finding->next,
+                   "Free space with pyralog topic delete, topic trim or topic alter "
+                   "--retention-size, or enlarge the disk. No restart is needed.");
+}
+
 /* Report a full, hung or slow disk. */
 static void report_disk(const struct diagnosis *diagnosis,
                         const struct view_node *node,
@@ -188,20 +217,8 @@ static void report_disk(const struct diagnosis *diagnosis,
         flushes = histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &p50_ns);
         (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 99, &p99_ns);
     }
-    if (node->full_ms > 0) {
-        finding = finding_add(findings, "disk_full");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "The disk of node %" PRId32 " has been full for %s.", id,
-                       format_span(node->full_ms).text);
-        (void)snprintf(finding->why, sizeof finding->why, "%s its replicas are falling behind.",
-                       node->leads > 0 ? "It rejects appends to the partitions that it leads, and"
-                                       : "So");
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Free disk space, or delete topics (files are removed after "
-                       "storage.delete_grace_ms); the node resumes automatically. Meanwhile, move "
-                       "leadership away: pyralog cluster transfer --from=%" PRId32 ".",
-                       id);
-    } else if (node->flushing_ms >= HANG_MS) {
+    report_disk_space(node, findings);
+    if (node->flushing_ms >= HANG_MS) {
         finding = finding_add(findings, "disk_hangs");
         (void)snprintf(finding->what, sizeof finding->what,
                        "A WAL write on node %" PRId32 " has been pending for %s.", id,

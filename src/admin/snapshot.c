@@ -72,6 +72,8 @@ static void parse_wal(const cJSON *shard, struct view_node *node)
     uint64_t cache_bytes = number_of(shard, "cache_bytes");
     node->flushing_ms = max_of(node->flushing_ms, number_of(wal, "waiting_ms"));
     node->full_ms = max_of(node->full_ms, number_of(wal, "full_ms"));
+    node->free_bytes = max_of(node->free_bytes, number_of(wal, "free_bytes"));
+    node->time_left_ms = max_of(node->time_left_ms, number_of(wal, "time_left_ms"));
     if (cache_bytes >= node->cache_bytes) {
         node->cache_bytes = cache_bytes;
         node->cache_bytes_max = number_of(shard, "cache_bytes_max");

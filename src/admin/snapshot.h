@@ -63,6 +63,8 @@ struct view_node {
     uint64_t wall_ms;     /* Its wall clock; 0 if not reported. */
     uint64_t flushing_ms; /* Age of the oldest pending WAL write. */
     uint64_t full_ms;     /* How long its disk has been full; 0 if not full. */
+    uint64_t free_bytes;  /* This field and the next are 0 unless disk space is running out. */
+    uint64_t time_left_ms;
     uint64_t cache_bytes; /* Bytes in the node's fullest write cache (there is one per shard). */
     uint64_t cache_bytes_max; /* Capacity of the fullest shard cache. */
     uint64_t waiting;         /* Pending requests. */

@@ -297,6 +297,7 @@ void broker_step(struct broker_shard *broker)
         return;
     }
     broker->turns++;
+    disk_space_step(broker);
     shard_step(broker->shard);
     replica_manager_step(broker);
     shard_replicas_step(broker->shard);
@@ -396,6 +397,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->io = io;
     broker->loop = loop;
     broker->index = options->shard.index;
+    shard.spare_bytes = disk_space_open(broker);
     broker->now_ns = io_now_mono_ns(io);
     broker->prng = prng_of(options->seed, 0);
     broker->tracing.options = options->tracing;
@@ -455,6 +457,7 @@ void broker_close(struct broker_shard *broker)
         return;
     }
     broker_halt(broker);
+    disk_space_close(broker);
     routing_close(broker);
     manager_close(broker->manager);
     leaders_close(broker);

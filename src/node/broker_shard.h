@@ -41,6 +41,7 @@
 
 struct access_control;
 struct broker_shard;
+struct disk_space;
 struct heartbeat_outbox;
 struct shard_msg;
 struct view_publisher;
@@ -119,6 +120,7 @@ struct broker_node {
     struct identity *identity;    /* The node's persistent identity. Only shard 0 modifies it. */
     struct view_publisher *views; /* Lets all shards read the cluster metadata. */
     struct heartbeat_outbox *heartbeats; /* Collects the heartbeats of all shards. */
+    struct disk_space *disk;             /* Tracks the free space for all shards. */
     struct access_control *access;       /* NULL turns off authentication and quotas. */
     uint64_t boot_id;                    /* Random; chosen at each process start. */
     uint64_t start_ns;                   /* When the process started, on the monotonic clock. */

@@ -238,6 +238,11 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
                    compaction->error.message);
     }
     shard_collect_stats(broker->shard, counters);
+    if (broker->index == 0) {
+        counters->wal.full_ns = disk_space_full_ns(broker);
+        counters->disk_time_left_ns = broker->node->disk->time_left_ns;
+        counters->is_disk_low = broker->node->disk->is_running_out;
+    }
     counters->requests_running = broker->service.running_count;
     counters->request_problems = health_problem_count(broker, true);
     counters->background_problems = health_problem_count(broker, false);

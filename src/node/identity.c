@@ -10,6 +10,7 @@
 #include "base/endian.h"
 #include "io/full_io.h"
 #include "node/controller/metadata_manager.h"
+#include "node/disk_space.h"
 #include "segment/writer.h"
 
 #define FILE_NAME "pyralog.node"
@@ -169,6 +170,10 @@ enum pyr_err identity_start(const struct dir *dir,
          * (FRM-3). In that case, bootstrap_step() sets has_peers later, once they are all up. */
         identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
         err = identity_save(dir, &identity, reterr);
+        if (err == PYR_ERR_DISK_FULL) {
+            disk_space_shrink_ballast(dir);
+            err = identity_save(dir, &identity, reterr);
+        }
     }
     if (err == PYR_OK) {
         *ret_identity = identity;

@@ -12,6 +12,7 @@
 #include "group/coordinator.h"
 #include "kv/time_search.h"
 #include "node/broker_shard.h"
+#include "node/disk_space.h"
 #include "node/health.h"
 #include "node/leader_changes.h"
 #include "node/service/access_ops.h"
@@ -361,6 +362,7 @@ struct broker_shard {
     struct backlog backlog;
     struct tracing tracing;
     struct time_lookups lookups;
+    struct shard_disk_use disk_use;  /* As last added to the totals in node->disk. */
     uint32_t read_count;             /* Segment reads on the job pool or waiting for it. */
     uint32_t read_job_count;         /* Segment reads on the job pool. */
     struct hosted_read *reads_first; /* The queue of reads that wait for the job pool. */
@@ -374,6 +376,7 @@ struct broker_shard {
     uint64_t recount_ns; /* The earliest time to look for heartbeats that can stop. */
     uint64_t late_ns;    /* When a peer last sent a late heartbeat or reconnected. */
     uint64_t lead_ns;    /* Time of the next preferred leader check. */
+    bool was_disk_full;  /* The disk was full at the last such check. */
     uint64_t in_sync_ns; /* When to check the in-sync replicas next. */
     uint32_t in_sync_checks;
     struct leader_table *leaders; /* NULL except on shard 0. */

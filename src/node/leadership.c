@@ -209,6 +209,38 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
     return true;
 }
 
+/* This node's disk is full. Transfer the leadership of @hosted to a caught-up voter if a write
+ * quorum has space without this node, and return whether a transfer was started. */
+static bool transfer_from_full_disk(struct hosted_partition *hosted)
+{
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    uint32_t voters = is_leader(hosted) ? disk_space_voters(hosted) : 0;
+    if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
+        return false;
+    }
+    uint32_t count = (uint32_t)consensus->set.member_count;
+    for (uint32_t index = 0; index < count; index++) {
+        uint32_t number = (hosted->key % count + index) % count; /* Spread the leaderships. */
+        if ((voters >> number & 1) != 0 && consensus->matches[number] >= consensus->committed) {
+            replica_transfer_from_full_disk(hosted->replica, &consensus->set.members[number]);
+            hosted_wake(hosted);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Wait one check before transferring, because disks of equal size fill up almost together. */
+static void check_full_disk(struct broker_shard *broker)
+{
+    bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
+    struct hosted_partition *one = is_full && broker->was_disk_full ? broker->all : NULL;
+    for (size_t count = 0; one && count < ROWS_MAX; one = one->all_next) {
+        count += transfer_from_full_disk(one);
+    }
+    broker->was_disk_full = is_full;
+}
+
 void leadership_step(struct broker_shard *broker)
 {
     struct balance_candidate rows[ROWS_MAX];
@@ -223,9 +255,12 @@ void leadership_step(struct broker_shard *broker)
         return;
     }
     broker->lead_ns = broker->now_ns + CHECK_INTERVAL_NS;
+    check_full_disk(broker);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
         const struct peer *peer = &broker->peers[number];
-        balance_set_node_alive(balance, peer->member.node, peer_is_alive(peer), broker->now_ns);
+        bool can_lead =
+            peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_FULL;
+        balance_set_node_alive(balance, peer->member.node, can_lead, broker->now_ns);
     }
     for (struct hosted_partition *one = broker->all; one && count < ROWS_MAX; one = one->all_next) {
         count += get_balance_candidate(one, &rows[count]);

@@ -28,6 +28,8 @@ enum {
 #define STOP_NS        UINT64_C(5000000000)
 #define STRAYS_NS      UINT64_C(10000000000)
 #define STRAYS_WAIT_NS UINT64_C(100000000)
+/* While deleted logs take up scarce disk space, a scan starts this much earlier. */
+#define STRAYS_EARLY_NS UINT64_C(9000000000)
 
 /* -- Starting and stopping replicas -- */
 
@@ -321,8 +323,10 @@ static void strays_step(struct broker_shard *broker)
 {
     uint32_t index = 0;
     bool has_space = true;
+    bool is_urgent = broker->stray_at == 0 && shard_deleted_first(broker->shard) &&
+                     disk_space_state(broker, broker->node->self.node) != DISK_OK;
 
-    if (broker->stray_ns > broker->now_ns) {
+    if (broker->stray_ns > broker->now_ns + (is_urgent ? STRAYS_EARLY_NS : 0)) {
         return;
     }
     const struct partition *partition = shard_partition_first(broker->shard);

@@ -149,6 +149,9 @@ enum pyr_err shard_open(struct io_loop *loop,
         const struct dir *dir = options->dir;
         err = shard_wal_open(loop, options, dir->wal_generation, dir->is_new, &shard->wal, reterr);
     }
+    if (err == PYR_OK && options->spare_bytes > 0) {
+        shard_set_space(shard, 0, options->spare_bytes, false);
+    }
     if (err == PYR_OK) {
         err = recovery_run(shard, &report, reterr);
     }

@@ -311,8 +311,7 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
     if (consensus->successor != QUORUM_NO_MEMBER) {
         retry_transfer(consensus, now_ns);
     } else if (better != QUORUM_NO_MEMBER && consensus->epoch_start_offset >= 0) {
-        consensus->step_down =
-            event->is_disk_full ? CONSENSUS_STEP_DOWN_FULL_DISK : CONSENSUS_STEP_DOWN_SLOW_DISK;
+        consensus->step_down = CONSENSUS_STEP_DOWN_SLOW_DISK;
         start_transfer(consensus, better, now_ns);
     }
     if (consensus->role == CONSENSUS_LEADER) {
@@ -330,7 +329,8 @@ void leader_transfer_leadership(struct consensus *consensus, const struct consen
                        event->member < consensus->set.member_count &&
                        event->member != consensus->number;
     if (is_possible) {
-        consensus->step_down = CONSENSUS_STEP_DOWN_REQUESTED;
+        consensus->step_down =
+            event->is_disk_full ? CONSENSUS_STEP_DOWN_FULL_DISK : CONSENSUS_STEP_DOWN_REQUESTED;
         start_transfer(consensus, event->member, event->now_ns);
     }
 }

@@ -89,7 +89,5 @@ int32_t slow_disk_choose_successor(struct consensus *consensus, const struct con
     uint64_t limit_ns = consensus->timeout_ns + event->grace_ns;
     bool is_slow =
         is_behind && (event->flush_age_ns > limit_ns || now_ns > consensus->slow_ns + limit_ns);
-    bool should_transfer =
-        is_slow || (event->is_disk_full && consensus->number != QUORUM_NO_MEMBER);
-    return should_transfer ? best_successor(consensus, now_ns) : QUORUM_NO_MEMBER;
+    return is_slow ? best_successor(consensus, now_ns) : QUORUM_NO_MEMBER;
 }

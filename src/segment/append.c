@@ -75,6 +75,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .part_count = part_count,
         .clock_ms = clock_ms,
         .bytes_max = log->bytes_max,
+        .allocate_bytes_max = log->files->allocate_bytes_max,
         .has_prepared = log->has_prepared,
         .data = {.follows_buffered = log->was_buffered},
     };
@@ -246,6 +247,7 @@ static enum pyr_err index_parts(struct segment_append *job)
         return err;
     }
     writer.allocates = true;
+    writer.allocate_bytes_max = job->allocate_bytes_max;
     writer.allocates_early = job->expects_bypass;
     writer.bytes_max = job->bytes_max;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
@@ -400,7 +402,8 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
     ASSERT(!log->is_preparing || !log->has_prepared);
 
     const struct segment *last = segment_log_last(log);
-    bool is_due = last && last->state == SEGMENT_STATE_OPEN &&
+    int64_t step = log->files->allocate_bytes_max;
+    bool is_due = step > 0 && last && last->state == SEGMENT_STATE_OPEN &&
                   (int64_t)last->info.end.position > log->bytes_max / 2;
     if (!is_due || log->has_prepared || log->is_preparing || log->is_appending ||
         log->is_truncating || log->has_failed) {
@@ -410,7 +413,7 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
     *job = (struct segment_prepare){
         .io = log->io,
         .dir = log->dir,
-        .bytes = bytes > SEGMENT_ALLOCATE_BYTES_MAX ? SEGMENT_ALLOCATE_BYTES_MAX : bytes,
+        .bytes = bytes > step ? step : bytes,
     };
     log->is_preparing = true;
     return true;

@@ -122,6 +122,7 @@ void file_cache_init(struct file_cache *files, struct io *io, uint32_t handles_m
     *files = (struct file_cache){
         .io = io,
         .handles_max = handles_max,
+        .allocate_bytes_max = SEGMENT_ALLOCATE_BYTES_MAX,
         .direct_batch_bytes = SEGMENT_DIRECT_BATCH_BYTES,
         .direct_buffer_bytes = SEGMENT_DIRECT_BUFFER_BYTES,
     };

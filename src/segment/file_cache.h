@@ -42,6 +42,7 @@ struct file_cache {
     struct segment *lru_last;
     uint32_t direct_batch_bytes;  /* An append whose first batch is this large uses direct I/O. */
     uint32_t direct_buffer_bytes; /* Maximum size of a direct write. */
+    int64_t allocate_bytes_max;   /* Maximum space that a segment preallocates at a time. */
     uint8_t *buffers[SEGMENT_DIRECT_BUFFERS_MAX]; /* Free direct I/O buffers. */
     uint32_t buffer_count;
 };

@@ -383,6 +383,11 @@ int64_t segment_log_close_at(struct segment_log *log, int64_t offset)
     return log->rows[index]->info.end.offset;
 }
 
+void segment_log_roll_soon(struct segment_log *log)
+{
+    log->bypass.is_closing = true;
+}
+
 size_t segment_log_segments(const struct segment_log *log)
 {
     return log->count;

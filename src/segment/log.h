@@ -204,6 +204,9 @@ int64_t segment_log_cleaned_end(const struct segment_log *log);
  * holds @offset. No append may be running. */
 int64_t segment_log_close_at(struct segment_log *log, int64_t offset);
 
+/** Start a new segment with the next append, or as soon as SEG-18 allows. */
+void segment_log_roll_soon(struct segment_log *log);
+
 /** Return the number of segments. */
 size_t segment_log_segments(const struct segment_log *log);
 
@@ -261,6 +264,7 @@ struct segment_append {
     size_t part_count;
     int64_t clock_ms;
     int64_t bytes_max;
+    int64_t allocate_bytes_max;
     struct bytes_mut buffer;  /* Write buffer for direct I/O; NULL if direct I/O is not used. */
     bool has_prepared;        /* A preallocated file is available. */
     bool is_full;             /* The segment is full; the next append must start a new one. */

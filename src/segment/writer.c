@@ -93,7 +93,7 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
     struct segment_info *shape = writer->info;
     int64_t needed = bytes;
     if (writer->allocates_early && !writer->allocate_failed) {
-        needed += bytes < SEGMENT_ALLOCATE_BYTES_MAX ? bytes : SEGMENT_ALLOCATE_BYTES_MAX;
+        needed += bytes < writer->allocate_bytes_max ? bytes : writer->allocate_bytes_max;
         needed = needed < writer->bytes_max ? needed : writer->bytes_max;
         needed = needed > bytes ? needed : bytes;
     }
@@ -102,13 +102,14 @@ static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
         return;
     }
     int64_t before = bytes > shape->bytes_allocated ? bytes : shape->bytes_allocated;
-    if (is_nearly_empty(writer, bytes) && !writer->allocates_early) {
+    if (writer->allocate_bytes_max == 0 ||
+        (is_nearly_empty(writer, bytes) && !writer->allocates_early)) {
         shape->bytes_allocated = before;
         return;
     }
     int64_t step = shape->bytes_allocated;
     step = step < SEGMENT_ALLOCATE_BYTES_MIN ? SEGMENT_ALLOCATE_BYTES_MIN : step;
-    step = step > SEGMENT_ALLOCATE_BYTES_MAX ? SEGMENT_ALLOCATE_BYTES_MAX : step;
+    step = step > writer->allocate_bytes_max ? writer->allocate_bytes_max : step;
     int64_t want = needed + step;
     want = want > writer->bytes_max ? writer->bytes_max : want;
     want = want < bytes ? bytes : want;

@@ -34,6 +34,7 @@ struct segment_writer {
     bool allocates;       /* Preallocate space in the .log. */
     bool allocate_failed; /* Preallocation failed and is not retried. */
     bool allocates_early; /* Keep space allocated for batches that bypass the WAL. */
+    int64_t allocate_bytes_max;
     int64_t bytes_max;
 };
 

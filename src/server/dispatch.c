@@ -494,7 +494,9 @@ static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *note)
 static void log_event(void *ctx, const char *event, const char *words)
 {
     const struct network_shard *shard = ctx;
-    LOG(shard->network->logger, LOGGER_INFO, event, LOGGER_STRING("text", words));
+    bool is_warning = strcmp(event, "disk_low") == 0 || strcmp(event, "disk_full") == 0;
+    LOG(shard->network->logger, is_warning ? LOGGER_WARNING : LOGGER_INFO, event,
+        LOGGER_STRING("text", words));
 }
 
 struct broker_env network_broker_env(struct network *network, uint32_t index)

@@ -11,7 +11,9 @@
 #include "base/time_units.h"
 #include "config/nodes.h"
 #include "config/validate.h"
+#include "io/process.h"
 #include "io/system.h"
+#include "node/disk_space.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/service/service.h"
 #include "node/service/table_memory.h"
@@ -63,6 +65,7 @@ struct server {
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
     struct table_pool tables;
+    struct disk_space disk;
     struct server_access access;
     struct seed_node *seeds; /* One element per configured node. */
     struct stats_peer peer_stats[CONFIG_NODES_MAX];
@@ -279,6 +282,10 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
         return err;
     }
     server->progress = PROGRESS_DIR;
+    server->disk.total_bytes = process_read_usage(config->data_dir).disk_total_bytes;
+    server->disk.reserve_bytes = config->reserve_bytes > 0
+                                     ? config->reserve_bytes
+                                     : disk_space_default_reserve(server->disk.total_bytes);
     struct shard_report report = {.was_clean = true};
     struct shard_options options = shard_options_of(server, server->dir.shards);
     err = reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr);
@@ -332,6 +339,7 @@ static void node_fill(struct server *server)
         .identity = &server->identity,
         .views = &server->views,
         .heartbeats = &server->heartbeats,
+        .disk = &server->disk,
         .start_ns = io_now_mono_ns(server->io),
         .access = &server->access.control,
         .boot_id = io_random_seed(server->io),

@@ -119,7 +119,9 @@ struct stats_counters {
     uint64_t elections_won;
     uint64_t replicas;
     uint64_t repairs;
-    uint64_t quarantined; /* Set only on shard 0. */
+    uint64_t quarantined;       /* Set only on shard 0. */
+    uint64_t disk_time_left_ns; /* This field and the next are set only on shard 0. */
+    uint64_t is_disk_low;
     uint64_t cache_bytes;
     uint64_t cache_unflushed_bytes;
     uint64_t cache_bytes_max;

@@ -116,6 +116,9 @@ static void file_roll(struct wal *wal, struct wal_file *next)
 
     next->state = WAL_FILE_USED;
     wal->active = next;
+    if (wal->growth.limit_bytes > 0) {
+        wal->growth.entry_bytes_max = 0; /* One large entry must not enlarge all later files. */
+    }
     wal->is_reserve_taken = wal->is_reserve_taken || ready <= WAL_FILES_RESERVED;
     wal->is_prepare_due = true;
     wal->link.position =
@@ -149,7 +152,8 @@ static enum pyr_err find_space(struct wal *wal,
     /* If client data would fit once the current WAL file is extended, wait for the extension. A
      * full disk prevents extending, so then use the next WAL file, which is preallocated. That also
      * lets a checkpoint recycle the current file. */
-    bool fits_once_grown = is_roll && bytes <= wal_file_left(&wal->identity, wal->link.position);
+    bool fits_once_grown = is_roll && wal->active->bytes < wal_growth_bytes_max(wal) &&
+                           bytes <= wal_file_left(&wal->identity, wal->link.position);
     bool can_grow = !wal->growth.is_disk_full && !wal->files.is_low_space;
     bool is_allowed = class_is_allowed(wal, class, is_roll);
     if (fits_once_grown && (!is_allowed || (class == WAL_CLASS_DATA && can_grow))) {

@@ -12,6 +12,8 @@
  * The job makes the new length durable and records it in both copies of the file's header before
  * any write may use the new space. WAL positions do not depend on how far a file has grown.
  *
+ * On a disk with little free space, files stay short, and the WAL moves to the next one earlier.
+ *
  * A job that fails for lack of space or memory is retried; any other error fails the WAL.
  * Reference: docs/internals/decisions/0019-wal-files-start-small.md.
  */
@@ -29,32 +31,54 @@ static uint64_t smaller(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+void wal_limit_files(struct wal *wal, uint64_t bytes)
+{
+    uint64_t initial = wal->options.file_bytes_initial;
+    bytes = bytes > initial ? align_down(bytes, WAL_GROWTH_UNIT_BYTES) : initial;
+    wal->growth.limit_bytes = bytes < wal->identity.file_bytes ? bytes : 0;
+}
+
 uint64_t wal_new_file_bytes(const struct wal *wal)
 {
-    uint64_t full = wal->identity.file_bytes;
+    uint64_t full =
+        wal->growth.limit_bytes > 0 ? wal->growth.limit_bytes : wal->identity.file_bytes;
     bool is_in_first_file = !wal->active || wal->active->generation == 1;
     return is_in_first_file ? smaller(wal->options.file_bytes_initial, full) : full;
+}
+
+/* Preallocate twice the size of the largest waiting WAL entry. If the entry does not fit in the
+ * current file, the rest of that file is wasted and the entry needs space in the next. */
+static uint64_t needed_bytes(const struct wal *wal)
+{
+    return 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
+}
+
+uint64_t wal_growth_bytes_max(const struct wal *wal)
+{
+    uint64_t limit = wal->growth.limit_bytes;
+    if (limit == 0) {
+        return wal->identity.file_bytes;
+    }
+    uint64_t needed = align_up(needed_bytes(wal), WAL_GROWTH_UNIT_BYTES);
+    return smaller(limit > needed ? limit : needed, wal->identity.file_bytes);
 }
 
 /* Return the file to extend now and set the length that it needs, or return NULL. */
 static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
 {
-    uint64_t full = wal->identity.file_bytes;
-    /* WAL positions start at `full` (one file's size), so position - full is the total written so
-     * far. */
-    uint64_t ahead = smaller(wal->link.position - full, full / 2);
-    /* Preallocate twice the size of the largest waiting WAL entry. If the entry does not fit in the
-     * current file, the rest of that file is wasted and the entry needs space in the next. */
-    uint64_t needed = 2 * (wal->growth.entry_bytes_max + WAL_GROWTH_HEADROOM_BYTES);
+    uint64_t most = wal_growth_bytes_max(wal);
+    /* WAL positions start at one file's size, so the difference is the total written so far. */
+    uint64_t ahead = smaller(wal->link.position - wal->identity.file_bytes, most / 2);
+    uint64_t needed = needed_bytes(wal);
     uint64_t end = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) +
                    (ahead > needed ? ahead : needed);
 
     struct wal_file *file = wal->active;
-    if (file->bytes == full && end > full) {
+    if (file->bytes >= most && end > file->bytes) {
+        end -= file->bytes;
         file = wal_files_after(&wal->files, file->generation);
-        end -= full;
     }
-    *ret_bytes = smaller(end, full);
+    *ret_bytes = smaller(end, most);
     return file && file->bytes < *ret_bytes ? file : NULL;
 }
 
@@ -104,7 +128,7 @@ void wal_growth_start(struct wal *wal)
     growth->step = (struct wal_prepare){
         .io = wal->io,
         .header = {wal->identity, file->slot, file->generation,
-                   smaller(file->bytes + step, wal->identity.file_bytes)},
+                   smaller(file->bytes + step, wal_growth_bytes_max(wal))},
         .is_direct = wal->files.is_direct,
         .dir = wal->dir,
         .zeros = wal->zeros,

@@ -92,6 +92,7 @@ struct wal_growth {
     struct wal_file *file; /* The WAL file that is being extended. */
     /* Size of the largest WAL write that had to wait for a file to be extended. */
     uint64_t entry_bytes_max;
+    uint64_t limit_bytes;        /* See wal_limit_files(); 0 if files may reach their full size. */
     bool is_disk_full;           /* The last attempt to extend a file failed for lack of space. */
     struct io_timer retry_timer; /* Delays the next attempt to extend a WAL file after a failure. */
 };
@@ -304,6 +305,9 @@ void wal_checkpoint_advance(struct wal *wal);
 /** Continue preallocating the spare WAL file that is in progress, or start a new one if too few
  * spare files are ready. */
 void wal_prealloc_start(struct wal *wal);
+
+/** Return the length to which WAL files may grow now. */
+uint64_t wal_growth_bytes_max(const struct wal *wal);
 
 /** Resume preallocation after a pause or a full disk. This is the callback of retry_timer. */
 void wal_prealloc_on_timer(struct io_timer *timer);

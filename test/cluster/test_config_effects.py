@@ -353,6 +353,9 @@ def writes_segments(cluster):
     return lambda: any(b"x" * KIB in path.read_bytes() for path in node.data.glob("t-0/*.log"))
 
 
+key("storage.reserve_bytes", 1 << 50)(says("disk_full"))
+
+
 @key("storage.delete_grace_ms", 1)
 def forgets_deleted(cluster):
     node = begin(cluster)

@@ -23,16 +23,24 @@ class DiskErrors(unittest.TestCase):
     def test_full_disk(self):
         """disk errors: a full disk gives a one-line error, reads still work, and appends resume when space is freed"""
         try:
-            cluster = harness.Cluster(1, SMALL, {1: 32 << 20})
+            cluster = harness.Cluster(1, {}, {1: 48 << 20})
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a disk of its own needs root and a loop device")
         self.start(cluster)
+        lines = ("x" * 999 + "\n") * 48000
+        self.assertEqual(cluster.type("topic", "create", "bulk").stderr, "")
+        harness.wait_for("a refusal", lambda: "is full" in cluster.type("produce", "--timeout=1s", "bulk", lines=lines).stderr)
+        self.assertRegex(cluster.nodes[1].log.read_text(), r"warn.*disk_(low|full)")
+        self.assertEqual(cluster.type("topic", "delete", "bulk").stderr, "")
+        harness.wait_for("the purge", lambda: not list(cluster.nodes[1].data.glob("bulk-*")))
+        self.assertEqual(cluster.type("produce", "orders", lines="second\n").stderr, "")
         cluster.disks[1].fill()
+        harness.wait_for("a finding", lambda: "has been full" in cluster.type("why").stdout)
 
         done = cluster.type("produce", "--timeout=2s", "--receipts", "--json", "orders", lines=("x" * 999 + "\n") * 12000)
 
         self.assertEqual(done.returncode, 1)
-        self.assertRegex(done.stderr, r"^pyralog: produce: lines \d+ to .*'orders-0'.*No space left.*\n$")
+        self.assertRegex(done.stderr, r"^pyralog: produce: lines \d+ to .*'orders-0'.*disk.* is full.*\n$")
         acknowledged = sum(json.loads(line)["records"] for line in done.stdout.splitlines())
         self.assertGreater(len(cluster.type("consume", "orders").stdout.splitlines()), acknowledged)
         cluster.disks[1].free()

@@ -20,7 +20,7 @@ SECONDS_MAX = 60
 
 # The alerts that each real fault must raise.
 LAGGING_GROUP = {"ConsumerLag"}
-FULL_DISK = {"DiskSpaceLow", "DiskFull"}
+FULL_DISK = {"DiskSpaceLow", "DiskFillingUp", "DiskFull"}
 ONE_NODE_DOWN = {"NodeDown", "PeerUnreachable", "PartitionsUnderReplicated", "PartitionsOffline", "ReplicationLag"}
 TWO_NODES_DOWN = {"NodeNotReady", "NoController"}
 SLOW_DISK = {"SlowFsync", "SlowWrites"}

@@ -762,36 +762,6 @@ TEST(replica, polls_heartbeats_before_voting_while_cache_is_full)
     trio_deinit();
 }
 
-TEST(replica, transfers_leadership_when_disk_is_full)
-{
-    trio_init(2, 0);
-    int old = trio_await_leader();
-    struct replica_proposal proposal = {0};
-    sim_disk_set_space(trio.nodes[old].disk, 0);
-
-    for (int turn = 0; turn < 5000 && trio_leader() == old; turn++) {
-        if (turn < 20) {
-            enum pyr_err err = trio_append(old, (uint64_t)turn, &proposal);
-            CHECK(err == PYR_OK || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NOT_LEADER);
-        }
-        trio_tick();
-    }
-    int new = trio_await_leader();
-
-    CHECK(new != old);
-    CHECK_INT(trio_append(new, 99, &proposal), PYR_OK);
-    for (int turn = 0; turn < 5000 && replica_commit_status(trio.nodes[new].replica, &proposal) ==
-                                          COMMIT_STATUS_PENDING;
-         turn++) {
-        trio_tick();
-    }
-    CHECK_INT(replica_commit_status(trio.nodes[new].replica, &proposal), COMMIT_STATUS_COMMITTED);
-    sim_disk_set_space(trio.nodes[old].disk, UINT64_MAX);
-    trio_await_sync();
-    trio_check_equal();
-    trio_deinit();
-}
-
 /* A message may arrive before the replica has noticed that its store failed. The replica must fail
  * with the store's error rather than abort the process. */
 TEST(replica, fails_on_message_after_store_failure)

@@ -667,7 +667,7 @@ static const struct args_option choice_table[] = {
 static const char *const delete_usage[] = {"pyralog topic delete TOPIC", NULL};
 static const char *const delete_about[] = {
     "Deletes a topic. Its data stays on disk for storage.delete_grace_ms, during which",
-    "pyralog topic restore can undo the deletion.", NULL};
+    "pyralog topic restore can undo the deletion, unless a node is low on disk space.", NULL};
 static const char *const delete_examples[] = {"pyralog topic delete orders", NULL};
 
 const struct args_command topic_delete_command = {

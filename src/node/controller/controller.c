@@ -326,6 +326,26 @@ static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_err
                                            : node_list_remove_drained(manager, &ctx, reterr);
 }
 
+/* Purge a deleted topic when its grace period is over, or earlier if a node is short of space. */
+static enum pyr_err purge_topics(struct metadata_manager *manager,
+                                 const struct controller_ctx *ctx,
+                                 struct pyr_error *reterr)
+{
+    struct broker_shard *broker = manager->broker;
+    struct node_id low = disk_space_find_low_node(broker);
+    int64_t grace_ms = (int64_t)(broker->node->delete_grace_ns / NS_PER_MS);
+    struct cluster_topic topic;
+    if (low.value != 0 && metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_DELETED, &topic) &&
+        topic.since_ms <= ctx->now_ms) {
+        grace_ms = 0;
+        broker_log(broker, "topic_purged",
+                   "node %d is low on disk space, so the deleted topic '%s' is removed now and "
+                   "cannot be restored",
+                   low.value, topic.name);
+    }
+    return cluster_purge_expired_topics(ctx, grace_ms, &manager->change, reterr);
+}
+
 /* Run the controller's periodic tasks in order until one produces records for the metadata log.
  * Return false if none does. */
 static bool evaluate_periodic_tasks(struct metadata_manager *manager)
@@ -355,8 +375,7 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
         cluster_replicate_internal_topic(&ctx, OFFSETS_TOPIC, &manager->change);
     }
     if (err == PYR_OK && manager->change.batch.count == 0) {
-        err = cluster_purge_expired_topics(&ctx, (int64_t)(node->delete_grace_ns / NS_PER_MS),
-                                           &manager->change, &error);
+        err = purge_topics(manager, &ctx, &error);
     }
     return err == PYR_OK && manager->change.batch.count > 0;
 }

@@ -50,9 +50,10 @@ struct link {
 
     /* Sending. */
     uint64_t sent;
-    uint64_t idle_ns;     /* When an empty message is due. */
-    bool is_listing;      /* A full list is being sent. */
-    struct log_id cursor; /* Resume sending the leader list after this log; 0 at first. */
+    enum disk_state disk_state; /* The state that the peer was last told. */
+    uint64_t idle_ns;           /* When an empty message is due. */
+    bool is_listing;            /* A full list is being sent. */
+    struct log_id cursor;       /* Resume sending the leader list after this log; 0 at first. */
 };
 
 struct leader_table {
@@ -216,6 +217,8 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     struct link *link = &table->links[index];
 
     body.sequence = ++link->sent;
+    link->disk_state = disk_space_state(broker, broker->node->self.node);
+    body.disk_state = (uint8_t)link->disk_state;
     body.leaders = table->rows;
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
@@ -348,6 +351,8 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
         link_set_stale(broker, link);
     }
     link->received = body->sequence;
+    broker->node->disk->states[from.value] =
+        body->disk_state < DISK_FULL ? body->disk_state : DISK_FULL;
     for (uint32_t index = 0; index < body->leader_count; index++) {
         on_row(broker, link, from, &body->leaders[index]);
     }
@@ -396,7 +401,8 @@ bool leaders_step(struct broker_shard *broker)
         bool wants_list = link->request_ns != 0 && link->request_ns <= broker->now_ns;
         if (link->is_listing) {
             send_page(broker, index);
-        } else if ((link->is_alive && wants_list) || link->idle_ns <= broker->now_ns) {
+        } else if ((link->is_alive && wants_list) || link->idle_ns <= broker->now_ns ||
+                   link->disk_state != disk_space_state(broker, broker->node->self.node)) {
             rows_send(broker, index, (struct wire_leaders){0});
         }
         has_more |= link->is_listing;

@@ -43,6 +43,9 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
     struct wire_message message = {.shard = hosted->key};
 
     peer_msg_to_wire(msg, &message);
+    if (message.kind == WIRE_APPEND) {
+        message.as.append.log_start = hosted->partition->offset_start;
+    }
     if (message.kind == WIRE_APPEND_RESPONSE && msg->message.as.response.buffered == 0) {
         message.as.append_response.wal_write_ns = hosted->partition->last_sync.wal_write_ns;
         message.as.append_response.fsync_ns = hosted->partition->last_sync.fsync_ns;
@@ -142,6 +145,12 @@ void rpc_receive(struct broker_shard *broker,
         ack->outcome == CONSENSUS_OUTCOME_MATCHED) {
         tracing_on_ack(hosted, message->sender.node, ack->held > 0 ? ack->held : ack->durable,
                        (struct partition_sync){ack->wal_write_ns, ack->fsync_ns, broker->now_ns});
+    }
+    if (hosted && disk_space_rejects(hosted, message)) {
+        if (message->kind == WIRE_APPEND) {
+            replica_follow_start(hosted->replica, message->as.append.log_start);
+        }
+        hosted = NULL; /* Drop the message. The sender retries. */
     }
     bool waits = hosted && (hosted->deferred_first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {

@@ -67,7 +67,12 @@ static void put_wal(const struct broker_shard *broker, struct strbuf *text)
                   ",\"full_ms\":%" PRIu64 ",",
                   counters.cache_bytes_unwritten, numbers->cache_bytes_max, counters.appends,
                   counters.append_bytes, counters.flushes, counters.flush_bytes,
-                  counters.waiting_ns / NS_PER_MS, counters.full_ns / NS_PER_MS);
+                  counters.waiting_ns / NS_PER_MS, disk_space_full_ns(broker) / NS_PER_MS);
+    const struct disk_space *disk = broker->node->disk;
+    if (broker->index == 0 && disk->is_running_out) {
+        strbuf_format(text, "\"free_bytes\":%" PRId64 ",\"time_left_ms\":%" PRIu64 ",",
+                      disk_space_free_bytes(disk), disk->time_left_ns / NS_PER_MS);
+    }
     put_histogram("append_ns", &numbers->wal.append_ns, text);
     strbuf_put(text, ",");
     put_histogram("flush_ns", &numbers->wal.flush_ns, text);

@@ -644,6 +644,7 @@ void cache_commit(struct cache *cache,
     chunk->is_reserved = false;
     log->bytes_unwritten += bytes;
     cache->bytes_unwritten += bytes;
+    cache->bytes_appended += bytes;
     evictable_update(chunk);
 }
 

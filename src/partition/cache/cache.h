@@ -127,6 +127,7 @@ struct cache {
     /* Total size of the chunks that still belong to a log, excluding those held only by readers. */
     uint64_t bytes_of_logs;
     uint64_t bytes_unwritten; /* Bytes not yet flushed to a segment. */
+    uint64_t bytes_appended;  /* The total since the cache was created. */
     uint64_t evictions;
     uint64_t serial_last;
     uint64_t age;                        /* Number of calls of cache_age(). */

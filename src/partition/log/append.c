@@ -39,7 +39,7 @@ enum pyr_err partition_reserve(struct partition *partition,
                        "a batch of %zu bytes is above the limit of %" PRId64, bytes,
                        (int64_t)BATCH_BYTES_MAX);
     }
-    if (shard->is_disk_full) {
+    if (shard->is_disk_full && !partition->is_replicated) {
         return err_set(reterr, PYR_ERR_DISK_FULL, "log '%s': %s", partition->name,
                        shard->disk_full_reason);
     }

@@ -218,10 +218,6 @@ enum pyr_err partition_append_follower(struct partition *partition,
     if (err == PYR_OK) {
         err = partition_check(partition, reterr);
     }
-    if (err == PYR_OK && shard->is_disk_full) {
-        err = err_set(reterr, PYR_ERR_DISK_FULL, "log '%s': %s", partition->name,
-                      shard->disk_full_reason);
-    }
     bool tries_run = true;
     while (err == PYR_OK && *ret_bytes < batches.count) {
         struct bytes rest = {batches.data + *ret_bytes, batches.count - *ret_bytes};

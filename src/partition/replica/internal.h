@@ -150,6 +150,7 @@ struct replica {
     /* On the leader: when it began waiting for the slowest voter in order to advance the log start
      * offset; 0 if it is not waiting. */
     uint64_t start_waits_ns;
+    int64_t leader_start; /* See replica_follow_start(). */
     /* On the leader: when compaction began waiting for a lagging follower to replicate the records
      * to be compacted, or 0 if it is not waiting. The next field counts how many such waits in a
      * row have timed out. */

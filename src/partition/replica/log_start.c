@@ -12,14 +12,14 @@
  *
  * A follower that needs deleted data must discard its log and copy the leader's whole log
  * (install_snapshot.c). To avoid that, the leader first waits for the slowest voter to reach the
- * new start offset. It waits at most START_WAIT_NS; otherwise a dead node would block deletion
- * forever, and the other nodes' disks would fill up.
+ * new start offset. It waits at most START_WAIT_NS, and not at all if disk space is low; otherwise
+ * a dead node would block deletion forever, and the other nodes' disks would fill up.
  *
  * Each replica deletes whole segments, whose boundaries differ between replicas. Replication starts
  * at the first offset of the segment that holds the log start (replica_first_position()).
  *
  * Invariants:
- *   STR-1  a replica's start offset always comes from a committed batch of its log
+ *   STR-1  a replica's start offset always comes from a committed batch of the log
  *   STR-2  a new log start offset is checkpointed only after a saved snapshot of the replica's
  *          state covers the records below it
  */
@@ -27,6 +27,9 @@
 
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
+
+/* A smaller active segment is not worth rolling just to delete it. */
+#define ROLL_BYTES_MIN (256 * KIB)
 
 /* -- Proposing a new log start, on the leader -- */
 
@@ -70,7 +73,7 @@ int64_t replica_start_limit(struct replica *replica, int64_t wanted)
     uint64_t wait_ns = replica->options.start_wait_ns;
     replica->start_waits_ns = replica->start_waits_ns > 0 ? replica->start_waits_ns : now_ns;
     bool has_timed_out = now_ns - replica->start_waits_ns > (wait_ns > 0 ? wait_ns : START_WAIT_NS);
-    return has_timed_out ? wanted : slowest;
+    return has_timed_out || partition->shard->is_space_low ? wanted : slowest;
 }
 
 /* Check that @replica can propose @offset as the new log start offset. @offset must not exceed the
@@ -171,6 +174,16 @@ static void report_first_offset(struct replica *replica)
     }
 }
 
+void replica_follow_start(struct replica *replica, int64_t start)
+{
+    const struct partition *partition = replica->partition;
+    start = start < partition->offset_written ? start : partition->offset_written;
+    if (start > partition->offset_start) {
+        replica->leader_start = start;
+        replica_schedule(replica);
+    }
+}
+
 void replica_start_step(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -182,11 +195,26 @@ void replica_start_step(struct replica *replica)
     if (!replica->state.is_known || replica_has_deferred(replica)) {
         return;
     }
+    /* If a trim covers the whole active segment, roll before the trim's own control batch is
+     * flushed, which would keep the segment alive. */
+    if (replica->state.conditions.start >= partition->offset_written &&
+        segment_log_end(partition->segments).bytes >= ROLL_BYTES_MIN) {
+        segment_log_roll_soon(partition->segments);
+    }
     int64_t start = conditions_start(&replica->state.conditions); /* STR-1 */
     if (MUTANT(start_not_committed)) {
         start = replica->state.conditions.start;
     }
     int64_t record_start = conditions_record_start(&replica->state.conditions);
+    if (replica->leader_start > start && replica->leader_start > partition->offset_start &&
+        replica->leader_start <= replica->state.conditions.committed) {
+        /* The record offset is known only at a segment boundary. */
+        struct segment_end base = segment_log_base(partition->segments, replica->leader_start);
+        if (base.offset > start) {
+            start = base.offset;
+            record_start = partition_record_offset(partition, start);
+        }
+    }
     if (start <= partition->offset_start && record_start <= partition->record_start) {
         return;
     }

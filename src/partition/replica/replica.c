@@ -474,14 +474,13 @@ static bool report_time(struct replica *replica)
     if (replica->consensus.role == CONSENSUS_LEADER) {
         grace_ns += replica->options.leader_grace_ns;
     }
-    replica_dispatch(replica,
-                     (struct consensus_event){
-                         .kind = CONSENSUS_EVENT_TIME,
-                         .grace_ns = grace_ns,
-                         .postpones_election = awaits_first_leader(replica, now_ns),
-                         .flush_age_ns = shard_waiting_ns(shard),
-                         .is_disk_full = shard_full_ns(shard) > replica->consensus.timeout_ns},
-                     (struct bytes){0});
+    replica_dispatch(
+        replica,
+        (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                 .grace_ns = grace_ns,
+                                 .postpones_election = awaits_first_leader(replica, now_ns),
+                                 .flush_age_ns = shard_waiting_ns(shard)},
+        (struct bytes){0});
     return consensus_deadline_ns(&replica->consensus) != deadline_ns;
 }
 

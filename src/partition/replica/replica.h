@@ -275,6 +275,10 @@ MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
                                                struct replica_proposal *ret_proposal,
                                                struct pyr_error *reterr);
 
+/** Delete the segments below the leader's log @start offset. This is for a follower that has no
+ * space for the records that precede the control batch with that offset. */
+void replica_follow_start(struct replica *replica, int64_t start);
+
 /* How far an append has been replicated. */
 struct replica_receipt {
     /* Leader epoch of the append; together with `offset`, it identifies the append. */
@@ -455,6 +459,9 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
 
 /** Transfer leadership to @to once it has caught up. */
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to);
+
+/** Like replica_transfer_leadership(), and record a full disk as the reason. */
+void replica_transfer_from_full_disk(struct replica *replica, const struct replica_id *to);
 
 /** Return whether the leader's lease allows a linearizable read now. */
 bool replica_lease_holds(struct replica *replica);

@@ -280,18 +280,29 @@ void replica_on_heartbeat_rejected(struct replica *replica,
     }
 }
 
-void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
+static void transfer(struct replica *replica, const struct replica_id *to, bool is_disk_full)
 {
     int32_t number = consensus_find(&replica->consensus, to);
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
-        replica_dispatch(
-            replica,
-            (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP, .member = number},
-            (struct bytes){0});
+        replica_dispatch(replica,
+                         (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
+                                                  .member = number,
+                                                  .is_disk_full = is_disk_full},
+                         (struct bytes){0});
         replica_after_event(replica);
     }
+}
+
+void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
+{
+    transfer(replica, to, false);
+}
+
+void replica_transfer_from_full_disk(struct replica *replica, const struct replica_id *to)
+{
+    transfer(replica, to, true);
 }
 
 /* Return when a system suspend was last detected, or 0. The local monotonic clock stops during a

@@ -39,6 +39,9 @@ static bool checkpoint_is_due(const struct shard *shard)
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
     uint64_t files = usage.files_used + shard->bypassed_bytes / usage.file_bytes;
+    if (shard->is_space_low && usage.files_used > 2) {
+        return true; /* Recycle WAL files instead of creating more. */
+    }
     return 2 * files > usage.files_max && files > 1;
 }
 

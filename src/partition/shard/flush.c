@@ -210,12 +210,27 @@ static size_t clock_record_position(struct bytes span, bool takes_first)
     return position;
 }
 
+/* Return the size at which a segment rolls on this disk, whatever the log's settings allow. Space
+ * is freed in whole segments, so one segment of every log must add up to a small part of the
+ * disk. */
+static uint64_t segment_bytes_max(const struct partition *partition)
+{
+    const struct shard *shard = partition->shard;
+    if (shard->disk_total_bytes == 0) {
+        return UINT64_MAX;
+    }
+    uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
+    uint64_t bytes = shard->disk_total_bytes / logs / 8;
+    if ((uint64_t)segment_log_end(partition->segments).bytes >= bytes) {
+        bytes += segment_log_bytes(partition->segments) / 16; /* A large log needs fewer files. */
+    }
+    return bytes > FLUSH_BYTES_TARGET ? bytes : FLUSH_BYTES_TARGET;
+}
+
 /* Take references to the cached batches for one segment write. There must be at least one. */
-static void parts_acquire(struct partition *partition, struct work_parts *parts)
+static void parts_acquire(struct partition *partition, size_t bytes_max, struct work_parts *parts)
 {
     size_t bytes = 0;
-    /* Use small writes on a full disk, so that a little free space is enough to make progress. */
-    size_t bytes_max = partition->shard->is_disk_full ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX;
     parts->count = 0;
     parts->ends_at_clock_record = false;
     struct cache_chunk *chunk = cache_unwritten(&partition->cached);
@@ -323,7 +338,13 @@ bool flush_plan_append(struct partition *partition, struct work *work)
     if (partition->works[WORK_APPEND] || partition->offset_written == write_end(partition)) {
         return false;
     }
-    parts_acquire(partition, &work->parts);
+    uint64_t segment_bytes = segment_bytes_max(partition);
+    if ((uint64_t)segment_log_end(partition->segments).bytes >= segment_bytes) {
+        segment_log_roll_soon(partition->segments);
+    }
+    /* Use small writes on a full disk, so that a little free space is enough to make progress. */
+    bool is_small = partition->shard->is_disk_full || segment_bytes < FLUSH_BYTES_MAX;
+    parts_acquire(partition, is_small ? FLUSH_BYTES_TARGET : FLUSH_BYTES_MAX, &work->parts);
     return plan_write(partition, work);
 }
 

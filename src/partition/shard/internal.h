@@ -188,6 +188,8 @@ struct shard {
     uint64_t idle_progress;
     bool needs_check; /* Check retention and compaction as soon as allowed. */
 
+    uint64_t disk_total_bytes; /* This field and the next come from shard_set_space(). */
+    bool is_space_low;
     uint64_t disk_full_ns; /* When the disk became full. */
     struct log_id
         /* Only one log at a time may exceed the cache limit in order to catch up with its leader.
@@ -224,9 +226,6 @@ void shard_wake_replica(const struct partition *partition);
 
 /** Return how long pending appends have waited without WAL progress. */
 uint64_t shard_waiting_ns(const struct shard *shard);
-
-/** Return how long the disk has been full. */
-uint64_t shard_full_ns(const struct shard *shard);
 
 /** Add @partition to the shard's list of logs with unflushed data. */
 void shard_dirty(struct shard *shard, struct partition *partition);

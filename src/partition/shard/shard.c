@@ -106,7 +106,7 @@ void shard_count(const struct shard *shard, struct shard_counters *ret_counters)
         .cache_bytes = shard->cache.bytes,
         .cache_bytes_unwritten = shard->cache.bytes_unwritten,
         .waiting_ns = shard_waiting_ns(shard),
-        .full_ns = shard_full_ns(shard),
+        .full_ns = shard->is_disk_full ? io_now_mono_ns(shard->io) - shard->disk_full_ns : 0,
     };
 }
 
@@ -119,11 +119,6 @@ uint64_t shard_waiting_ns(const struct shard *shard)
 {
     uint64_t now_ns = io_now_mono_ns(shard->io);
     return shard->pending_count > 0 ? now_ns - shard->pending_since_ns : 0;
-}
-
-uint64_t shard_full_ns(const struct shard *shard)
-{
-    return shard->is_disk_full ? io_now_mono_ns(shard->io) - shard->disk_full_ns : 0;
 }
 
 /* -- Memory -- */
@@ -202,6 +197,30 @@ const struct partition *shard_partition_first(const struct shard *shard)
 uint32_t shard_partitions_deleted(const struct shard *shard)
 {
     return shard->deleted_count;
+}
+
+struct shard_disk_use shard_disk_use(const struct shard *shard)
+{
+    const struct cache *cache = &shard->cache;
+    return (struct shard_disk_use){.appended_bytes = (int64_t)cache->bytes_appended,
+                                   .flushed_bytes =
+                                       (int64_t)(cache->bytes_appended - cache->bytes_unwritten),
+                                   .is_failing = shard->is_disk_full};
+}
+
+void shard_set_space(struct shard *shard, uint64_t total_bytes, uint64_t spare_bytes, bool is_low)
+{
+    /* A WAL normally has a dozen files, and a busy log preallocates up to three steps. */
+    enum { WAL_FILE_SHARE = 96, STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
+
+    uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
+    uint64_t step = spare_bytes / (STEP_SHARE * (logs < BUSY_LOGS_MAX ? logs : BUSY_LOGS_MAX));
+    shard->files.allocate_bytes_max = step < SEGMENT_ALLOCATE_BYTES_MAX
+                                          ? (int64_t)align_down(step, BLOCK_BYTES)
+                                          : SEGMENT_ALLOCATE_BYTES_MAX;
+    wal_limit_files(shard->wal, spare_bytes / WAL_FILE_SHARE / shard->dir->shards);
+    shard->disk_total_bytes = total_bytes;
+    shard->is_space_low = is_low;
 }
 
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr)

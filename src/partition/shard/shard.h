@@ -11,7 +11,8 @@
  * to segments, and a checkpoint is taken when the WAL is half full.
  *
  * A failed WAL write or fsync fails the shard permanently: appends are rejected, but reads
- * continue. On a full disk, appends fail with PYR_ERR_DISK_FULL until a retry succeeds.
+ * continue. On a full disk, appends to unreplicated logs fail with PYR_ERR_DISK_FULL until a retry
+ * succeeds. Replicated logs may use the rest of the WAL; node/disk_space.h limits what they append.
  *
  * Invariants:
  *   SHD-1  a checkpoint's recovery points cover only synced segment data
@@ -54,6 +55,7 @@ struct shard_options {
     struct histogram *append_ns;
     struct histogram *flush_ns; /* Optional: records WAL write latency. Must outlive the shard. */
     const struct segment_guard *map_guard; /* Optional: protects logs that use mmap. */
+    uint64_t spare_bytes;    /* Applies until the first shard_set_space(); 0: unlimited. */
     bool accepts_clock_step; /* The operator has confirmed a jump of the wall clock. */
     bool without_direct;     /* Disable direct I/O, to test the fallback. */
     /* Receives the results of background jobs; see shard_report_job(). May be NULL. */
@@ -83,6 +85,13 @@ struct shard_counters {
     uint64_t cache_bytes_unwritten; /* Cached bytes not yet flushed. */
     uint64_t waiting_ns;            /* How long pending appends have waited for the WAL, or 0. */
     uint64_t full_ns;               /* How long the disk has been full, or 0. */
+};
+
+/* What a shard has appended since it was opened, and how much of that has left the write cache. */
+struct shard_disk_use {
+    int64_t appended_bytes;
+    int64_t flushed_bytes;
+    bool is_failing; /* Writes fail for lack of space. */
 };
 
 /* Recovery statistics, summed over the shard's logs. */
@@ -153,6 +162,13 @@ const struct partition *shard_partition_first(const struct shard *shard);
 /** Return PYR_OK, or PYR_ERR_DISK_FULL with the reason while the disk is too full to write
  * segments. */
 enum pyr_err shard_space(const struct shard *shard, struct pyr_error *reterr);
+
+/** Return the disk space that the appends to @shard take. */
+struct shard_disk_use shard_disk_use(const struct shard *shard);
+
+/** Scale segments to a disk of @total_bytes (0 if unknown), and preallocation to the @spare_bytes
+ * that all shards together may still use. While @is_low is set, the shard frees space eagerly. */
+void shard_set_space(struct shard *shard, uint64_t total_bytes, uint64_t spare_bytes, bool is_low);
 
 /** Return the WAL position up to which everything has been written to the kernel. */
 uint64_t shard_written_position(const struct shard *shard);

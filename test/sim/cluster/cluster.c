@@ -162,6 +162,10 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
     node->dir = (struct dir){0};
     node->heartbeats = (struct heartbeat_outbox){0};
     node->tables = (struct table_pool){.bytes_max = 256 * MIB, .machine_bytes_max = 1024 * MIB};
+    uint64_t disk_bytes = cluster->options.disk_bytes;
+    node->space = (struct disk_space){
+        .reserve_bytes = disk_bytes > 0 ? disk_space_default_reserve(disk_bytes) : 256 * KIB,
+        .total_bytes = disk_bytes};
     enum pyr_err err = dir_open(loop, &options, &node->dir, reterr);
     if (err == PYR_OK) {
         err = identity_start(&node->dir, (struct node_id){node->number + 1}, cluster->seed_count,
@@ -174,6 +178,7 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .views = &node->views,
                              .tables = &node->tables,
                              .heartbeats = &node->heartbeats,
+                             .disk = &node->space,
                              .start_ns = cluster->now_ns,
                              .access = cluster->options.access,
                              .boot_id = prng_next(&cluster->prng),

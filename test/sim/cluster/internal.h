@@ -6,6 +6,7 @@
 #ifndef SIM_CLUSTER_INTERNAL_H
 #define SIM_CLUSTER_INTERNAL_H
 
+#include "node/disk_space.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
@@ -76,6 +77,7 @@ struct cluster_sim_node {
     struct view_publisher views;
     struct heartbeat_outbox heartbeats;
     struct table_pool tables;
+    struct disk_space space;
     struct broker_node node;
     struct cluster_sim_broker brokers[CLUSTER_SIM_SHARDS_MAX];
     struct cluster_sim_connection *connection; /* For cluster_sim_request() and its like. */

@@ -88,6 +88,8 @@ static const struct expected_key expected_keys[] = {
      "aio"},
     {"storage.must_exist", AT(node.must_exist), FLAG("false", "true", 1)},
     {"storage.shards", AT(node.shards), "0", "0", "64", 64, "-1", "65"},
+    {"storage.reserve_bytes", AT(node.reserve_bytes), "\"0B\"", "1048576", "1125899906842624",
+     INT64_C(1125899906842624), "1048575", "1125899906842625"},
     {"storage.delete_grace_ms", AT(node.delete_grace_ms), "\"1h\"", "0", "31536000000",
      INT64_C(31536000000), "-1", "31536000001"},
     {"storage.accept_clock_step", AT(node.accept_clock_step), FLAG("false", "true", 1)},

@@ -1,0 +1,344 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/disk_space.h"
+
+#include <inttypes.h>
+
+#include "base/time_units.h"
+#include "node/peer/heartbeat.h"
+
+#define BALLAST_NAME "ballast"
+#define ADVICE       "delete or trim topics, lower their retention, or add disk space"
+
+#define RESERVE_BYTES_MAX  GIB
+#define BALLAST_BYTES_MIN  (512 * KIB)
+#define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
+#define SAMPLE_NS          (30 * NS_PER_S)
+#define WARN_AHEAD_NS      (3600 * NS_PER_S)
+#define WARN_INTERVAL_NS   (300 * NS_PER_S)
+
+static int64_t smaller(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+int64_t disk_space_default_reserve(uint64_t total_bytes)
+{
+    return smaller((int64_t)(total_bytes / 8), RESERVE_BYTES_MAX);
+}
+
+int64_t disk_space_free_bytes(const struct disk_space *space)
+{
+    int64_t bytes = space->limit_bytes - space->appended_bytes;
+    return bytes > 0 ? bytes : 0;
+}
+
+/* Return the free space at which a full node accepts produces again. */
+static int64_t resume_bytes(const struct disk_space *space)
+{
+    return space->reserve_bytes + space->reserve_bytes / 4;
+}
+
+static bool is_below(const struct disk_space *space, int64_t bytes)
+{
+    return space->failing_count > 0 || disk_space_free_bytes(space) < bytes;
+}
+
+/* -- Measuring, on the job pool -- */
+
+static int64_t ballast_bytes(const struct dir *dir)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+    dir_path(dir, BALLAST_NAME, path);
+    return io_stat(dir->io, path, &stat) == 0 ? stat.bytes : 0;
+}
+
+/* Errors are ignored: the node also works without a ballast. */
+static void ballast_resize(const struct dir *dir, int64_t bytes)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_file *file = NULL;
+    dir_path(dir, BALLAST_NAME, path);
+    if (io_open(dir->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) != 0) {
+        return;
+    }
+    if (bytes > ballast_bytes(dir)) {
+        (void)!io_allocate(dir->io, file, bytes);
+    } else if (io_truncate(dir->io, file, bytes) == 0) {
+        (void)!io_sync(dir->io, file); /* ext4 reuses freed blocks only after a sync. */
+    }
+    io_close(dir->io, file);
+}
+
+void disk_space_shrink_ballast(const struct dir *dir)
+{
+    ballast_resize(dir, ballast_bytes(dir) / 2);
+}
+
+/* The ballast grows with the appends, so that a node with little data takes little space. It
+ * shrinks by halves, because the program that has filled the disk may take the first part as
+ * well. */
+static int64_t ballast_wanted(const struct disk_space *space)
+{
+    int64_t bytes = space->ballast_bytes;
+    if (is_below(space, space->reserve_bytes / 4)) {
+        return bytes / 2 >= BALLAST_BYTES_KEPT ? bytes / 2 : bytes;
+    }
+    int64_t wanted = BALLAST_BYTES_MIN;
+    while (wanted < space->appended_bytes / 4) {
+        wanted *= 2;
+    }
+    wanted = smaller(wanted, space->reserve_bytes / 2);
+    return wanted > bytes && !is_below(space, 2 * space->reserve_bytes) ? wanted : bytes;
+}
+
+static void measure(const struct broker_node *node)
+{
+    struct disk_space *space = node->disk;
+    int64_t flushed_bytes = space->flushed_bytes;
+    uint64_t bytes = 0;
+    if (io_space(node->dir->io, node->dir->path, &bytes) != 0 || bytes > INT64_MAX / 4) {
+        bytes = INT64_MAX / 4; /* Only failing writes will show that this disk is full. */
+    }
+    space->limit_bytes = flushed_bytes + (int64_t)bytes;
+}
+
+static void measure_run(struct io_job *job)
+{
+    const struct broker_node *node = ((const struct broker_shard *)job->ctx)->node;
+    measure(node);
+    int64_t wanted = ballast_wanted(node->disk);
+    if (wanted != node->disk->ballast_bytes) {
+        ballast_resize(node->dir, wanted);
+        node->disk->ballast_bytes = ballast_bytes(node->dir);
+        measure(node);
+    }
+}
+
+/* -- The node's state, on shard 0 -- */
+
+static void forecast(struct disk_space *space, uint64_t now_ns)
+{
+    int64_t bytes = disk_space_free_bytes(space);
+    struct disk_sample *samples = space->samples;
+    if (now_ns >= samples[1].time_ns + SAMPLE_NS || bytes > samples[0].free_bytes) {
+        const struct disk_sample now = {now_ns, bytes};
+        samples[0] = bytes > samples[0].free_bytes ? now : samples[1];
+        samples[1] = now;
+    }
+    double left_ns = (double)DISK_TIME_LEFT_NS_MAX;
+    if (is_below(space, space->reserve_bytes)) {
+        left_ns = 0;
+    } else if (bytes < samples[0].free_bytes) {
+        left_ns = (double)(now_ns - samples[0].time_ns) * (double)(bytes - space->reserve_bytes) /
+                  (double)(samples[0].free_bytes - bytes);
+    }
+    space->time_left_ns =
+        left_ns < (double)DISK_TIME_LEFT_NS_MAX ? (uint64_t)left_ns : DISK_TIME_LEFT_NS_MAX;
+    /* A burst of writes to a mostly empty disk is no reason to warn. */
+    space->is_running_out =
+        is_below(space, 2 * space->reserve_bytes) ||
+        (space->time_left_ns < WARN_AHEAD_NS && (uint64_t)bytes < space->total_bytes / 5);
+}
+
+static void measure_done(struct io_job *job)
+{
+    struct broker_shard *broker = job->ctx;
+    struct disk_space *space = broker->node->disk;
+    space->is_measuring = false;
+    space->measured_bytes = disk_space_free_bytes(space);
+    forecast(space, broker->now_ns);
+    if (!space->is_running_out || space->time_left_ns == 0 || broker->now_ns < space->warn_ns) {
+        return;
+    }
+    space->warn_ns = broker->now_ns + WARN_INTERVAL_NS;
+    broker_log(broker, "disk_low",
+               "%" PRId64
+               " MiB of disk space are left, and this node refuses produces below %" PRId64
+               " MiB, which at the current rate takes %s %" PRIu64 " s; " ADVICE,
+               space->measured_bytes / MIB, space->reserve_bytes / MIB,
+               space->time_left_ns < DISK_TIME_LEFT_NS_MAX ? "about" : "more than",
+               (space->time_left_ns + NS_PER_S - 1) / NS_PER_S);
+}
+
+static void update_state(struct broker_shard *broker)
+{
+    struct disk_space *space = broker->node->disk;
+    _Atomic uint8_t *own = &space->states[broker->node->self.node.value];
+    bool was_full = *own == DISK_FULL;
+    enum disk_state state = is_below(space, 2 * space->reserve_bytes) ? DISK_LOW : DISK_OK;
+    if (is_below(space, was_full ? resume_bytes(space) : space->reserve_bytes)) {
+        state = DISK_FULL;
+        space->time_left_ns = 0;
+    }
+    if (state == *own) {
+        return;
+    }
+    *own = (uint8_t)state;
+    space->measure_ns = 0;
+    if (state == DISK_FULL) {
+        space->full_since_ns = broker->now_ns;
+        broker_log(broker, "disk_full",
+                   "the disk is full: this node refuses produces until %" PRId64
+                   " MiB are free (now %" PRId64 " MiB); " ADVICE,
+                   resume_bytes(space) / MIB, disk_space_free_bytes(space) / MIB);
+    } else if (was_full) {
+        broker_log(broker, "disk_recovered",
+                   "%" PRId64 " MiB of disk space are free; this node accepts produces again",
+                   disk_space_free_bytes(space) / MIB);
+    }
+}
+
+/* -- Every shard -- */
+
+static uint64_t spare_bytes(const struct disk_space *space)
+{
+    int64_t bytes = disk_space_free_bytes(space) - space->reserve_bytes;
+    return bytes > 0 ? (uint64_t)bytes : 1;
+}
+
+uint64_t disk_space_open(struct broker_shard *broker)
+{
+    measure(broker->node);
+    if (broker->index == 0) {
+        broker->node->disk->ballast_bytes = ballast_bytes(broker->node->dir);
+    }
+    return spare_bytes(broker->node->disk);
+}
+
+void disk_space_close(struct broker_shard *broker)
+{
+    while (broker->index == 0 && broker->node->disk->is_measuring) {
+        io_loop_wait(broker->loop, io_now_mono_ns(broker->io) + BROKER_POLL_NS);
+        (void)io_loop_dispatch(broker->loop);
+    }
+}
+
+void disk_space_step(struct broker_shard *broker)
+{
+    struct disk_space *space = broker->node->disk;
+    const struct shard_disk_use use = shard_disk_use(broker->shard);
+    int64_t appended = use.appended_bytes - broker->disk_use.appended_bytes;
+    int64_t flushed = use.flushed_bytes - broker->disk_use.flushed_bytes;
+    /* Small changes accumulate, so that the shards rarely write to the memory that they share. */
+    if (appended + flushed > space->reserve_bytes / 1024 ||
+        use.is_failing != broker->disk_use.is_failing) {
+        space->appended_bytes += appended;
+        space->flushed_bytes += flushed;
+        space->failing_count += (int32_t)use.is_failing - (int32_t)broker->disk_use.is_failing;
+        broker->disk_use = use;
+    }
+    shard_set_space(broker->shard, space->total_bytes, spare_bytes(space),
+                    is_below(space, 2 * space->reserve_bytes));
+    if (broker->index != 0) {
+        return;
+    }
+    update_state(broker);
+    bool has_dropped =
+        disk_space_free_bytes(space) < space->measured_bytes - space->measured_bytes / 16;
+    if (!space->is_measuring && (broker->now_ns >= space->measure_ns || has_dropped)) {
+        space->is_measuring = true;
+        space->measure_ns = broker->now_ns + NS_PER_S;
+        space->job = (struct io_job){.run = measure_run, .done = measure_done, .ctx = broker};
+        io_job_start(broker->loop, &space->job);
+    }
+}
+
+enum disk_state disk_space_state(const struct broker_shard *broker, struct node_id node)
+{
+    return epoch_node_is_valid(node) ? broker->node->disk->states[node.value] : DISK_OK;
+}
+
+uint64_t disk_space_full_ns(const struct broker_shard *broker)
+{
+    bool is_full =
+        broker->index == 0 && disk_space_state(broker, broker->node->self.node) == DISK_FULL;
+    return is_full ? broker->now_ns - broker->node->disk->full_since_ns : 0;
+}
+
+struct node_id disk_space_find_low_node(const struct broker_shard *broker)
+{
+    for (uint32_t index = 0; index < broker->peer_count; index++) {
+        const struct peer *peer = &broker->peers[index];
+        if (peer_is_alive(peer) && disk_space_state(broker, peer->member.node) != DISK_OK) {
+            return peer->member.node;
+        }
+    }
+    struct node_id self = broker->node->self.node;
+    return disk_space_state(broker, self) != DISK_OK ? self : (struct node_id){0};
+}
+
+uint32_t disk_space_voters(const struct hosted_partition *hosted)
+{
+    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    uint32_t voters = 0;
+    for (int32_t number = 0; number < set->member_count; number++) {
+        struct node_id node = set->members[number].node;
+        const struct peer *peer = broker_find_peer(hosted->broker, node);
+        if (peer && peer_is_alive(peer) && disk_space_state(hosted->broker, node) != DISK_FULL) {
+            voters |= 1U << number;
+        }
+    }
+    return voters;
+}
+
+enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
+                                      struct pyr_error *reterr)
+{
+    const struct broker_shard *broker = hosted->broker;
+    const struct disk_space *space = broker->node->disk;
+    const struct consensus *consensus = replica_consensus(hosted->replica);
+    struct node_id self = broker->node->self.node;
+    if (consensus->role != CONSENSUS_LEADER) {
+        return PYR_OK;
+    }
+    if (disk_space_state(broker, self) == DISK_FULL || is_below(space, space->reserve_bytes)) {
+        return err_set(reterr, PYR_ERR_DISK_FULL,
+                       "log '%s': the disk of node %" PRId32 " is full (%" PRId64
+                       " MiB free, %" PRId64 " MiB needed); " ADVICE,
+                       hosted->partition->name, self.value, disk_space_free_bytes(space) / MIB,
+                       resume_bytes(space) / MIB);
+    }
+    for (int32_t number = 0; number < consensus->set.member_count; number++) {
+        struct node_id node = consensus->set.members[number].node;
+        if (disk_space_state(broker, node) == DISK_FULL &&
+            1 + __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
+            return err_set(reterr, PYR_ERR_DISK_FULL,
+                           "log '%s': the disk of node %" PRId32
+                           " is full, which leaves fewer replicas than the write quorum of %" PRId32
+                           "; " ADVICE,
+                           hosted->partition->name, node.value, hosted_write_quorum(hosted));
+        }
+    }
+    return PYR_OK;
+}
+
+static bool has_records(struct bytes batches)
+{
+    struct batch_header header;
+    while (batch_header_read(batches, &header, NULL) == PYR_OK && batch_is_control(&header) &&
+           header.bytes <= batches.count) {
+        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+    }
+    return batches.count > 0;
+}
+
+bool disk_space_rejects(const struct hosted_partition *hosted, const struct wire_message *message)
+{
+    const struct disk_space *space = hosted->broker->node->disk;
+    if (hosted->is_internal || message->payload.count == 0 ||
+        !is_below(space, space->reserve_bytes / 2)) {
+        return false;
+    }
+    if (message->kind != WIRE_APPEND) {
+        return message->kind == WIRE_REPAIR_RESPONSE && message->as.repair.is_copy;
+    }
+    /* Accept uncommitted records that cannot commit without this replica, because elections and
+     * trims would be stuck behind them. The leader accepts no further ones. */
+    const struct wire_append *append = &message->as.append;
+    if (append->offset_end > append->committed &&
+        __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
+        return false;
+    }
+    return has_records(message->payload);
+}

@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keeps a reserve of free disk space, so that a node whose disk is "full" still serves reads,
+ * commits group offsets, holds elections and deletes data. As the free space falls below
+ *
+ *     2 x the reserve   the controller purges deleted topics, and retention waits for no follower
+ *     the reserve       the node refuses produces, and moves leaderships to nodes with space
+ *     1/2 of it         followers stop copying the records of user topics
+ *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
+ *
+ * Shard 0 measures the free space in a background job. Each shard subtracts what it has appended
+ * since, and data that is still in a write cache counts as written. Nodes report their state in
+ * LEADERS messages, so a leader also refuses a produce that too few followers could store.
+ *
+ * Threads: each shard calls these functions on its own thread. See
+ * docs/internals/decisions/0069-a-reserve-of-disk-space.md.
+ */
+#ifndef NODE_DISK_SPACE_H
+#define NODE_DISK_SPACE_H
+
+#include <stdatomic.h>
+
+#include "node/broker_shard.h"
+
+struct hosted_partition;
+struct wire_message;
+
+/* These values are part of the peer protocol. */
+enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2 };
+
+/* Shared by the shards of a node. The host sets the first two fields, and zeroes the others. */
+struct disk_space {
+    int64_t reserve_bytes;
+    uint64_t total_bytes; /* The size of the file system; 0 if unknown. */
+
+    /* The bytes that entered and left the write caches since the process started. */
+    _Atomic int64_t appended_bytes;
+    _Atomic int64_t flushed_bytes;
+    _Atomic int64_t limit_bytes;   /* The value of appended_bytes at which no space is left. */
+    _Atomic int32_t failing_count; /* Shards whose writes fail for lack of space. */
+    _Atomic uint8_t states[EPOCH_NODES]; /* An enum disk_state for each node id. */
+
+    /* The rest belongs to shard 0, which lends the next two fields to the job while it runs. */
+    struct io_job job;
+    int64_t ballast_bytes;
+    int64_t measured_bytes; /* The free space at the last measurement. */
+    bool is_measuring;
+    uint64_t measure_ns; /* When the next measurement is due. */
+
+    /* Two earlier measurements, the older first, from which the fill rate is computed. */
+    struct disk_sample {
+        uint64_t time_ns;
+        int64_t free_bytes;
+    } samples[2];
+
+    uint64_t time_left_ns; /* Until produces are refused; at most DISK_TIME_LEFT_NS_MAX. */
+    bool is_running_out;   /* The operator should be warned. */
+    uint64_t warn_ns;      /* The earliest time to log that warning again. */
+    uint64_t full_since_ns;
+};
+
+/* The time left on a disk that is not filling up: 30 days. */
+#define DISK_TIME_LEFT_NS_MAX UINT64_C(2592000000000000)
+
+/** Return the default reserve for a file system of @total_bytes. */
+int64_t disk_space_default_reserve(uint64_t total_bytes);
+
+/** Measure the free space before a shard is opened. Return the bytes beyond the reserve, at least
+ * 1. Blocks. */
+uint64_t disk_space_open(struct broker_shard *broker);
+
+/** Wait for a measurement in progress. */
+void disk_space_close(struct broker_shard *broker);
+
+/** Account for the shard's appends, and pass the free space on to its storage. On shard 0, also
+ * update the node's state and start a measurement if one is due. */
+void disk_space_step(struct broker_shard *broker);
+
+/** Free half of the ballast in @dir, so that a node can start on a full disk. Blocks. */
+void disk_space_shrink_ballast(const struct dir *dir);
+
+/** Return the free bytes, less those that the write caches have yet to write. */
+int64_t disk_space_free_bytes(const struct disk_space *space);
+
+/** Return the last known state of the disk of @node, which may be this node. */
+enum disk_state disk_space_state(const struct broker_shard *broker, struct node_id node);
+
+/** Return how long this node's disk has been full, or 0. Always 0 except on shard 0. */
+uint64_t disk_space_full_ns(const struct broker_shard *broker);
+
+/** Return a live node whose disk is low or full, or node 0 if there is none. */
+struct node_id disk_space_find_low_node(const struct broker_shard *broker);
+
+/** Return a bit mask of the other voters of @hosted that are alive and whose disk is not full. */
+uint32_t disk_space_voters(const struct hosted_partition *hosted);
+
+/** Fail with PYR_ERR_DISK_FULL if @hosted leads, but must not accept records from clients. */
+MUST_CHECK enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
+                                                 struct pyr_error *reterr);
+
+/** Return whether @hosted must drop the untrusted replication @message to protect the reserve. */
+bool disk_space_rejects(const struct hosted_partition *hosted, const struct wire_message *message);
+
+#endif /* NODE_DISK_SPACE_H */
