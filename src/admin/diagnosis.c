@@ -11,6 +11,7 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/parse.h"
 #include "base/time_units.h"
 #include "quorum/sizes.h"
 
@@ -88,6 +89,24 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
 
 /* -- Predicates -- */
 
+/* Return how many replicas must have a write with acks=all: the write quorum or, if that is more,
+ * min.insync.replicas. */
+static uint32_t copies_needed(const struct view_partition *partition)
+{
+    const struct wire_topic *topic = partition->topic;
+    int64_t least = 0;
+    for (uint32_t index = 0; index < topic->config_count; index++) {
+        if (bytes_equal(topic->configs[index].name, bytes_of_text("min.insync.replicas"))) {
+            char digits[24];
+            struct strbuf text = strbuf_of(digits, sizeof digits);
+            strbuf_put_bytes(&text, topic->configs[index].value);
+            (void)!parse_number(digits, (struct parse_range){1, INT32_MAX}, &least, NULL);
+        }
+    }
+    least = least < partition->row->replica_count ? least : partition->row->replica_count;
+    return least > topic->settings.write_quorum ? (uint32_t)least : topic->settings.write_quorum;
+}
+
 bool node_is_seen_by_peers(const struct view *view, struct node_id node)
 {
     bool is_heard = false;
@@ -156,10 +175,10 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
     if (serving < partition_election_quorum(partition)) {
         return IMPACT_NO_LEADER;
     }
-    if (serving < partition->topic->settings.write_quorum) {
+    if (serving < copies_needed(partition)) {
         return IMPACT_NO_APPENDS;
     }
-    if (in_sync < partition->topic->settings.write_quorum) {
+    if (in_sync < copies_needed(partition)) {
         return IMPACT_CATCH_UP;
     }
     return is_changing ? IMPACT_RECONFIGURING : IMPACT_NONE;
@@ -250,7 +269,7 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         serving += is_available(view, &partition->replicas[index]);
     }
-    return serving < partition->topic->settings.write_quorum ? TROUBLE_APPENDS : TROUBLE_NONE;
+    return serving < copies_needed(partition) ? TROUBLE_APPENDS : TROUBLE_NONE;
 }
 
 /* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
@@ -283,7 +302,7 @@ static bool has_same_problem(const struct view *view,
            awaited_node(view, one) == awaited_node(view, other) &&
            partition_election_quorum(one) == partition_election_quorum(other) &&
            one->row->replica_count == other->row->replica_count &&
-           one->topic->settings.write_quorum == other->topic->settings.write_quorum;
+           copies_needed(one) == copies_needed(other);
 }
 
 static void group_add(struct group *group, const struct view_partition *partition)
@@ -448,14 +467,17 @@ static void report_under_quorum(const struct view *view,
     struct strbuf why = strbuf_of(finding->why, sizeof finding->why);
     struct strbuf next = strbuf_of(finding->next, sizeof finding->next);
     const struct view_partition *partition = group->first;
-    uint32_t wanted = partition->topic->settings.write_quorum;
+    uint32_t wanted = copies_needed(partition);
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         serving += is_available(view, &partition->replicas[index]);
     }
     put_group(group, &what);
     strbuf_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
-    strbuf_format(&why, "The write quorum is %s, and only ", plural(wanted, "replica").text);
+    strbuf_format(&why, "%s %s, and only ",
+                  wanted > partition->topic->settings.write_quorum ? "min.insync.replicas requires"
+                                                                   : "The write quorum is",
+                  plural(wanted, "replica").text);
     put_nodes(view, partition, true, &why);
     strbuf_put(&why, serving == 1 ? " is available." : " are available.");
     put_recovery_advice(view, partition, wanted - serving, &next);

@@ -52,6 +52,9 @@ static void report_node_down(const struct view *view,
                              const struct view_node *node,
                              struct findings *findings)
 {
+    if (node->row->is_leaving && node->replicas == 0 && !view_may_vote(view, node->row->node)) {
+        return; /* The node was decommissioned, and the operator was told to stop it. */
+    }
     struct finding *finding = finding_add(findings, "node_down");
     struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
     uint64_t since_ms = silent_ms(view, node->row->node);

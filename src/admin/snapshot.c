@@ -779,3 +779,13 @@ bool view_lists(const struct view *view, const struct wire_topic *topic)
 {
     return !view->hides_internal || !cluster_topic_is_internal(topic->name);
 }
+
+bool view_may_vote(const struct view *view, struct node_id id)
+{
+    const struct view_replica *leader = view_find_leader(view->meta);
+    bool may_vote = !leader || leader->is_changing || node_id_equal(leader->node, id);
+    for (uint32_t index = 0; index < view->voter_count; index++) {
+        may_vote |= node_id_equal(view->voters[index], id);
+    }
+    return may_vote;
+}

@@ -193,6 +193,10 @@ bool view_lists(const struct view *view, const struct wire_topic *topic);
 /** Return the node @id of @view, or NULL. */
 struct view_node *view_find_node(const struct view *view, struct node_id id);
 
+/** Return whether node @id votes in the metadata log, or may do so because the log has no leader or
+ * its voters are changing. */
+bool view_may_vote(const struct view *view, struct node_id id);
+
 /** Return the partition called @name, "orders-0", or NULL. */
 struct view_partition *view_partition(const struct view *view, const char *name);
 

@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "admin/format.h"
+#include "admin/snapshot.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
@@ -107,11 +108,27 @@ static enum pyr_err await_decommission(struct cli_session *reach,
     return err;
 }
 
+/* Wait until the metadata log no longer needs @node for its quorum. */
+static enum pyr_err await_loss_of_vote(struct client *client,
+                                       struct node_id node,
+                                       struct pyr_error *reterr)
+{
+    const struct timespec pause = {.tv_nsec = POLL_NS};
+    enum pyr_err err = PYR_OK;
+    for (bool may_vote = true; may_vote;) {
+        struct view *view = NULL;
+        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        err = view_open(client, NULL, &view, reterr);
+        may_vote = err == PYR_OK && view_may_vote(view, node);
+        view_close(client, view);
+    }
+    return err;
+}
+
 static void outcome_print(struct node_id node,
                           const struct remaining *remaining,
                           const struct remove_options *options)
 {
-    bool is_done = remaining->held == remaining->deleted;
     ASSERT(remaining->deleted <= remaining->held);
     if (options->reach.is_json) {
         (void)printf("{\"node\":%" PRId32 ",\"is_leaving\":%s,\"held\":%" PRIu32
@@ -122,7 +139,7 @@ static void outcome_print(struct node_id node,
         (void)printf("node %" PRId32
                      " stays in the cluster; run pyralog cluster rebalance to move replicas back\n",
                      node.value);
-    } else if (!is_done) {
+    } else if (options->is_async) {
         (void)printf("node %" PRId32 " is being decommissioned: moving %s to other nodes\n",
                      node.value, plural(remaining->held - remaining->deleted, "partition").text);
     } else {
@@ -146,6 +163,9 @@ static enum pyr_err node_remove(struct cli_session *reach,
         err = options->is_cancel || options->is_async
                   ? count_remaining(reach, node, &remaining, reterr)
                   : await_decommission(reach, node, &remaining, reterr);
+    }
+    if (err == PYR_OK && !options->is_cancel && !options->is_async) {
+        err = await_loss_of_vote(reach->client, node, reterr);
     }
     if (err == PYR_OK) {
         outcome_print(node, &remaining, options);

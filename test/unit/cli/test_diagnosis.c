@@ -11,9 +11,13 @@ enum { NODES = 3 };
 
 /* Return the effect of stopping node 1 on a partition with three in-sync replicas, when node
  * @reporter also reports the JSON fields @more. */
-static enum stop_impact impact_with(int32_t reporter, const char *more)
+static enum stop_impact impact_with(int32_t reporter, const char *more, const char *in_sync_min)
 {
+    const struct wire_config_change config = {.name = bytes_of_text("min.insync.replicas"),
+                                              .value = bytes_of_text(in_sync_min)};
     const struct wire_topic topic = {
+        .configs = &config,
+        .config_count = 1,
         .settings = {.replication_factor = NODES, .write_quorum = 2, .read_quorum = 2}};
     const struct wire_partition row = {.replica_count = NODES};
     struct view_replica replicas[NODES];
@@ -51,8 +55,14 @@ static enum stop_impact impact_with(int32_t reporter, const char *more)
  * could be elected to finish the change. */
 TEST(parting, is_unsafe_during_reconfiguration)
 {
-    CHECK_INT(impact_with(2, ""), IMPACT_NONE);
-    CHECK_INT(impact_with(2, ",\"joins\":1"), IMPACT_NO_LEADER);
-    CHECK_INT(impact_with(2, ",\"changes\":1"), IMPACT_RECONFIGURING);
-    CHECK_INT(impact_with(3, ",\"changes\":1"), IMPACT_RECONFIGURING);
+    CHECK_INT(impact_with(2, "", "1"), IMPACT_NONE);
+    CHECK_INT(impact_with(2, ",\"joins\":1", "1"), IMPACT_NO_LEADER);
+    CHECK_INT(impact_with(2, ",\"changes\":1", "1"), IMPACT_RECONFIGURING);
+    CHECK_INT(impact_with(3, ",\"changes\":1", "1"), IMPACT_RECONFIGURING);
+}
+
+TEST(parting, respects_min_insync_replicas)
+{
+    CHECK_INT(impact_with(2, "", "2"), IMPACT_NONE);
+    CHECK_INT(impact_with(2, "", "3"), IMPACT_NO_APPENDS);
 }
