@@ -8,6 +8,11 @@
  * for example because the node was not the leader yet. Each connection therefore remembers the
  * producers whose first batch (sequence 0) is pending or has failed. Later batches of such a
  * producer are rejected unless the partition already has a batch from it.
+ *
+ * A node may refuse a batch, become the leader, and then find a sequence gap before the next batch
+ * in the pipeline. librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER by resending its batches in a new
+ * producer epoch, which duplicates those that were committed. So for a while after a connection has
+ * had a retriable refusal, a gap gets a retriable error too.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -20,6 +25,9 @@ enum { VERSION_RECORD_BATCH = 3, VERSION_STORAGE_ERROR = 4, VERSION_ZSTD = 7 };
 
 /* How long InitProducerId waits for a node that has just started to get its block of ids. */
 enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
+
+/* A batch that arrives within this time of a refusal may have been sent before the client saw it. */
+#define PIPELINE_NS UINT64_C(10000000000)
 
 struct partition_write {
     struct produce_op produce;
@@ -58,11 +66,30 @@ static void track_first_batch(struct kafka_call *call, struct partition_write *w
 
 /* -- Produce -- */
 
+static bool is_retriable(int16_t code)
+{
+    return code == KAFKA_NOT_LEADER_OR_FOLLOWER || code == KAFKA_UNKNOWN_TOPIC_OR_PARTITION ||
+           code == KAFKA_REQUEST_TIMED_OUT || code == KAFKA_NOT_ENOUGH_REPLICAS ||
+           code == KAFKA_KAFKA_STORAGE_ERROR;
+}
+
 static void fail_partition(struct kafka_call *call,
                            const struct partition_write *write,
                            struct kafka_produce_response_partition *row,
                            struct bytes message)
 {
+    struct kafka_session *session = call_state_of(call)->session;
+    const struct op *op = &write->produce.op;
+    bool is_gap =
+        op->status == STATUS_OUT_OF_ORDER_SEQUENCE || op->status == STATUS_UNKNOWN_PRODUCER;
+
+    if (is_gap && op->since_ns < session->expects_gaps_until_ns) {
+        row->error_code = KAFKA_NOT_LEADER_OR_FOLLOWER;
+        message = bytes_of_text("an earlier batch was refused; resend the batches in order");
+    } else if (is_retriable(row->error_code)) {
+        session->expects_gaps_until_ns =
+            io_now_mono_ns(call_state_of(call)->region.io) + PIPELINE_NS;
+    }
     row->error_message = message;
     if (call->has_no_response) {
         /* A producer with acks=0 gets no response, so only closing the connection makes it refresh

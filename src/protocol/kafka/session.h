@@ -49,6 +49,7 @@ struct kafka_session {
     bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
 
     uint32_t first_batches[KAFKA_FIRST_BATCHES_MAX];
+    uint64_t expects_gaps_until_ns; /* Until then, a sequence gap is retriable; see produce.c. */
     char software[KAFKA_LOGGED_NAME_BYTES]; /* From ApiVersions; empty until then. */
     char *reason; /* Why the connection must close; NULL if there was no memory for the text. */
 };
