@@ -151,6 +151,7 @@ struct produce_limits {
     uint32_t batch_bytes_max;
     int32_t in_sync_min; /* min.insync.replicas */
     bool sets_append_time;
+    bool is_compact_only;  /* The cleanup policy does not allow deleting the oldest records. */
     int64_t before_ms_max; /* How far a timestamp may lie in the past; INT64_MAX for no limit. */
     int64_t after_ms_max;
     struct table_partition table;

@@ -463,12 +463,16 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
         return;
     }
     if (op->kind == OP_DELETE_RECORDS && hosted->limits.table.count > 0) {
-        op_fail_as(hosted->broker, op, status_of(PYR_ERR_INVALID),
+        op_fail_as(hosted->broker, op, STATUS_COMPACT_ONLY,
                    "records cannot be deleted from the start of a table; delete its keys instead");
         return;
     }
     if (needs_extra_copies(hosted, produce) && check_in_sync(hosted, &error) != PYR_OK) {
         op_fail_as(hosted->broker, op, STATUS_NOT_ENOUGH_REPLICAS, error.message);
+        return;
+    }
+    if (op->kind == OP_DELETE_RECORDS && hosted->limits.is_compact_only) {
+        op_complete(hosted->broker, op, STATUS_COMPACT_ONLY);
         return;
     }
     produce->append_time_ms = -1;

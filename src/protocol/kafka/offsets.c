@@ -4,7 +4,6 @@
  * DeleteRecords. Only a partition's leader serves them.
  */
 #include "base/limits.h"
-#include "node/service/metadata_view.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/call.h"
 
@@ -187,10 +186,7 @@ static void delete_records(struct kafka_call *call,
     if (row->error_code != KAFKA_NONE) {
         return;
     }
-    const struct view_topic *known = view_topic_by_name(service_metadata(call->broker), topic);
-    if (known && known->topic.settings.cleanup == PYR_CLEANUP_COMPACT) {
-        row->error_code = KAFKA_POLICY_VIOLATION;
-    } else if (before < -1) {
+    if (before < -1) {
         row->error_code = KAFKA_OFFSET_OUT_OF_RANGE;
     } else {
         deletion->op.kind = OP_DELETE_RECORDS;
