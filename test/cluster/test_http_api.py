@@ -191,6 +191,19 @@ class HttpApi(unittest.TestCase):
             self.assertEqual([event["error"]["code"] for event in events], ["not_found"])
         self.assertEqual(curl.returncode, 0)
 
+    def test_recreated_topic(self):
+        """http: a topic that was deleted and created again is served at once, also by a node that still uses the old one"""
+        self.create("again", partition_count=1, replication_factor=1)
+        for _ in range(12):
+            self.api("POST", "/topics/again/records", {"value": "\1" * 150000})
+        for node in 2, 3:  # Nobody reads these tails, so they stall and keep the old topic open.
+            self.assertEqual(self.tail("/topics/again/tail?offset=0", node=node)[0], 200)
+        time.sleep(0.5)
+        self.api("DELETE", "/topics/again")
+        self.create("again", partition_count=2)
+        self.assertEqual(self.api("POST", "/topics/again/records", {"value": "new", "partition": 0}, node=2)["offset"], 0)
+        self.assertEqual(self.api("GET", "/topics/again/partitions/1/records", node=3)["records"], [])
+
     def test_table_keys(self):
         """http: keys are written on conditions, read at every level, counted and deleted"""
         self.assertEqual(self.create("users", partition_count=3, table={"memory_bytes": 1 << 26})["table"],

@@ -20,6 +20,25 @@ enum {
     TAIL_FETCH_BYTES = 32 * KIB,
 };
 
+/* Open the topic of @request with new metadata. Requests share a client, whose cache may describe a
+ * deleted topic of the same name for as long as another request has that topic open. */
+static enum pyr_err topic_open(struct http_request *request,
+                               struct client_topic **ret_topic,
+                               struct pyr_error *reterr)
+{
+    const char *name = request->args[0];
+    struct client_call call;
+    enum pyr_err err = api_check_topic(name, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    err = api_fetch_metadata(request->client, name, &call, reterr);
+    err =
+        err ? err : client_topic_open_from(request->client->client, name, &call, ret_topic, reterr);
+    client_call_release(request->client->client, &call);
+    return err;
+}
+
 /* -- Producing -- */
 
 struct upload {
@@ -93,11 +112,14 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     options.is_idempotent = false;
     struct pyr_producer *producer = NULL;
     struct pyr_receipt receipt = {.offset = 0};
+    struct client_topic *topic = NULL;
     enum pyr_err err = body_finish(body, reterr);
+    err = err ? err : topic_open(request, &topic, reterr);
     err = err ? err
               : pyr_producer_open(request->client, request->args[0], &options, &producer, reterr);
     err = err ? err : pyr_producer_append_if(producer, &append, &receipt, reterr);
     pyr_producer_close(producer);
+    client_topic_close(request->client->client, topic);
     free(upload);
     records_put_receipt(request->out, request->args[0], &receipt);
     return err;
@@ -164,7 +186,7 @@ static enum pyr_err consumer_start(struct http_request *request,
 {
     struct client *client = request->client->client;
     struct client_topic *topic = NULL;
-    enum pyr_err err = api_topic_open(request->client, request->args[0], &topic, reterr);
+    enum pyr_err err = topic_open(request, &topic, reterr);
     if (err != PYR_OK) {
         return err;
     }
