@@ -26,9 +26,6 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
     } else if (read->err != PYR_ERR_BUSY) {
         applier_fail(applier, &read->error);
     }
-    if (read->err == PYR_ERR_CORRUPT) {
-        partition_report_damage(hosted->partition, read->want.offset);
-    }
     hosted_wake(hosted);
 }
 

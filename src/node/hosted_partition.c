@@ -555,6 +555,7 @@ static void hosted_read_done(struct log_read *log)
         log->reader.run.offset_next > log->want.offset) {
         return_empty_batch(read);
     }
+    partition_check_read(hosted->partition, log);
     segment_log_view_release(hosted->partition->segments, &log->view);
     if (log->err == PYR_ERR_NOT_FOUND) {
         log->err = err_recode(&log->error, PYR_ERR_BUSY);

@@ -116,6 +116,9 @@ static enum pyr_err read_run(struct segment_compact *compact,
         err = segment_view_read(view, &want, ret_run, &compact->error);
         wanted = err == PYR_ERR_TOO_LARGE ? ret_run->bytes_needed : wanted;
     }
+    if (segment_error_is_damage(err)) {
+        compact->report.offset_damaged = offset;
+    }
     return err;
 }
 
@@ -301,6 +304,10 @@ static enum pyr_err open_group(struct segment_compact *compact)
         if (err == PYR_OK) {
             err = view->info.is_cleaned ? copy_history(compact, view)
                                         : collect_history(compact, view);
+            compact->report.is_index_damaged = err == PYR_ERR_CORRUPT;
+        }
+        if (segment_error_is_damage(err)) {
+            compact->report.offset_damaged = view->info.end.offset - 1;
         }
     }
     const struct segment_info *last = &group->views[group->count - 1].info;
@@ -781,6 +788,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     compact->io = log->io;
     compact->dir = log->dir;
     compact->options = *options;
+    compact->report.offset_damaged = -1;
     compact->rewrite.io = log->io;
     compact->rewrite.purge_horizon = options->purge_horizon;
     compact->rewrite.keyless_end = options->keyless_end;

@@ -61,6 +61,8 @@ struct segment_compact_report {
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
     uint64_t batches_undecodable; /* Kept unchanged; see compact_filter.h. */
+    int64_t offset_damaged;       /* Where the compaction found damaged or missing input, or -1. */
+    bool is_index_damaged;        /* The damage is in that segment's .digest file. */
 };
 
 /* The caller's next action. */

@@ -54,6 +54,9 @@ static enum pyr_err scan_for_timestamp(struct segment_view *view,
                                          .count = run.bytes_needed};
             err = buffer->data ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to search");
         }
+        if (err == PYR_ERR_CORRUPT) {
+            *ret_offset = offset;
+        }
         if (err != PYR_OK) {
             return err;
         }

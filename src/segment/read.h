@@ -60,6 +60,13 @@ struct segment_run {
     struct segment_handle *handle;
 };
 
+/** Return whether @err, from reading a segment that is still part of its log, means that the
+ * segment's files are damaged or missing. */
+static inline bool segment_error_is_damage(enum pyr_err err)
+{
+    return err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND || err == PYR_ERR_FOREIGN;
+}
+
 /** Open the files of the segment that @view refers to, if they are not open yet. Blocks. Errors as
  * for segment_view_read. */
 MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr);
@@ -81,7 +88,8 @@ MUST_CHECK enum pyr_err segment_view_read(struct segment_view *view,
                                           struct pyr_error *reterr);
 
 /** Find the base offset of the first batch with a timestamp at or after @timestamp_ms. Blocks.
- * Returns PYR_ERR_OUT_OF_RANGE if there is none; other errors as for segment_view_read. */
+ * Returns PYR_ERR_OUT_OF_RANGE if there is none; other errors as for segment_view_read. If a batch
+ * is corrupt, *@ret_offset tells the caller where to look for the damage. */
 MUST_CHECK enum pyr_err segment_view_find_time(struct segment_view *view,
                                                int64_t timestamp_ms,
                                                int64_t *ret_offset,

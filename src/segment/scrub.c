@@ -211,6 +211,5 @@ enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
         return PYR_OK; /* The segment was deleted during the step. */
     }
     segment_copy_error(reterr, &scrub->error);
-    bool is_damage = err == PYR_ERR_CORRUPT || err == PYR_ERR_NOT_FOUND || err == PYR_ERR_FOREIGN;
-    return is_damage ? PYR_ERR_CORRUPT : PYR_ERR_IO;
+    return segment_error_is_damage(err) ? PYR_ERR_CORRUPT : PYR_ERR_IO;
 }

@@ -10,6 +10,7 @@
 #include "base/prng.h"
 #include "fault/replica_case.h"
 #include "lib/case.h"
+#include "partition/cleanup/cleanup.h"
 #include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
@@ -404,6 +405,53 @@ TEST(replica_compaction, repairs_compacted_segments)
     trio_deinit();
 }
 
+/* Nothing but a follower's compaction reads the damaged file. */
+TEST(replica_compaction, reports_damage)
+{
+    for (int is_digest = 0; is_digest < 2; is_digest++) {
+        struct written keys;
+        int leader = begin(&keys);
+        int damaged = (leader + 1) % REPLICAS;
+        struct partition *log = node_of(damaged)->log;
+        put(&keys, leader, KEYS_HOT, false); /* Makes compaction rewrite the first segment. */
+        put_cold_keys(&keys, leader, false);
+        write_until_past(&keys, leader, &log->cleaned_to);
+        TICK_UNTIL(!log->compact);
+        flip(damaged, 0, is_digest ? SEGMENT_KIND_DIGEST : SEGMENT_KIND_LOG,
+             is_digest ? digest_entry_position(0) + 3 : 1000);
+
+        put_cold_keys(&keys, leader, true);
+        TICK_UNTIL(replica_counts(node_of(damaged)->replica)->repairs > 0);
+
+        write_until_past(&keys, leader, &log->purged_to);
+        check_replicas(&keys);
+        trio_deinit();
+    }
+}
+
+/* CMP-5: a reader may get deleted values from the stuck replica, and the rest from another one. */
+TEST(replica_compaction, stuck_replica_keeps_tombstones_everywhere)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    struct partition *stuck = node_of((leader + 1) % REPLICAS)->log;
+    struct partition *other = node_of((leader + 2) % REPLICAS)->log;
+    stuck->is_compaction_paused = true;
+    put_cold_keys(&keys, leader, false);
+    put_cold_keys(&keys, leader, true);
+
+    for (int round = 0; round < 20; round++) {
+        write_until_past(&keys, leader, &other->cleaned_to);
+    }
+
+    CHECK_INT(other->purged_to, 0);
+    CHECK_INT(node_of(leader)->log->purged_to, 0);
+    stuck->is_compaction_paused = false;
+    write_until_past(&keys, leader, &other->purged_to);
+    check_replicas(&keys);
+    trio_deinit();
+}
+
 /* CMP-1: a replica that has not compacted yet is damaged where its tombstones are, and its peers
  * have purged them. Its own older values must not be combined with the peers' later batches. */
 TEST(replica_compaction, repair_keeps_keys_deleted)
@@ -416,8 +464,16 @@ TEST(replica_compaction, repair_keeps_keys_deleted)
     write_until_past(&keys, leader, &node_of(1)->log->cleaned_to);
     int64_t first_tombstone = node_of(leader)->log->offset_end;
     put_cold_keys(&keys, leader, true);
-    write_until_past(&keys, leader, &node_of(1)->log->purged_to);
-    write_until_past(&keys, leader, &node_of(2)->log->purged_to);
+    for (int number = 1; number < REPLICAS; number++) {
+        /* Purge as if replica 0 had been down for too long. */
+        struct partition *log = node_of(number)->log;
+        write_until_past(&keys, leader, &log->cleaned_to);
+        partition_purge_below(log, log->cleaned_to);
+        while (log->purged_to < log->purge_wanted) {
+            write_until_past(&keys, leader, &log->cleaned_to);
+        }
+        TICK_UNTIL(!log->compact);
+    }
     shard_checkpoint_request(node_of(0)->fixture.shard);
     TICK_UNTIL(node_of(0)->log->offset_synced == node_of(0)->log->offset_end);
 

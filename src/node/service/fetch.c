@@ -195,11 +195,9 @@ static void budget_settle(const struct fetch_op *fetch)
 
 /* -- Reading -- */
 
-/* Park @fetch until the corruption that @read found is repaired. Return false if it has waited too
+/* Park @fetch until the corruption that it found is repaired. Return false if it has waited too
  * long. */
-static bool wait_for_repair(struct hosted_partition *hosted,
-                            struct fetch_op *fetch,
-                            const struct log_read *read)
+static bool wait_for_repair(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     uint64_t now_ns = hosted->broker->now_ns;
 
@@ -209,7 +207,6 @@ static bool wait_for_repair(struct hosted_partition *hosted,
     if (now_ns >= fetch->repair_deadline_ns) {
         return false;
     }
-    partition_report_damage(hosted->partition, read->reader.run.offset_next);
     queue_push(&hosted->fetching, &fetch->op);
     hosted_wake_at(hosted, now_ns + REPAIR_WAIT_NS / REPAIR_RETRIES);
     return true;
@@ -235,7 +232,7 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
         hosted_wake(hosted);
     } else if (read->err == PYR_OK) {
         fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
-    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, fetch, read)) {
+    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, fetch)) {
         fetch_fail(hosted, fetch, &read->error);
     }
 }

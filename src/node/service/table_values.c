@@ -146,9 +146,6 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *lo
     } else if (log->err != PYR_ERR_BUSY || ++loads->retries > RETRIES_MAX) {
         loads->error = log->error;
     }
-    if (log->err == PYR_ERR_CORRUPT) {
-        partition_report_damage(hosted->partition, log->reader.run.offset_next);
-    }
     if (loads->is_suspended && !loads->is_reading) {
         load_next(hosted, read);
     }

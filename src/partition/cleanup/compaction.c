@@ -18,7 +18,8 @@
  * A tombstone is needed while an older record of its key exists in the log, in the application's
  * snapshot, or in a reader's memory. It is therefore purged in three steps:
  *
- *   1. Compaction drops the older records, and the cache evicts them.
+ *   1. Compaction drops the older records, and the cache evicts them. In a replicated log, the
+ *      other replicas do so too (CMP-5).
  *   2. The tombstone retention time passes, or the application declares that it needs no
  *      tombstones below an offset. A checkpoint records the offset below which both conditions
  *      hold (purge_durable).
@@ -115,6 +116,9 @@ static void tombstones_age(struct partition *partition)
     }
     int64_t end = partition->tombstones_end < partition->cleaned_to ? partition->tombstones_end
                                                                     : partition->cleaned_to;
+    if (partition->is_replicated && end > 0) {
+        end = replica_purge_limit(partition->replica, end, retention_ms);
+    }
     if (partition->retaining_to <= partition->retained_to && end > partition->retained_to) {
         partition->retaining_to = end;
         partition->retaining_since_ms = clock_now_ms(partition);
@@ -258,6 +262,10 @@ static void compaction_end(struct partition *partition, bool is_done)
         cleaner->report.error = error;
         partition->compaction_failed_ms = clock_now_ms(partition);
         shard_report_job(partition->shard, partition, "compaction", error.message);
+        partition->is_index_damaged = report.is_index_damaged;
+        if (report.offset_damaged >= 0) {
+            partition_report_damage(partition, report.offset_damaged);
+        }
     } else if (is_done) {
         shard_report_job(partition->shard, partition, "compaction", NULL);
         partition->cleaned_to =

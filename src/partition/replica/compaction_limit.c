@@ -11,15 +11,25 @@
  * starts at START_WAIT_NS and doubles each time that it is reached, so that a slow follower can
  * finish eventually.
  *
+ * A consumer may read a deleted value from a replica that has not compacted it, and continue on
+ * another replica, or on segments that a repair has copied from one. The tombstone must still be
+ * there, because Kafka's protocol cannot tell a consumer that it has missed one. So each replica
+ * asks its peers how far they have compacted. See decision 0067.
+ *
  * Invariants:
  *   CMP-4  a replica compacts only batches that a saved snapshot of its state covers
+ *   CMP-5  a tombstone's retention time begins only when every replica has compacted past it,
+ *          except for replicas that have not responded for a whole retention time
  */
+#include "base/time_units.h"
+#include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
 #include "partition/shard/internal.h"
 
 enum {
     SILENT_TIMEOUTS = 8, /* A follower that is silent for this many election timeouts is down. */
     WAIT_DOUBLINGS_MAX = 8,
+    QUERIES_PER_RETENTION = 4,
 };
 
 /* Return @limit, or the log end of the slowest follower that is up, if that is lower. */
@@ -78,4 +88,77 @@ int64_t replica_compaction_limit(struct replica *replica, int64_t wanted)
     }
     partition->shard->needs_check |= limit < wanted;
     return limit;
+}
+
+/* -- Tombstones -- */
+
+void compaction_on_progress(struct replica *replica, const struct peer_msg *msg)
+{
+    const struct consensus *consensus = &replica->consensus;
+    struct consensus_message message = msg->message;
+
+    if (message.kind == CONSENSUS_REPAIR) {
+        message.kind = CONSENSUS_REPAIR_RESPONSE;
+        message.promised_epoch = consensus->promised_epoch_durable;
+        message.config_end = consensus->config_end;
+        message.as.repair.cleaned_to = replica->partition->cleaned_to;
+        replica_send_to(replica, &msg->envelope.from, &message, (struct bytes){0});
+        return;
+    }
+    int32_t peer = consensus_find(consensus, &msg->envelope.from);
+    if (peer != QUORUM_NO_MEMBER && peer < consensus->peer_count) {
+        replica->streams[peer].cleaned_to = message.as.repair.cleaned_to;
+        replica->streams[peer].unanswered_count = 0;
+        replica->partition->shard->needs_check = true;
+    }
+}
+
+/* Return @wanted, or the offset up to which the slowest peer has compacted, if that is lower. */
+static int64_t peers_cleaned_to(struct replica *replica, int64_t wanted, uint64_t interval_ns)
+{
+    const struct consensus *consensus = &replica->consensus;
+    struct shard *shard = replica->partition->shard;
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    bool is_due =
+        replica->compaction_query_ns == 0 || now_ns - replica->compaction_query_ns >= interval_ns;
+    int64_t limit = wanted;
+
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        const struct replica_id *id = consensus_peer(consensus, peer);
+        struct follower_stream *stream = &replica->streams[peer];
+        if (stream->cleaned_to >= wanted || node_id_equal(id->node, consensus->self.from.node)) {
+            continue;
+        }
+        if (is_due) {
+            replica->compaction_query_ns = now_ns;
+            stream->unanswered_count++;
+            repair_send_request(replica, id,
+                                (struct consensus_repair){.offset = REPAIR_PROGRESS_OFFSET});
+        }
+        if (replica->compaction_query_ns + interval_ns < shard->cleaner.wake_ns) {
+            shard->cleaner.wake_ns = replica->compaction_query_ns + interval_ns;
+        }
+        if (stream->unanswered_count <= QUERIES_PER_RETENTION && stream->cleaned_to < limit) {
+            limit = stream->cleaned_to; /* CMP-5 */
+        }
+    }
+    return limit;
+}
+
+int64_t replica_purge_limit(struct replica *replica, int64_t wanted, uint64_t retention_ms)
+{
+    if (!replica || replica->is_stopping || replica->is_config_unknown) {
+        return 0;
+    }
+    /* Keep the log's last record, as Kafka does. Some clients advance only over records, and would
+     * never reach the end of the log. */
+    int64_t record_end = partition_record_bounds(replica->partition).committed;
+    int64_t last = record_end > 0 ? partition_raw_floor(replica->partition, record_end - 1) : 0;
+
+    uint64_t interval_ms = retention_ms / QUERIES_PER_RETENTION;
+    uint64_t interval_ns = (interval_ms < UINT32_MAX ? interval_ms : UINT32_MAX) * NS_PER_MS;
+    if (interval_ns < replica->consensus.timeout_ns) {
+        interval_ns = replica->consensus.timeout_ns;
+    }
+    return peers_cleaned_to(replica, last < wanted ? last : wanted, interval_ns);
 }

@@ -20,6 +20,9 @@
 /* Maximum number of actions (effects) from one consensus step that can be deferred. */
 enum { REPLICA_DEFERRED_MAX = 8 };
 
+/* A REPAIR message for this offset asks only how far the receiver has compacted its log. */
+enum { REPAIR_PROGRESS_OFFSET = -1 };
+
 /* Replication state for one follower; see replicator.c. */
 struct follower_stream {
     /* The follower that this state belongs to. Its index in the array of peers cannot identify it,
@@ -40,6 +43,10 @@ struct follower_stream {
     struct throttle_debt debt;
     uint64_t heard_ns; /* When the last message from the follower arrived, or 0. */
     uint64_t copy_ns;  /* When the follower last asked for compacted batches, or 0. */
+    /* On any replica: how far this peer has compacted its log, and how many queries for that offset
+     * it has left unanswered in a row. */
+    int64_t cleaned_to;
+    uint32_t unanswered_count;
 };
 
 /* The externally visible status of a replica. */
@@ -156,6 +163,7 @@ struct replica {
      * row have timed out. */
     uint64_t compaction_waits_ns;
     uint32_t compaction_waits_expired;
+    uint64_t compaction_query_ns; /* When the peers were last asked how far they have compacted. */
 };
 
 /* -- replica.c -- */
@@ -427,6 +435,9 @@ void replica_start_step(struct replica *replica);
 uint64_t replica_start_due_ns(const struct replica *replica);
 
 /* -- install_snapshot.c -- */
+
+/** Handle @msg, a query for the progress of compaction or its response. */
+void compaction_on_progress(struct replica *replica, const struct peer_msg *msg);
 
 /** Send @to the install-snapshot @message, with the state as of the commit offset. @copy_ns is when
  * @to last asked for compacted batches, or 0. */

@@ -65,9 +65,6 @@ void observer_on_read(struct replica *replica, const struct peer_read *read)
     const struct segment_run *run = &read->log.reader.run;
     struct consensus_message message = read->message;
 
-    if (read->log.err == PYR_ERR_CORRUPT) {
-        partition_report_damage(replica->partition, message.as.batches.before.end);
-    }
     /* Compacted batches must not be sent as appends. */
     if (read->log.err == PYR_OK && run->data.count > 0 && !read->log.view.info.is_cleaned &&
         observer_is_served(replica, &read->to) &&

@@ -9,6 +9,7 @@ static void read_done(struct log_read *log)
     struct peer_read *read = log->ctx;
     ASSERT(read->replica->reads > 0);
 
+    partition_check_read(read->replica->partition, log);
     read->is_done = true;
     read->replica->reads--;
     replica_schedule(read->replica);

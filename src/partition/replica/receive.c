@@ -133,6 +133,11 @@ enum pyr_err replica_receive(struct replica *replica,
     }
     bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
     enum consensus_message_kind kind = is_our_log ? msg->message.kind : CONSENSUS_MESSAGE_NONE;
+    if ((kind == CONSENSUS_REPAIR || kind == CONSENSUS_REPAIR_RESPONSE) &&
+        msg->message.as.repair.offset == REPAIR_PROGRESS_OFFSET) {
+        compaction_on_progress(replica, msg);
+        return PYR_OK;
+    }
     if (kind == CONSENSUS_REPAIR) {
         repair_on_request(replica, msg);
     } else if (kind == CONSENSUS_REPAIR_RESPONSE) {

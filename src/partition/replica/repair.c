@@ -3,8 +3,8 @@
  * Repairs damaged ranges of a replica's segments with data from its peers.
  *
  * A segment's sparse index stores digests: running checksums of the log up to each entry. When the
- * scrub (the background checksum scan), a read or replication finds a damaged offset, a repair goes
- * through four states:
+ * scrub (the background checksum scan), a read, compaction or replication finds a damaged offset, a
+ * repair goes through four states:
  *
  *   SEEKING   a job scans for the damaged batch, as the scrub does
  *   FINDING   a job finds the index entries on either side of that batch
@@ -174,6 +174,18 @@ void partition_report_damage(struct partition *partition, int64_t offset)
     }
 }
 
+void partition_check_read(struct partition *partition, struct log_read *read)
+{
+    if (!segment_error_is_damage(read->err) || segment_view_is_stale(&read->view)) {
+        return;
+    }
+    /* A read that could not open the segment reports no offset. */
+    int64_t base = read->view.info.identity.offset_base;
+    int64_t offset = read->reader.run.offset_next;
+    read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
+    partition_report_damage(partition, offset > base ? offset : base);
+}
+
 static void repair_run(struct io_job *job)
 {
     struct replica_repair *repair = job->ctx;
@@ -301,6 +313,9 @@ static void repair_record_success(struct replica *replica)
     replica->repair_ns = 0; /* Clear the retry delay, which applies only after a failed repair. */
     /* Retry loading the producer state, which the damage may have blocked. */
     replica->state_retry_ns = 0;
+    partition->compaction_failed_ms = 0;
+    partition->is_index_damaged = false;
+    partition->shard->needs_check = true;
     partition->shard->scrub.report.repairs++;
     partition->scrub.damage_segment = -1;
     if (replica->options.changed) {
@@ -335,6 +350,13 @@ static void repair_on_seek_done(struct replica *replica)
     }
     if (repair->repaired_end > 0) {
         repair_record_success(replica);
+    }
+    if (!is_found && replica->partition->is_index_damaged) {
+        /* Compaction cannot wait for a restart to rebuild the index, so replace the segment. */
+        repair->offset = replica->damage;
+        repair->is_compacted = true;
+        repair_give_up(replica);
+        return;
     }
     /* No damaged batch was found. If only index files are damaged, the next open rebuilds them. */
     if (!is_found ||
@@ -646,7 +668,6 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
         /* The read hit corrupt data. Retry with only the first batch, which may be intact. The
          * requester may be unable to get that batch elsewhere, because the other replicas may be
          * damaged near this offset too. */
-        partition_report_damage(partition, read->log.want.offset);
         read->log.want.bytes_max = 1;
         read->is_done = false;
         peer_read_start(read);

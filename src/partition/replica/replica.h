@@ -572,8 +572,19 @@ const struct replica_counts *replica_counts(const struct replica *replica);
  * because a result below @wanted makes the shard check for compaction work again soon. */
 int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
 
+/** Return the offset, at most @wanted, below which tombstones may begin their retention time of
+ * @retention_ms; 0 if @replica is NULL. Asks the peers that are not known to have compacted that
+ * far, and schedules the next check for compaction work. */
+int64_t replica_purge_limit(struct replica *replica, int64_t wanted, uint64_t retention_ms);
+
 /** Report that @offset of @partition is unreadable. If the log is replicated, the local replica
  * fetches the damaged batches again from other replicas. */
 void partition_report_damage(struct partition *partition, int64_t offset);
+
+struct log_read;
+
+/** Report any damage that the finished @read has found, and set its error to PYR_ERR_CORRUPT if so.
+ * Call this before releasing the view of @read. */
+void partition_check_read(struct partition *partition, struct log_read *read);
 
 #endif /* REPLICA_REPLICA_H */

@@ -258,9 +258,6 @@ static void send_read_result(struct replica *replica, int32_t number)
         consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message->epoch;
     replica->streams[number].read = NULL;
     const struct segment_run *run = &read->log.reader.run;
-    if (read->log.err == PYR_ERR_CORRUPT) {
-        partition_report_damage(replica->partition, place);
-    }
     /* Send the batches only if this replica still leads in the epoch in which it began reading
      * them. */
     bool is_wanted = is_led && !replica->is_stopping;

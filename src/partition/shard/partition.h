@@ -212,6 +212,7 @@ struct partition {
     int64_t recovery_offset_durable;
     uint64_t compaction_due_ns;   /* When the log began to wait for a compaction, or 0. */
     int64_t compaction_failed_ms; /* When a compaction last failed, by clock_now_ms(), or 0. */
+    bool is_index_damaged;        /* That compaction found a damaged .digest file. */
     /* Bytes of the running compaction already charged to the compaction rate limit. */
     uint64_t compaction_charged;
     uint64_t records_compacted; /* Records dropped by compaction. */

@@ -183,6 +183,19 @@ static bool continue_read(struct kafka_call *call, struct partition_read *read, 
     return true;
 }
 
+/* Replace @read, which found only offsets that compaction has removed, with a read of the next
+ * segment. Some clients do not advance over an empty batch. */
+static void skip_gap(struct kafka_call *call, const struct partition_read *read, void *row)
+{
+    struct partition_read *next = read_after(call, &read->fetch);
+
+    next->position = read->position;
+    next->fetch.bytes_max = read->fetch.bytes_max;
+    next->fetch.budget = read->fetch.budget;
+    next->fetch.may_exceed = read->fetch.may_exceed;
+    kafka_submit(call, &next->fetch.op, on_read, row);
+}
+
 static void on_read(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct partition_read *read = container_of(op, struct partition_read, fetch.op);
@@ -202,6 +215,11 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
         set_ready(call);
         return;
     }
+    bool has_skipped = read->fetch.bytes == 0 && read->fetch.offset_next > read->fetch.offset;
+    if (has_skipped && !read->previous && read->fetch.offset_next < read->fetch.bounds.committed) {
+        skip_gap(call, read, row);
+        return;
+    }
     if (!read->previous && read->nearer.value == 0 &&
         read->fetch.offset < read->fetch.bounds.committed &&
         (!fetch->first || read->position < fetch->first->position)) {
@@ -210,7 +228,6 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     }
     fetch->bytes_missing -= (int64_t)read->fetch.bytes;
     bool is_full = read->fetch.bytes > 0 && atomic_load(&fetch->budget.bytes_left) <= 0;
-    bool has_skipped = read->fetch.bytes == 0 && read->fetch.offset_next > read->fetch.offset;
     if (fetch->bytes_missing <= 0 || is_full || has_skipped || read->nearer.value > 0) {
         set_ready(call);
     }

@@ -10,9 +10,9 @@
  * producer are rejected unless the partition already has a batch from it.
  *
  * A node may refuse a batch, become the leader, and then find a sequence gap before the next batch
- * in the pipeline. librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER by resending its batches in a new
- * producer epoch, which duplicates those that were committed. So for a while after a connection has
- * had a retriable refusal, a gap gets a retriable error too.
+ * in the pipeline. librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER by resending its batches in a
+ * new producer epoch, which duplicates those that were committed. So for a while after a connection
+ * has had a retriable refusal, a gap gets a retriable error too.
  */
 #include "base/checksum.h"
 #include "base/endian.h"
@@ -26,7 +26,7 @@ enum { VERSION_RECORD_BATCH = 3, VERSION_STORAGE_ERROR = 4, VERSION_ZSTD = 7 };
 /* How long InitProducerId waits for a node that has just started to get its block of ids. */
 enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
 
-/* A batch that arrives within this time of a refusal may have been sent before the client saw it. */
+/* A batch that arrives this soon after a refusal may have been sent before the client saw it. */
 #define PIPELINE_NS UINT64_C(10000000000)
 
 struct partition_write {

@@ -7,6 +7,7 @@
  */
 #include "base/time_units.h"
 #include "lib/case.h"
+#include "node/internal.h"
 #include "partition/state/producers.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"
@@ -112,7 +113,9 @@ static void create_topic(struct cluster_sim *cluster, struct wire_settings setti
                                                       .partition_count = 2,
                                                       .settings = settings,
                                                       .timeout_ms = WAIT_MS}};
-    CHECK_INT(ask_topic_change(cluster, 1, &create), PYR_OK);
+    CHECK_INT(ask_topic_change(cluster, cluster_sim_broker(cluster, 0, 0)->peer_count > 0 ? 3 : 1,
+                               &create),
+              PYR_OK);
     cluster_sim_run(cluster, 5 * NS_PER_S);
 }
 
@@ -140,6 +143,9 @@ static int16_t produce(struct connection *connection, int32_t partition, int32_t
                                                      .topic_data = &topic,
                                                      .topic_data_count = 1}};
     send_request(connection, KAFKA_API_Produce, 9, &request);
+    for (int waited_ms = 0; !connection->has_response && waited_ms < WAIT_MS; waited_ms++) {
+        cluster_sim_run(connection->cluster, NS_PER_MS);
+    }
     CHECK(connection->has_response);
     return connection->error;
 }
@@ -170,6 +176,21 @@ static void fetch(struct connection *connection, int32_t min_bytes)
                (struct kafka_fetch_request){.min_bytes = min_bytes, .max_bytes = MIB});
 }
 
+/* Make node @number the leader of partition 0. */
+static void move_leader(struct cluster_sim *cluster, int32_t number)
+{
+    struct log_id log;
+    int32_t leader = -1;
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+    for (uint32_t shard = 0; shard < cluster_sim_shard_count(cluster, leader); shard++) {
+        leadership_on_request(cluster_sim_broker(cluster, leader, shard),
+                              &(struct wire_leader_move){.log = log, .node = {number + 1}});
+    }
+    cluster_sim_run(cluster, NS_PER_S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));
+    CHECK_INT(leader, number);
+}
+
 TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
 {
     struct connection connection;
@@ -178,7 +199,7 @@ TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
     CHECK_INT(produce(&connection, 0, 0), KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
     create_topic(connection.cluster, (struct wire_settings){0});
 
-    CHECK_INT(produce(&connection, 0, 1), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
+    CHECK_INT(produce(&connection, 0, 1), KAFKA_NOT_LEADER_OR_FOLLOWER);
 
     for (int32_t sequence = 0; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
         CHECK_INT(produce(&connection, 0, sequence), KAFKA_NONE);
@@ -188,6 +209,32 @@ TEST(kafka_records, second_batch_does_not_overtake_a_refused_first_one)
     CHECK_INT(connection.offset, 1);
     CHECK_INT(produce(&connection, 0, 0), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
     CHECK_INT(produce(&connection, 1, 500), KAFKA_NONE); /* No first batch was refused here. */
+    close_all(&connection, 1);
+}
+
+/* librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER by resending its batches in a new epoch. */
+TEST(kafka_records, gap_after_a_refused_batch_is_retriable)
+{
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(3, 6));
+    struct cluster_sim *cluster = connection.cluster;
+    create_topic(cluster, (struct wire_settings){0});
+    move_leader(cluster, 0);
+    CHECK_INT(produce(&connection, 0, 0), KAFKA_NONE);
+    CHECK_INT(produce(&connection, 0, 2), KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER);
+    move_leader(cluster, 1);
+    CHECK_INT(produce(&connection, 0, 1), KAFKA_NOT_LEADER_OR_FOLLOWER);
+    move_leader(cluster, 0);
+
+    CHECK_INT(produce(&connection, 0, 2), KAFKA_NOT_LEADER_OR_FOLLOWER);
+
+    CHECK_INT(produce(&connection, 0, 1), KAFKA_NONE);
+    CHECK_INT(produce(&connection, 0, 2), KAFKA_NONE);
+    CHECK_INT(connection.offset, 2);
+    /* A producer that has really skipped a batch finds out, however often it retries. */
+    for (int tries = 0; produce(&connection, 0, 9) != KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER; tries++) {
+        assert_true(tries < 200);
+    }
     close_all(&connection, 1);
 }
 
@@ -260,8 +307,9 @@ TEST(kafka_records, first_partition_exceeds_the_limits_on_any_shard)
     close_all(connections, SHARDS);
 }
 
-/* Kafka Streams and Connect wait until their position has reached the end offset. */
-TEST(kafka_records, consumer_reaches_the_end_of_a_log_that_compaction_has_emptied)
+/* Kafka Streams and Connect wait until their position has reached the end offset, and
+ * some clients advance only over records. */
+TEST(kafka_records, compaction_keeps_a_tombstone_that_ends_the_log)
 {
     struct connection connection;
     connect_to(&connection, cluster_sim_bootstrap(1, 3));
@@ -277,7 +325,7 @@ TEST(kafka_records, consumer_reaches_the_end_of_a_log_that_compaction_has_emptie
 
     CHECK(connection.has_response);
     CHECK_INT(connection.error, KAFKA_NONE);
-    CHECK_INT(connection.record_count, 0);
+    CHECK_INT(connection.record_count, 1);
     CHECK_INT(connection.offset, 3);
     struct kafka_list_offsets_request_partition row = {.current_leader_epoch = -1, .timestamp = -1};
     struct kafka_list_offsets_request_topic topic = {.name = ask_text(ASK_TOPIC),
@@ -287,4 +335,45 @@ TEST(kafka_records, consumer_reaches_the_end_of_a_log_that_compaction_has_emptie
                  &(union kafka_request){.list_offsets = {.topics = &topic, .topics_count = 1}});
     CHECK_INT(connection.offset, 3);
     close_all(&connection, 1);
+}
+
+TEST(kafka_records, fetch_continues_past_a_segment_that_compaction_has_emptied)
+{
+    struct connection connection;
+    connect_to(&connection, cluster_sim_bootstrap(1, 7));
+    create_topic(connection.cluster, (struct wire_settings){.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                            .max_compaction_lag_ms = 60000,
+                                                            .tombstone_retention_ms = 1000});
+    CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
+    cluster_sim_run(connection.cluster, 70 * NS_PER_S);
+    CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
+    cluster_sim_run(connection.cluster, 20 * NS_PER_S);
+
+    fetch(&connection, 1);
+
+    CHECK_INT(connection.record_count, 1);
+    CHECK_INT(connection.offset, 2);
+    close_all(&connection, 1);
+}
+
+TEST(kafka_records, native_trim_follows_the_cleanup_policy)
+{
+    for (int policy = PYR_CLEANUP_DELETE; policy <= PYR_CLEANUP_COMPACT + 1; policy++) {
+        struct connection connection;
+        struct wire_message trim = {.kind = WIRE_LOG_TRIM,
+                                    .shard = ASK_SHARD,
+                                    .as.log_trim = {.offset = 1, .timeout_ms = WAIT_MS}};
+        struct wire_message response;
+        int32_t leader = -1;
+        connect_to(&connection, cluster_sim_bootstrap(1, 8));
+        create_topic(connection.cluster, (struct wire_settings){.cleanup_policy = (uint8_t)policy});
+        CHECK_INT(produce(&connection, 0, -1), KAFKA_NONE);
+        CHECK(ask_partition(connection.cluster, 0, ASK_TOPIC, &trim.as.log_trim.log, &leader));
+
+        CHECK(cluster_sim_request(connection.cluster, leader, &trim, 6 * NS_PER_S, &response));
+
+        fetch(&connection, 1);
+        CHECK_INT(connection.record_count, policy == PYR_CLEANUP_COMPACT);
+        close_all(&connection, 1);
+    }
 }
