@@ -208,6 +208,7 @@ def mutable_symbols(object_path):
 
 # The exceptions to R39: {file: its variables}.
 STATE_ALLOWED = {
+    "src/io/turn.c": {"current_turn"},  # A blocking call must know which thread makes it.
     "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
     "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
     "src/transport/nng_stream.c": {"nng_once"},  # nng is initialized once per process.

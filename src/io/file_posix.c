@@ -15,6 +15,9 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/mutant.h"
+#include "io/job_pool.h"
+#include "io/loop.h"
+#include "io/turn.h"
 
 enum {
     FILE_MODE = 0600,
@@ -144,13 +147,30 @@ fail_free_file:
     return error;
 }
 
-void file_posix_close(struct io *io, struct io_file *file)
+static void close_run(struct io_job *job)
 {
-    ASSERT(file_posix_fd(file) >= 0);
+    struct file_posix *file = container_of(job, struct file_posix, close_job);
 
     /* A sync would already have reported any error that close() can. */
-    (void)close(file_posix_fd(file));
-    io_free(io, container_of(file, struct file_posix, base));
+    (void)close(file->fd);
+    io_free(file->base.io, file);
+}
+
+void file_posix_close(struct io *io, struct io_file *file)
+{
+    (void)io;
+    struct io_job *job = &container_of(file, struct file_posix, base)->close_job;
+    struct io_loop *loop = io_turn_loop();
+    struct stat info;
+
+    /* The last close of a deleted file takes as long as an unlink. */
+    if (loop && loop->removal_pool && fstat(file_posix_fd(file), &info) == 0 &&
+        info.st_nlink == 0) {
+        *job = (struct io_job){.run = close_run, .loop = loop};
+        pool_push(loop->removal_pool, job);
+    } else {
+        close_run(job);
+    }
 }
 
 /* -- Data -- */

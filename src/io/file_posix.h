@@ -22,6 +22,7 @@
 struct file_posix {
     struct io_file base;
     int fd;
+    struct io_job close_job;
 };
 
 /** Return the descriptor of @file. */

@@ -14,6 +14,7 @@
 #include "io/ops.h"
 #include "io/system.h"
 #include "io/testing.h"
+#include "io/turn.h"
 
 /* The splitmix64 increment. That generator gives unrelated streams for adjacent seeds. */
 #define SEED_STEP UINT64_C(0x9e3779b97f4a7c15)
@@ -124,6 +125,7 @@ int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **re
         ASSERT((flags & IO_OPEN_CREATE) != 0);
     }
 
+    io_turn_count_blocking(__func__, path);
     int error = io->ops->open(io, path, flags, ret_file);
     if (error == 0) {
         (*ret_file)->kind = usage_file_of(path);
@@ -133,10 +135,16 @@ int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **re
 
 void io_close(struct io *io, struct io_file *file)
 {
-    if (file) {
+    if (file && atomic_fetch_sub(&file->shares, 1) == 0) {
         ASSERT(file->io == io);
         io->ops->close(io, file);
     }
+}
+
+struct io_file *io_share(struct io_file *file)
+{
+    (void)atomic_fetch_add(&file->shares, 1);
+    return file;
 }
 
 int io_read_at(struct io *io,
@@ -149,6 +157,7 @@ int io_read_at(struct io *io,
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->read_at(io, file, span, position, ret_count);
     if (error == 0) {
@@ -190,6 +199,7 @@ int io_write_at(struct io *io,
     ASSERT(span.data || span.count == 0);
     ASSERT(position >= 0);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     enum usage_op op = is_durable ? USAGE_OP_WRITE_SYNC : USAGE_OP_WRITE;
     uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->write_at(io, file, span, position, is_durable, ret_count);
@@ -210,6 +220,7 @@ int io_sync(struct io *io, struct io_file *file)
 {
     ASSERT(file->io == io);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     uint64_t start_ns = io_now_mono_ns(io);
     return count_sync(io, file->kind, start_ns, io->ops->sync(io, file));
 }
@@ -220,6 +231,7 @@ int io_write_back(struct io *io, struct io_file *file, int64_t position, int64_t
     ASSERT(position >= 0);
     ASSERT(bytes > 0);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->write_back(io, file, position, bytes);
     return usage_count_op(io, file->kind, USAGE_OP_WRITEBACK, start_ns, (size_t)bytes, error);
@@ -230,6 +242,7 @@ int io_allocate(struct io *io, struct io_file *file, int64_t bytes)
     ASSERT(file->io == io);
     ASSERT(bytes >= 0);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     uint64_t start_ns = io_now_mono_ns(io);
     int error = bytes == 0 ? 0 : io->ops->allocate(io, file, bytes);
     return usage_count_op(io, file->kind, USAGE_OP_ALLOCATE, start_ns, 0, error);
@@ -240,6 +253,7 @@ int io_truncate(struct io *io, struct io_file *file, int64_t bytes)
     ASSERT(file->io == io);
     ASSERT(bytes >= 0);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     return io->ops->truncate(io, file, bytes);
 }
 
@@ -255,6 +269,7 @@ int io_map(struct io *io, struct io_file *file, size_t count, const uint8_t **re
     ASSERT(file->io == io);
     ASSERT(count > 0);
 
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
     return io->ops->map(io, file, count, ret_data);
 }
 
@@ -272,27 +287,32 @@ bool io_map_is_resident(struct io *io, struct bytes span)
 
 int io_rename(struct io *io, const char *from, const char *to)
 {
+    io_turn_count_blocking(__func__, from);
     return io->ops->rename(io, from, to);
 }
 
 int io_remove(struct io *io, const char *path)
 {
+    io_turn_count_blocking(__func__, path);
     return io->ops->remove(io, path);
 }
 
 int io_create_dir(struct io *io, const char *path)
 {
+    io_turn_count_blocking(__func__, path);
     return io->ops->create_dir(io, path);
 }
 
 int io_sync_dir(struct io *io, const char *path)
 {
+    io_turn_count_blocking(__func__, path);
     uint64_t start_ns = io_now_mono_ns(io);
     return count_sync(io, USAGE_FILE_DIRECTORY, start_ns, io->ops->sync_dir(io, path));
 }
 
 int io_list(struct io *io, const char *path, struct io_entries *ret_entries)
 {
+    io_turn_count_blocking(__func__, path);
     return io->ops->list(io, path, ret_entries);
 }
 
@@ -304,15 +324,18 @@ void io_entries_free(struct io *io, struct io_entries *entries)
 
 int io_stat(struct io *io, const char *path, struct io_stat *ret_stat)
 {
+    io_turn_count_blocking(__func__, path);
     return io->ops->stat(io, path, ret_stat);
 }
 
 int io_space(struct io *io, const char *path, uint64_t *ret_bytes)
 {
+    io_turn_count_blocking(__func__, path);
     return io->ops->space(io, path, ret_bytes);
 }
 
 int io_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file)
 {
+    io_turn_count_blocking(__func__, path);
     return io->ops->lock(io, path, ret_holder, ret_file);
 }

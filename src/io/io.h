@@ -160,8 +160,12 @@ struct io_entries {
 /** Open the file at @path with io_open_flag bits. The caller must close it with io_close(). */
 MUST_CHECK int io_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file);
 
-/** Close @file, which may be NULL. No operation on it may be in flight. */
+/** Close @file, which may be NULL. No operation on it may be in flight. A serving shard may call
+ * this: a deleted file, whose blocks are freed now, is then closed on the removal thread. */
 void io_close(struct io *io, struct io_file *file);
+
+/** Return @file, which from now on takes one more io_close() to close. Never blocks. */
+struct io_file *io_share(struct io_file *file);
 
 /** Read from @file at @position into @span. *@ret_count may be less than requested, even before the
  * end of the file. */
@@ -207,7 +211,7 @@ MUST_CHECK int io_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
 /** Map the first @count bytes of @file for reading. The caller must unmap them with io_unmap(). */
 MUST_CHECK int io_map(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data);
 
-/** Undo io_map. */
+/** Undo io_map. Call this before closing the file, so that it never has to free disk blocks. */
 void io_unmap(struct io *io, const uint8_t *data, size_t count);
 
 /** Return whether all of @span of a mapping is in memory, so that touching it does not wait for the

@@ -90,8 +90,11 @@ static void *pool_run(void *ctx)
     for (struct io_job *job = pool_take(pool, &last); job; job = pool_take(pool, &last)) {
         last = (struct io_job){.is_bulk = job->is_bulk, .is_urgent = job->is_urgent};
         usage_dequeue(job->loop->io, USAGE_SITE_JOB_QUEUE, job->queued_ns);
+        bool is_detached = !job->done;
         job->run(job);
-        loop_job_finished(job->loop, job);
+        if (!is_detached) {
+            loop_job_finished(job->loop, job);
+        }
     }
     return NULL;
 }

@@ -21,10 +21,11 @@ struct job_pool;
 /** Create a pool of @thread_count threads. Return 0 or an errno value. */
 MUST_CHECK int pool_create(struct io *io, uint32_t thread_count, struct job_pool **ret_pool);
 
-/** Join the threads of @pool and free it. Its queue must be empty. @pool may be NULL. */
+/** Join the threads of @pool and free it. Queued jobs run first. @pool may be NULL. */
 void pool_destroy(struct job_pool *pool);
 
-/** Queue @job. It must stay valid until its done() callback runs. */
+/** Queue @job. It must stay valid until its done() callback runs. A job without that callback is
+ * not reported to its loop, and may free itself. */
 void pool_push(struct job_pool *pool, struct io_job *job);
 
 #endif /* IO_JOB_POOL_H */

@@ -10,6 +10,7 @@
 #include "io/mailbox.h"
 #include "io/ops.h"
 #include "io/timers.h"
+#include "io/turn.h"
 
 void loop_init(struct io_loop *loop, struct io *io)
 {
@@ -195,6 +196,7 @@ void io_loop_wait(struct io_loop *loop, uint64_t deadline_ns)
     bool was_waiting = atomic_exchange(&loop->is_waiting, true);
     ASSERT(!was_waiting);
 
+    io_turn_count_blocking(__func__, "");
     loop->io->ops->wait(loop, deadline_ns);
     /* Store only when needed, to keep the cache line shared. */
     if (atomic_load_explicit(&loop->is_woken, memory_order_relaxed)) {
@@ -375,7 +377,9 @@ size_t io_loop_dispatch(struct io_loop *loop)
     size_t count = deliver_completed(loop);
     count += deliver_jobs(loop);
     count += deliver_timers(loop);
+    io_turn_end_phase("handling completed I/O and timers");
     count += deliver_mail(loop);
+    io_turn_end_phase("handling messages from other nodes and shards");
     loop->is_dispatching = false;
     return count;
 }

@@ -187,6 +187,7 @@ struct io {
 struct io_file {
     struct io *io;
     enum usage_file kind;
+    atomic_int shares; /* References from io_share() that are not closed yet. */
 };
 
 /** Initialize the backend-independent fields of @io, with the backend @ops. If @seed is 0, the

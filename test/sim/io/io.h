@@ -161,4 +161,7 @@ void sim_set_stale(struct sim *sim, const char *name);
 /** Return a hash of all events. The same seed and program produce the same hash. */
 uint64_t sim_trace(const struct sim *sim);
 
+/** End the current turn (io/turn.h), if there is one, and abort if it made a blocking call. */
+void sim_turn_end(void);
+
 #endif /* SIM_IO_IO_H */

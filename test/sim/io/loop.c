@@ -3,9 +3,11 @@
  * The event loops of the simulated I/O backend. Operations and jobs are events in virtual time.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "io/turn.h"
 #include "sim/io/disk_internal.h"
 #include "sim/io/io_internal.h"
 
@@ -185,7 +187,9 @@ static void run_next_event(struct sim *sim)
     struct event event = events_pop(sim);
     sim->now_ns = event.time_ns > sim->now_ns ? event.time_ns : sim->now_ns;
     if (event.job) {
+        struct io_turn *turn = io_turn_swap(NULL); /* A real job has its own thread. */
         event.job->run(event.job);
+        (void)io_turn_swap(turn);
         loop_job_finished(event.loop, event.job);
         return;
     }
@@ -245,6 +249,17 @@ void sim_wait(struct io_loop *loop, uint64_t deadline_ns)
         }
         run_next_event(sim);
     }
+}
+
+void sim_turn_end(void)
+{
+    const struct io_turn *turn = io_turn_swap(NULL);
+    if (turn && turn->blocking_count > 0) {
+        (void)fprintf(stderr,
+                      "# a serving shard called %s, which blocks: move it to a job (io/turn.h)\n",
+                      turn->blocking_call);
+    }
+    ASSERT(!turn || turn->blocking_count == 0);
 }
 
 void sim_kick(struct io_loop *loop)

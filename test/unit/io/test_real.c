@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that need a real kernel, on both real backends: threads, file modes, signals and limits.
- * Covers io/system.c, io/job_pool.c, io/posix.c and io/file_posix.c.
+ * Covers io/system.c, io/job_pool.c, io/posix.c, io/turn.c and io/file_posix.c.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -19,10 +19,12 @@
 #include "backend.h"
 #include "base/limits.h"
 #include "base/time_units.h"
+#include "io/file_posix.h"
 #include "io/full_io.h"
 #include "io/io.h"
 #include "io/mailbox.h"
 #include "io/testing.h"
+#include "io/turn.h"
 #include "lib/case.h"
 
 #define RW (IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE)
@@ -224,6 +226,70 @@ TEST(pool, keeps_a_thread_for_urgent_jobs)
     CHECK_INT(atomic_load(&started), -1);
     io_loop_destroy(loop);
     io_destroy(io);
+}
+
+/* While an unlink is stuck, other jobs run, and a shard leaves a deleted file open rather than wait
+ * for its blocks to be freed. */
+TEST(pool, frees_disk_blocks_on_the_removal_thread)
+{
+    struct io *io = NULL;
+    struct io_loop *loop = NULL;
+    struct io_file *file = NULL;
+    struct io_turn turn;
+    atomic_int started = 0;
+    struct io_job removal = {.run = wait_for_release,
+                             .done = ignore_done,
+                             .ctx = &started,
+                             .is_removal = true};
+    struct io_job flush = {.run = release_waiters, .done = ignore_done, .ctx = &started};
+    CHECK_INT(io_create(&(struct io_options){.job_threads = 1}, &io, NULL), PYR_OK);
+    CHECK_INT(io_loop_create(
+                  io, &(struct io_loop_options){.ops_max = 4, .has_removal_thread = true}, &loop),
+              0);
+    const char *path = backend_path(backend_dir(io), "deleted");
+    CHECK_INT(io_open(io, path, RW, &file), 0);
+    CHECK_INT(io_remove(io, path), 0);
+    int fd = file_posix_fd(file);
+    io_job_start(loop, &removal);
+
+    io_turn_begin(&turn, loop);
+    io_close(io, file);
+    (void)io_turn_swap(NULL);
+    CHECK(fcntl(fd, F_GETFD) >= 0);
+    io_job_start(loop, &flush);
+    backend_drain(loop);
+    io_loop_destroy(loop);
+
+    CHECK_INT(fcntl(fd, F_GETFD), -1);
+    io_destroy(io);
+}
+
+static enum pyr_err sync_file(struct io_task *task, struct pyr_error *reterr)
+{
+    struct fixture *fixture = task->job.ctx;
+    int error = io_sync(fixture->io, fixture->file);
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync");
+}
+
+TEST(turn, counts_blocking_calls_but_not_those_of_tasks)
+{
+    struct fixture fixture = fixture_create(false);
+    struct io_task task = {.job.ctx = &fixture, .run = sync_file};
+    struct io_turn turn;
+    io_task_start(fixture.loop, &task);
+    CHECK_INT(io_task_result(&task, NULL), PYR_OK);
+
+    io_turn_begin(&turn, fixture.loop);
+    io_task_start(fixture.loop, &task);
+    CHECK_INT(io_task_result(&task, NULL), PYR_ERR_BUSY);
+    CHECK_INT(io_remove(fixture.io, "/no/such/file"), ENOENT);
+    (void)io_turn_swap(NULL);
+    io_task_wait(&task);
+
+    CHECK_INT(io_task_result(&task, NULL), PYR_OK);
+    CHECK_INT(turn.blocking_count, 1);
+    CHECK(strcmp(turn.blocking_call, "io_remove(/no/such/file)") == 0);
+    fixture_destroy(&fixture);
 }
 
 /* With one pool of one thread, the second job would never run. */
