@@ -22,6 +22,7 @@
 #include "node/service/group_host.h"
 #include "node/service/validator.h"
 #include "node/service/view_publisher.h"
+#include "segment/file_write.h"
 
 #define GRACE_NEVER_NS (UINT64_MAX / 4)
 
@@ -299,8 +300,11 @@ void broker_step(struct broker_shard *broker)
     broker->turns++;
     disk_space_step(broker);
     shard_step(broker->shard);
+    io_turn_end_phase("planning flushes, retention and checkpoints");
     replica_manager_step(broker);
+    io_turn_end_phase("starting and stopping replicas");
     shard_replicas_step(broker->shard);
+    io_turn_end_phase("running replicas");
     groups_wake(broker);
     hosted_fire_timers(broker);
     backlog_step(broker);
@@ -308,15 +312,19 @@ void broker_step(struct broker_shard *broker)
     health_step(broker);
     poll_active_partitions(broker);
     validator_step(broker);
+    io_turn_end_phase("serving partitions, groups and tables");
     broker->needs_poll = broker->leaders && leaders_step(broker);
     broker->needs_poll |= broker->manager && manager_step(broker->manager);
+    io_turn_end_phase("updating the cluster metadata");
     leadership_step(broker);
     reassignment_step(broker);
     heartbeats_step(broker);
     node_heartbeat_step(broker);
     shard_replicas_step(broker->shard); /* Replicate what this step appended. */
     shard_kick(broker->shard);
+    io_turn_end_phase("sending heartbeats and batches to other nodes");
     routing_step(broker);
+    io_turn_end_phase("building responses");
     view_release(broker);
     broker->backlog.slice_end_ns = 0;
 }
@@ -432,6 +440,11 @@ void broker_stop(struct broker_shard *broker)
     replica_manager_stop(broker);
 }
 
+bool broker_is_serving(const struct broker_shard *broker)
+{
+    return !broker->is_halted && (!broker->manager || broker->hosted_count > 0);
+}
+
 bool broker_is_stopped(const struct broker_shard *broker)
 {
     return broker->is_stopping && broker->hosted_count == 0;
@@ -448,6 +461,8 @@ void broker_halt(struct broker_shard *broker)
     }
     if (broker->manager) {
         manager_fail_requests(broker->manager);
+        file_write_free(&broker->manager->node_list.write);
+        file_write_free(&broker->manager->bootstrap.write);
     }
 }
 

@@ -194,6 +194,11 @@ void broker_stop(struct broker_shard *broker);
 /** Return whether the shutdown has finished, so that closing interrupts nothing. */
 bool broker_is_stopped(const struct broker_shard *broker);
 
+/** Return whether @broker must not block, so that its host has to run it in turns (io/turn.h). That
+ * is until it halts. Shard 0 first forms the cluster and opens the metadata log, and may block for
+ * that, because the node has no running replica yet. */
+bool broker_is_serving(const struct broker_shard *broker);
+
 /** Close all replicas now, which completes the operations that wait on them. Blocks. Afterward,
  * broker_step only passes operations and their results between the shards. */
 void broker_halt(struct broker_shard *broker);

@@ -15,6 +15,7 @@
 #include "node/reassignment.h"
 #include "node/service/group_host.h"
 #include "node/service/table_host.h"
+#include "node/service/validator.h"
 
 /* Return the hash bucket of @id. Ids are random except for the last four bytes, which hold the
  * partition number. */
@@ -256,7 +257,7 @@ static enum pyr_err open_replica(struct hosted_partition *hosted,
     options.ctx = hosted;
     options.self = hosted->self;
     options.is_urgent = hosted->is_internal;
-    return replica_open(hosted->partition, &options, &hosted->replica, reterr);
+    return replica_open_start(hosted->partition, &options, &hosted->opening, reterr);
 }
 
 static void register_partition(struct hosted_partition *hosted)
@@ -304,12 +305,12 @@ static struct node_id other_node(void *ctx, uint64_t turn)
     return others[count > 0 ? turn % count : 0];
 }
 
-enum pyr_err hosted_open(struct broker_shard *broker,
-                         const char *name,
-                         const struct partition_options *options,
-                         const struct quorum_config *config,
-                         struct hosted_partition **ret_hosted,
-                         struct pyr_error *reterr)
+static enum pyr_err open_start(struct broker_shard *broker,
+                               const char *name,
+                               const struct partition_options *options,
+                               const struct quorum_config *config,
+                               struct hosted_partition **ret_hosted,
+                               struct pyr_error *reterr)
 {
     ASSERT(options->is_replicated);
     ASSERT(!hosted_find(broker, &options->id)); /* NOD-4 */
@@ -358,21 +359,54 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     if (err != PYR_OK) {
         goto fail_release;
     }
-    err = groups_open(hosted, reterr);
-    if (err != PYR_OK) {
-        goto fail_leave;
-    }
-    register_partition(hosted);
     *ret_hosted = hosted;
     return PYR_OK;
 
-fail_leave:
-    replica_close(hosted->replica);
 fail_release:
     shard_partition_release(hosted->partition);
 fail_free:
     io_free(broker->io, hosted);
     return err;
+}
+
+void hosted_cancel_open(struct hosted_partition *hosted)
+{
+    if (hosted) {
+        replica_close(hosted->opening);
+        shard_partition_release(hosted->partition);
+        io_free(hosted->broker->io, hosted);
+    }
+}
+
+enum pyr_err hosted_open(struct broker_shard *broker,
+                         const char *name,
+                         const struct partition_options *options,
+                         const struct quorum_config *config,
+                         struct hosted_partition **opening,
+                         struct pyr_error *reterr)
+{
+    enum pyr_err err =
+        *opening ? PYR_OK : open_start(broker, name, options, config, opening, reterr);
+    struct hosted_partition *hosted = *opening;
+    if (!hosted) {
+        return err;
+    }
+    if (!replica_open_poll(hosted->opening)) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being read", name);
+    }
+    err = replica_open_finish(hosted->opening, reterr);
+    if (err == PYR_OK) {
+        hosted->replica = hosted->opening;
+        err = groups_open(hosted, reterr);
+    }
+    if (err != PYR_OK) {
+        hosted_cancel_open(hosted);
+        *opening = NULL;
+        return err;
+    }
+    hosted->opening = NULL;
+    register_partition(hosted);
+    return PYR_OK;
 }
 
 static void deactivate_partition(struct hosted_partition *hosted)
@@ -408,6 +442,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     }
     groups_close(hosted->groups);
     table_close(hosted);
+    validator_release(hosted);
     reassignment_cancel(hosted);
     in_sync_close(hosted);
     replica_close(hosted->replica);

@@ -11,6 +11,7 @@
 #include "io/full_io.h"
 #include "node/controller/metadata_manager.h"
 #include "node/disk_space.h"
+#include "segment/file_write.h"
 #include "segment/writer.h"
 
 #define FILE_NAME "pyralog.node"
@@ -147,6 +148,18 @@ enum pyr_err identity_save(const struct dir *dir,
     uint8_t data[FILE_BYTES_MAX];
     struct bytes file = {data, identity_encode(identity, data)};
     return segment_file_replace(dir->io, dir->path, FILE_NAME, file, reterr);
+}
+
+enum pyr_err identity_save_poll(struct file_write **slot,
+                                struct io_loop *loop,
+                                const struct dir *dir,
+                                const struct identity *identity,
+                                struct pyr_error *reterr)
+{
+    uint8_t data[FILE_BYTES_MAX];
+    const struct file_write_options options = {.loop = loop, .dir = dir->path, .name = FILE_NAME};
+    return file_write_poll(slot, &options, (struct bytes){data, identity_encode(identity, data)},
+                           reterr);
 }
 
 enum pyr_err identity_start(const struct dir *dir,

@@ -66,6 +66,15 @@ MUST_CHECK enum pyr_err identity_save(const struct dir *dir,
                                       const struct identity *identity,
                                       struct pyr_error *reterr);
 
+struct file_write;
+
+/** Save @identity without blocking a serving shard. Works like file_write_poll(). */
+MUST_CHECK enum pyr_err identity_save_poll(struct file_write **slot,
+                                           struct io_loop *loop,
+                                           const struct dir *dir,
+                                           const struct identity *identity,
+                                           struct pyr_error *reterr);
+
 /** Load the node's identity file, increment its incarnation (the count of process starts) and save
  * it (NID-2). @nodes is the configured cluster size. Returns PYR_ERR_FOREIGN if @dir belongs to a
  * node other than @self. Blocks. */

@@ -173,6 +173,8 @@ struct hosted_partition {
     struct log_id id;
     struct partition *partition;
     struct replica *replica;
+    struct replica *opening;     /* The replica, until hosted_open() has succeeded. */
+    struct bytes_mut compressed; /* See produce_op.is_compressed. */
     struct produce_limits limits;
     bool is_internal; /* The log belongs to an internal topic. */
     bool is_leaving;  /* The topic was deleted, so the replica is to be closed. */
@@ -272,11 +274,13 @@ struct peer {
 
 /* The state of record validation on a shard; see service/validator.h. */
 struct validator {
-    /* Decompression work, in bytes, done on the shard's thread in this event loop iteration. */
+    /* Codec work, in bytes, done on the shard's thread in this event loop iteration. */
     size_t step_cost;
     bool has_waiting;                /* A batch did not fit into this step. */
     struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
     struct produce_op *produce;
+    enum batch_codec codec; /* The codec with which the job compresses the batch, if any. */
+    uint64_t compress_ns;
     struct io_job job;
     enum pyr_err err;
     struct pyr_error error;
@@ -392,7 +396,6 @@ struct broker_shard {
     struct shard_msg *replica_ops_last;
     uint32_t reassignment_count; /* Number of pending reassignments. */
     uint64_t reassignment_ns;    /* When to advance the pending reassignments next. */
-    uint32_t creating_count;     /* Number of logs being created. */
     uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
     uint32_t stray_at; /* Index at which the scan for local logs of deleted topics resumes. */
     /* Number of periodic scans so far for local logs that were deleted or reassigned. Used to check
@@ -563,13 +566,17 @@ struct hosted_partition *hosted_find(const struct broker_shard *broker, const st
 int32_t hosted_write_quorum(const struct hosted_partition *hosted);
 
 /** Open this node's replica of the log @name, whose initial replica set is @config (NOD-4). Blocks
- * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration. */
+ * if it creates the log. On PYR_ERR_BUSY, retry in a later event loop iteration.
+ * *@opening is NULL at first, keeps the progress between calls, and is the result on success. */
 MUST_CHECK enum pyr_err hosted_open(struct broker_shard *broker,
                                     const char *name,
                                     const struct partition_options *options,
                                     const struct quorum_config *config,
-                                    struct hosted_partition **ret_hosted,
+                                    struct hosted_partition **opening,
                                     struct pyr_error *reterr);
+
+/** Free @hosted, which is NULL or was left by an unfinished hosted_open(). May block. */
+void hosted_cancel_open(struct hosted_partition *hosted);
 
 /** Close the local replica @hosted and fail the requests that are waiting on it. On PYR_ERR_BUSY a
  * read is still in progress; call again later. */

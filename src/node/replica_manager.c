@@ -12,16 +12,13 @@
 enum {
     OPS_PER_STEP = 64,     /* As many new logs as one WAL write can record. */
     BUSY_OPS_PER_STEP = 8, /* A step ends after this many operations have returned BUSY. */
-    /* Maximum concurrent log creations, so that other jobs can use the thread pool too. */
-    CREATIONS_MAX = 2,
     END_TURNS_MAX = 100000,
     /* A periodic scan looks for local logs that were deleted or reassigned. A log that has a leader
      * is checked only once in this many scans. */
     STRAY_ROUNDS = 4,
 };
 
-/* Time that one event loop iteration may spend starting and stopping replicas. Opening a log reads
- * from disk and must not delay heartbeats. */
+/* Time that one event loop iteration may spend starting and stopping replicas. */
 #define STEP_BUDGET_NS UINT64_C(5000000)
 
 #define RETRY_NS       UINT64_C(5000000000)
@@ -64,15 +61,10 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
-static enum pyr_err finish_creation(struct broker_shard *broker,
-                                    struct shard_msg *msg,
-                                    struct pyr_error *reterr)
+static enum pyr_err finish_creation(struct shard_msg *msg, struct pyr_error *reterr)
 {
     struct log_load *creation = msg->creation;
-    ASSERT(broker->creating_count > 0);
-
     msg->creation = NULL;
-    broker->creating_count--;
     return shard_create_log_finish(creation, reterr);
 }
 
@@ -82,10 +74,9 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
                                struct pyr_error *reterr)
 {
     if (msg->creation && shard_create_log_is_done(msg->creation)) {
-        return finish_creation(broker, msg, reterr);
+        return finish_creation(msg, reterr);
     }
-    bool is_there = shard_partition_find(broker->shard, msg->name) != NULL;
-    if (msg->creation || (!is_there && broker->creating_count == CREATIONS_MAX)) {
+    if (msg->creation) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
     }
     enum pyr_err err = clear_name_conflict(broker, msg, reterr);
@@ -93,10 +84,9 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
         return err;
     }
     err = shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr);
-    if (err != PYR_OK || !msg->creation) {
+    if (err != PYR_OK) {
         return err;
     }
-    broker->creating_count++;
     return err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
 }
 
@@ -172,7 +162,9 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         partition_update_options(hosted->partition, &msg->options);
     }
     if (err == PYR_OK && !hosted) {
-        err = hosted_open(broker, msg->name, &msg->options, &msg->config, &hosted, reterr);
+        err = hosted_open(broker, msg->name, &msg->options, &msg->config, &msg->opening, reterr);
+        hosted = msg->opening;
+        msg->opening = err == PYR_OK ? NULL : hosted;
     }
     if (err == PYR_OK) {
         hosted->limits = msg->limits;
@@ -271,7 +263,9 @@ static void run_ops(struct broker_shard *broker)
         struct shard_msg *msg = *place;
         bool is_due = msg->retry_ns <= broker->now_ns;
         if (!is_due || try_op(broker, msg) == PYR_ERR_BUSY) {
-            busy += is_due;
+            bool has_job = msg->creation || msg->opening;
+            done += has_job;
+            busy += is_due && !has_job;
             place = &msg->next;
             before = msg;
             continue;
@@ -436,12 +430,16 @@ static void await_creation(struct broker_shard *broker, struct shard_msg *msg)
         (void)io_loop_dispatch(broker->loop);
     }
     if (msg->creation) {
-        (void)finish_creation(broker, msg, NULL); /* Errors do not matter during shutdown. */
+        (void)finish_creation(msg, NULL); /* Errors do not matter during shutdown. */
     }
 }
 
 void replica_manager_close(struct broker_shard *broker)
 {
+    for (struct shard_msg *msg = broker->replica_ops; msg; msg = msg->next) {
+        hosted_cancel_open(msg->opening);
+        msg->opening = NULL;
+    }
     for (int turns = 0; broker->hosted_count > 0; turns++) {
         ASSERT(turns < END_TURNS_MAX);
         if (close_replicas(broker, true)) {

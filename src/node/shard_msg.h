@@ -50,7 +50,8 @@ struct shard_msg {
     bool has_target;             /* `wanted` differs from the initial replica set in `config`. */
     /* The sender's cluster metadata is up to date, so the log may be created if it is missing. */
     bool is_current;
-    struct log_load *creation; /* Log creation in progress, or NULL. */
+    struct log_load *creation;        /* Log creation in progress, or NULL. */
+    struct hosted_partition *opening; /* See hosted_open(). */
 
     struct leader_report leader; /* For LEADER_CHANGED. */
 };

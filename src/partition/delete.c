@@ -16,12 +16,17 @@
  * deleted.state, because other replicas may have committed them based on this replica's
  * acknowledgement.
  *
+ * The file operations run in a task (io/turn.h), and the caller retries until it has finished.
+ * Checkpoints continue meanwhile. They still list a log that is being deleted, and omit one that is
+ * being restored, so a crash leads to one of the cases above.
+ *
  * A deleted partition stays in memory until its handle is released; calls on the handle fail.
  */
 #include <errno.h>
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/turn.h"
 #include "partition/cleanup/hints.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/trash.h"
@@ -29,6 +34,123 @@
 #include "partition/log/internal.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
+#include "segment/writer.h"
+
+/* A move of a log's directory into the trash, or out of it. */
+struct log_move {
+    struct io_task task;
+    struct log_move *next;
+    struct shard *shard;
+    char name[LOG_NAME_BYTES_MAX];
+    struct log_id id;
+    char path[PATH_BYTES_MAX];
+    char trash_path[PATH_BYTES_MAX];
+    struct bytes_mut state; /* The contents of deleted.state. */
+    bool removes_hints;     /* NTE-1 */
+    bool has_removed_hints;
+    bool has_failed_sync;
+    const struct partition *inline_log; /* The log to delete, if it has no directory yet. */
+    struct deleted *deleted;            /* The log to restore; NULL for a deletion. */
+    struct log_load load;
+};
+
+static struct log_move *move_find(struct shard *shard, const char *name)
+{
+    struct log_move *move = shard->moves;
+    while (move && strcmp(move->name, name) != 0) {
+        move = move->next;
+    }
+    return move;
+}
+
+static void move_done(struct io_task *task)
+{
+    struct log_move *move = task->job.ctx;
+    if (move->has_removed_hints) {
+        hints_on_removed(move->shard);
+    }
+    if (move->has_failed_sync) { /* The state on disk is unknown, as after any failed fsync. */
+        shard_fail(move->shard, &task->error);
+    }
+}
+
+/* Add a move for the log @name to the shard. Returns NULL if out of memory. */
+static struct log_move *move_create(struct shard *shard, const char *name, const struct log_id *id)
+{
+    struct log_move *move = io_alloc(shard->io, sizeof *move, _Alignof(struct log_move));
+    if (!move) {
+        return NULL;
+    }
+    char trash_name[DELETED_NAME_BYTES_MAX];
+    deleted_name_format(name, id, trash_name);
+    dir_path(shard->dir, trash_name, move->trash_path);
+    dir_path(shard->dir, name, move->path);
+    (void)snprintf(move->name, sizeof move->name, "%s", name);
+    move->id = *id;
+    move->task = (struct io_task){.job = {.ctx = move, .is_bulk = true}, .done = move_done};
+    move->shard = shard;
+    move->load.shard = shard;
+    move->next = shard->moves;
+    shard->moves = move;
+    return move;
+}
+
+static void move_destroy(struct log_move *move)
+{
+    struct shard *shard = move->shard;
+    struct log_move **link = &shard->moves;
+    while (*link != move) {
+        link = &(*link)->next;
+    }
+    *link = move->next;
+    log_load_deinit(&move->load);
+    io_free(shard->io, move->state.data);
+    io_free(shard->io, move);
+}
+
+void shard_moves_stop(struct shard *shard)
+{
+    while (shard->moves) {
+        io_task_wait(&shard->moves->task);
+        move_destroy(shard->moves);
+    }
+}
+
+/* Return PYR_ERR_BUSY while the shard is writing a file that lists its logs. */
+static enum pyr_err check_can_move(const struct shard *shard, struct pyr_error *reterr)
+{
+    enum pyr_err err = shard_health(shard, reterr);
+    if (err == PYR_OK &&
+        (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE || shard->hints.is_running)) {
+        return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
+    }
+    return err;
+}
+
+static enum pyr_err move_remove_hints(struct log_move *move, struct pyr_error *reterr)
+{
+    enum pyr_err err = move->removes_hints ? hints_remove(move->shard, reterr) : PYR_OK;
+    move->has_removed_hints = move->removes_hints && err == PYR_OK;
+    return err;
+}
+
+/* Rename @from to @to durably. */
+static enum pyr_err move_rename(struct log_move *move,
+                                const char *from,
+                                const char *to,
+                                struct pyr_error *reterr)
+{
+    const struct shard *shard = move->shard;
+    int error = io_rename(shard->io, from, to);
+    if (error != 0) {
+        return err_set_errno(reterr, error, "rename '%s' to '%s'", from, to);
+    }
+    error = io_sync_dir(shard->io, shard->dir->path);
+    move->has_failed_sync = error != 0;
+    return error == 0
+               ? PYR_OK
+               : err_set_errno(reterr, error, "cannot sync directory '%s'", shard->dir->path);
+}
 
 /* -- Delete -- */
 
@@ -53,7 +175,7 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
         return err;
     }
     bool is_busy = cache_is_reserved(&partition->cached) || !is_synced || partition->wants_dir ||
-                   shard->checkpoint_state != SHARD_CHECKPOINT_IDLE ||
+                   shard->hints.is_running || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE ||
                    !segment_log_is_idle(partition->segments);
     for (size_t kind = 0; kind < WORK_KINDS; kind++) {
         is_busy |= partition->works[kind];
@@ -68,33 +190,6 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
                    : PYR_OK;
 }
 
-/* Rename @from to @to durably. */
-static enum pyr_err rename_log(struct shard *shard,
-                               const char *from,
-                               const char *to,
-                               struct pyr_error *reterr)
-{
-    char path_from[PATH_BYTES_MAX];
-    char path_to[PATH_BYTES_MAX];
-    dir_path(shard->dir, from, path_from);
-    dir_path(shard->dir, to, path_to);
-    int error = io_rename(shard->io, path_from, path_to);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "rename '%s' to '%s'", path_from, path_to);
-    }
-    error = io_sync_dir(shard->io, shard->dir->path);
-    if (error == 0) {
-        return PYR_OK;
-    }
-    /* The state on disk is now unknown, so the shard fails, as after any failed fsync. */
-    enum pyr_err err = err_set_errno(reterr, error, "cannot sync directory '%s'", shard->dir->path);
-    struct pyr_error reason = {.code = err};
-    (void)snprintf(reason.message, sizeof reason.message, "cannot sync directory '%s'",
-                   shard->dir->path);
-    shard_fail(shard, &reason);
-    return err;
-}
-
 /* Remove @partition from the shard. An open handle keeps it allocated. */
 static void delete_unlink(struct shard *shard, struct partition *partition)
 {
@@ -102,7 +197,6 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
     ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
 
     scrub_skip_log(partition);
-    compaction_stop(partition);
     logs_remove(shard, partition);
     partition->is_deleted = true;
     segment_log_detach(partition->segments);
@@ -115,40 +209,67 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
     shard->progress++;
 }
 
-static enum pyr_err delete_now(struct partition *partition, struct pyr_error *reterr)
+static enum pyr_err delete_run(struct io_task *task, struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_synced == flush_end(partition));
-    ASSERT(partition->offset_durable == partition->offset_end);
-
-    struct shard *shard = partition->shard;
-    char path[PATH_BYTES_MAX];
-    char name[DELETED_NAME_BYTES_MAX];
-    deleted_name_format(partition->name, &partition->id, name);
-    dir_path(shard->dir, partition->name, path);
-    partition->checkpoint_number = partition->entry_number;
-    partition->checkpoint_target = partition->offset_end;
-    enum pyr_err err =
-        shard->hints.may_list_live_logs ? hints_remove(shard, reterr) : PYR_OK; /* NTE-1 */
-    if (err == PYR_OK && partition->is_inline) {
-        err = inline_create_dir(partition, reterr);
+    struct log_move *move = task->job.ctx;
+    enum pyr_err err = move_remove_hints(move, reterr);
+    if (err == PYR_OK && move->inline_log) {
+        err = inline_create_dir(move->inline_log, reterr);
     }
     if (err == PYR_OK) {
-        err = deleted_state_write(partition, path, reterr);
+        err = segment_file_replace(move->shard->io, move->path, DELETED_STATE_FILE_NAME,
+                                   (struct bytes){move->state.data, move->state.count}, reterr);
     }
+    return err == PYR_OK ? move_rename(move, move->path, move->trash_path, reterr) : err;
+}
+
+static enum pyr_err delete_start(struct partition *partition, struct pyr_error *reterr)
+{
+    struct shard *shard = partition->shard;
+    enum pyr_err err = delete_quiesce(partition, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    struct deleted *deleted = deleted_add(shard, partition->name, &partition->id);
+    compaction_stop(partition);
+    if (list_is_linked(&partition->inline_link)) {
+        list_remove(&partition->inline_link); /* No WAL entry may follow the saved state. */
+    }
+    partition->checkpoint_number = partition->entry_number;
+    partition->checkpoint_target = partition->offset_end;
+    struct bytes_mut state = deleted_state_encode(partition);
+    struct log_move *move = state.data ? move_create(shard, partition->name, &partition->id) : NULL;
+    if (!move) {
+        io_free(shard->io, state.data);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+    }
+    move->state = state;
+    move->removes_hints = shard->hints.may_exist && shard->hints.may_list_live_logs;
+    move->inline_log = partition->is_inline ? partition : NULL;
+    move->task.run = delete_run;
+    io_task_start(shard->loop, &move->task);
+    return PYR_OK;
+}
+
+static enum pyr_err delete_finish(struct partition *partition, struct pyr_error *reterr)
+{
+    struct shard *shard = partition->shard;
+    struct log_move *move = move_find(shard, partition->name);
+    enum pyr_err err = io_task_result(&move->task, reterr);
+    if (err != PYR_OK) {
+        if (!move->task.is_running) {
+            move_destroy(move);
+        }
+        return err;
+    }
+    /* The directory is in the trash, so the deletion can only be delayed from here on. */
+    bool can_finish = check_can_move(shard, NULL) == PYR_OK;
+    struct deleted *deleted =
+        can_finish ? deleted_add(shard, partition->name, &partition->id) : NULL;
     if (!deleted) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "delete log '%s'", partition->name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being deleted; retry", partition->name);
     }
-    ASSERT(deleted->assignment_epoch == 0);
     deleted->assignment_epoch = partition->assignment_epoch;
-    err = rename_log(shard, partition->name, name, reterr);
-    if (err != PYR_OK) {
-        deleted_remove(shard, deleted);
-        return err;
-    }
+    move_destroy(move);
     delete_unlink(shard, partition); /* DEL-1 */
     /* DEL-2: the next checkpoint omits the deleted log and releases its WAL entries. */
     shard_checkpoint_request(shard);
@@ -165,9 +286,9 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' has a running replica; stop it first", name);
     }
     partition->is_deleting = true;
-    enum pyr_err err = delete_quiesce(partition, reterr);
+    enum pyr_err err = move_find(shard, name) ? PYR_OK : delete_start(partition, reterr);
     if (err == PYR_OK) {
-        err = delete_now(partition, reterr);
+        err = delete_finish(partition, reterr);
     }
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
         /* The delete failed, so the log stays. The attempt may already have saved the log's state
@@ -225,40 +346,43 @@ static bool restore_has_space(struct shard *shard, const struct log_state *state
     return false;
 }
 
-/* Rename the directory of @deleted back and open the log from @state. */
-static enum pyr_err restore_now(struct shard *shard,
-                                const struct deleted *deleted,
-                                const struct log_state *state,
-                                struct pyr_error *reterr)
+/* A restored log that cannot be loaded would make the next startup fail. Move its directory back to
+ * the trash, and return the error of the load. */
+static enum pyr_err restore_undo(struct io_task *task, struct pyr_error *reterr)
 {
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
-    ASSERT(log_id_equal(&deleted->id, &state->id));
+    struct log_move *move = task->job.ctx;
+    *reterr = move->load.error;
+    enum pyr_err err = move_rename(move, move->path, move->trash_path, reterr);
+    return err == PYR_OK ? move->load.err : err;
+}
 
-    char name[DELETED_NAME_BYTES_MAX];
-    deleted_name_format(deleted->name, &deleted->id, name);
-    enum pyr_err err = rename_log(shard, name, deleted->name, reterr);
+static enum pyr_err restore_run(struct io_task *task, struct pyr_error *reterr)
+{
+    struct log_move *move = task->job.ctx;
+    struct io *io = move->shard->io;
+    struct io_stat stat;
+    if (io_stat(io, move->path, &stat) != ENOENT) {
+        return err_set(reterr, PYR_ERR_EXISTS, "'%s' already exists", move->path);
+    }
+    enum pyr_err err = move_remove_hints(move, reterr);
+    if (err == PYR_OK) {
+        err = deleted_state_read(io, move->trash_path, &move->id, &move->state, &move->load.state,
+                                 reterr);
+    }
+    if (err == PYR_OK) {
+        err = move_rename(move, move->trash_path, move->path, reterr);
+    }
     if (err != PYR_OK) {
         return err;
     }
-    struct shard_report report = {0};
-    struct partition *partition = NULL;
-    err = log_load_now(shard, state, &report, &partition, reterr);
-    recovery_add_cache_headroom(shard);
-    if (err != PYR_OK) {
-        /* The restored log cannot be loaded, which would make the next startup fail. Rename its
-         * directory back, so that the log counts as deleted again. */
-        enum pyr_err back = rename_log(shard, deleted->name, name, NULL);
-        return back == PYR_OK ? err : back;
-    }
-    partition->has_state_file = true;
-    lost_tail_finish(partition); /* A deleted log has no WAL entries to replay. */
-    return PYR_OK;
+    log_load_run(&move->load);
+    return move->load.err == PYR_OK ? PYR_OK : restore_undo(task, reterr);
 }
 
-enum pyr_err shard_partition_restore(struct shard *shard,
-                                     const char *name,
-                                     const struct log_id *id,
-                                     struct pyr_error *reterr)
+static enum pyr_err restore_start(struct shard *shard,
+                                  const char *name,
+                                  const struct log_id *id,
+                                  struct pyr_error *reterr)
 {
     struct deleted *deleted = NULL;
     enum pyr_err err = shard_health(shard, reterr);
@@ -269,31 +393,71 @@ enum pyr_err shard_partition_restore(struct shard *shard,
         return err;
     }
     ASSERT(deleted);
-    char path[PATH_BYTES_MAX];
-    struct io_stat stat;
-    dir_path(shard->dir, name, path);
-    if (logs_find_by_name(shard, name) || io_stat(shard->io, path, &stat) != ENOENT) {
+    if (logs_find_by_name(shard, name)) {
         return err_set(reterr, PYR_ERR_EXISTS, "another log named '%s' already exists", name);
     }
-    if (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
-        return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
+    err = check_can_move(shard, reterr);
+    if (err != PYR_OK) {
+        return err;
     }
-    char dir[DELETED_NAME_BYTES_MAX];
-    struct bytes_mut body = {NULL, 0};
-    struct log_state state;
-    deleted_name_format(name, &deleted->id, dir);
-    dir_path(shard->dir, dir, path);
-    err = hints_remove(shard, reterr); /* NTE-1 */
-    if (err == PYR_OK) {
-        err = deleted_state_read(shard->io, path, &deleted->id, &body, &state, reterr);
+    struct log_move *move = move_create(shard, name, &deleted->id);
+    if (!move) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory restoring log '%s'", name);
     }
-    if (err == PYR_OK) {
-        err =
-            restore_has_space(shard, &state)
-                ? restore_now(shard, deleted, &state, reterr)
-                : err_set(reterr, PYR_ERR_BUSY, "the write cache is full of unflushed data; retry");
+    deleted->is_restoring = true;
+    move->deleted = deleted;
+    move->removes_hints = shard->hints.may_exist;
+    move->task.run = restore_run;
+    io_task_start(shard->loop, &move->task);
+    return PYR_OK;
+}
+
+/* Add the log that @move has loaded to the shard, or else start moving it back to the trash. */
+static void restore_add(struct log_move *move)
+{
+    struct log_load *load = &move->load;
+    struct partition *partition = load->partition;
+    load->err = log_load_add_to_shard(load, &(struct shard_report){0}, &load->error);
+    recovery_add_cache_headroom(move->shard);
+    if (load->err == PYR_OK) {
+        partition->has_state_file = true;
+        lost_tail_finish(partition); /* A deleted log has no WAL entries to replay. */
+        return;
     }
-    io_free(shard->io, body.data);
+    log_load_deinit(load);
+    move->task.run = restore_undo;
+    io_task_start(move->shard->loop, &move->task);
+}
+
+enum pyr_err shard_partition_restore(struct shard *shard,
+                                     const char *name,
+                                     const struct log_id *id,
+                                     struct pyr_error *reterr)
+{
+    struct log_move *move = move_find(shard, name);
+    enum pyr_err err = move && move->deleted ? PYR_OK : restore_start(shard, name, id, reterr);
+    if (err != PYR_OK) {
+        return err;
+    }
+    move = move_find(shard, name);
+    if (io_task_result(&move->task, NULL) == PYR_OK) {
+        err = check_can_move(shard, reterr);
+        if (err != PYR_OK) {
+            return err;
+        }
+        if (!restore_has_space(shard, &move->load.state)) {
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "the write cache is full of unflushed data; retry");
+        }
+        restore_add(move);
+    }
+    err = io_task_result(&move->task, reterr);
+    if (move->task.is_running) {
+        return err;
+    }
+    struct deleted *deleted = move->deleted;
+    deleted->is_restoring = false;
+    move_destroy(move);
     if (err != PYR_OK) {
         err_wrap(reterr, "restore log '%s'", name);
         return err;

@@ -254,6 +254,7 @@ void shard_close(struct shard *shard)
         return;
     }
     shard->is_stopping = true;
+    shard_moves_stop(shard);
     if (shard->position_end > 0) {
         shard_sync_start(shard);
         shard_checkpoint_request(shard);

@@ -53,9 +53,8 @@ MUST_CHECK enum pyr_err shard_partition_open(struct shard *shard,
  * Start creating the new log @name on the thread pool, so that creating thousands of logs does not
  * block the shard's thread. No other call may create a log with that name meanwhile.
  *
- * An inline log is created at once, and *@ret_creation is then set to NULL. Otherwise the caller
- * must call shard_create_log_finish() before closing the shard. Errors are those of
- * shard_partition_open().
+ * The caller must call shard_create_log_finish() before closing the shard. Returns PYR_ERR_BUSY if
+ * too many directories are being created. Other errors are those of shard_partition_open().
  */
 MUST_CHECK enum pyr_err shard_create_log_start(struct shard *shard,
                                                const char *name,
@@ -81,7 +80,8 @@ void shard_partition_release(struct partition *partition);
 
 /**
  * Delete the log @name by durably renaming its directory. Open handles get PYR_ERR_NOT_FOUND from
- * then on. The files are removed after a grace period (partition/cleanup/trash.h). Blocks.
+ * then on. The files are removed after a grace period (partition/cleanup/trash.h). Blocks
+ * unless the shard is serving (io/turn.h).
  *
  * On PYR_ERR_BUSY, run the event loop and retry; the log rejects appends and reads meanwhile. After
  * any other error, such as PYR_ERR_NOT_FOUND, nothing has changed.
@@ -91,7 +91,8 @@ MUST_CHECK enum pyr_err shard_partition_delete(struct shard *shard,
                                                struct pyr_error *reterr);
 
 /**
- * Restore the deleted log with @name and @id. @id may be NULL if the name is unambiguous. Blocks.
+ * Restore the deleted log with @name and @id. @id may be NULL if the name is unambiguous. Blocks
+ * unless the shard is serving.
  *
  * Returns PYR_ERR_EXISTS if the name has been reused, PYR_ERR_NOT_FOUND, PYR_ERR_CONDITION if
  * several logs match, or PYR_ERR_BUSY (run the event loop and retry).
@@ -100,6 +101,10 @@ MUST_CHECK enum pyr_err shard_partition_restore(struct shard *shard,
                                                 const char *name,
                                                 const struct log_id *id,
                                                 struct pyr_error *reterr);
+
+/** Wait for the disk work of unfinished deletions and restores, and abandon them. The next startup
+ * finds their directories as it would after a crash. */
+void shard_moves_stop(struct shard *shard);
 
 /** Return the head of the list of deleted logs (partition/cleanup/trash.h), or NULL. Valid until
  * the next shard_step(). */

@@ -7,6 +7,7 @@
  * unreplicated log increments its epoch, so a batch appended after a crash never has the same (log
  * id, epoch, offset) as a torn one. A replicated log gets its epochs from leader elections.
  */
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/assert.h"
@@ -14,6 +15,9 @@
 #include "partition/lifecycle.h"
 #include "partition/log/internal.h"
 #include "partition/recovery/load.h"
+
+/* Maximum concurrent creations of directories, so that other jobs can use the thread pool too. */
+enum { CREATIONS_MAX = 2 };
 
 /* A valid name is a Kafka topic name followed by "-<partition>". */
 static bool name_is_valid(const char *name)
@@ -74,13 +78,22 @@ static void log_undo_create(struct shard *shard, const char *name)
     }
 }
 
+static bool dir_is_absent(const struct shard *shard, const char *name)
+{
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+    dir_path(shard->dir, name, path);
+    return io_stat(shard->io, path, &stat) == ENOENT;
+}
+
 static enum pyr_err log_create(struct shard *shard,
                                const char *name,
                                const struct partition_options *options,
                                struct partition **ret_partition,
                                struct pyr_error *reterr)
 {
-    const struct log_state state = log_state_of(shard, name, options);
+    struct log_state state = log_state_of(shard, name, options);
+    state.is_inline = state.is_inline && dir_is_absent(shard, name);
     enum pyr_err err = state.is_inline ? PYR_OK : log_create_dir(shard, &state, false, reterr);
     bool is_own = err != PYR_ERR_EXISTS;
     if (err == PYR_OK) {
@@ -101,10 +114,14 @@ static bool create_log_job(struct log_load *opening)
     ASSERT(!opening->partition);
 
     opening->err = log_create_dir(opening->shard, &opening->state, false, &opening->error);
-    /* `ctx` serves as a flag: non-NULL means that a failed creation must remove the directory. It
-     * is NULL if the directory already existed. */
-    opening->ctx = opening->err == PYR_ERR_EXISTS ? NULL : opening;
+    opening->undo = opening->err == PYR_ERR_EXISTS ? NULL : log_undo_create;
     return opening->err == PYR_OK;
+}
+
+static bool create_inline_log_job(struct log_load *opening)
+{
+    opening->state.is_inline = dir_is_absent(opening->shard, opening->state.name);
+    return opening->state.is_inline || create_log_job(opening);
 }
 
 enum pyr_err shard_create_log_start(struct shard *shard,
@@ -123,15 +140,20 @@ enum pyr_err shard_create_log_start(struct shard *shard,
         return err_set(reterr, PYR_ERR_INVALID, "invalid log name '%s'", name);
     }
     const struct log_state state = log_state_of(shard, name, options);
-    if (state.is_inline) {
-        *ret_creation = NULL;
-        return log_load_now(shard, &state, &(struct shard_report){0}, NULL, reterr);
+    if (!state.is_inline && shard->creating_count == CREATIONS_MAX) {
+        return err_set(reterr, PYR_ERR_BUSY, "other logs are being created; retry");
     }
     struct log_load *creation = io_alloc(shard->io, sizeof *creation, _Alignof(struct log_load));
     if (!creation) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating log '%s'", name);
     }
     *creation = (struct log_load){.shard = shard, .state = state, .prepare = create_log_job};
+    if (state.is_inline) {
+        creation->prepare = create_inline_log_job;
+        shard->inline_count++; /* Reserves the log's share of the cache. */
+    } else {
+        shard->creating_count++;
+    }
     log_load_start(creation);
     *ret_creation = creation;
     return PYR_OK;
@@ -139,15 +161,12 @@ enum pyr_err shard_create_log_start(struct shard *shard,
 
 bool shard_create_log_is_done(const struct log_load *creation)
 {
-    ASSERT(creation->prepare == create_log_job);
-
     return !creation->is_running;
 }
 
 enum pyr_err shard_create_log_finish(struct log_load *creation, struct pyr_error *reterr)
 {
     ASSERT(!creation->is_running);
-    ASSERT(creation->prepare == create_log_job);
 
     struct shard *shard = creation->shard;
     struct shard_report report = {0};
@@ -157,8 +176,10 @@ enum pyr_err shard_create_log_finish(struct log_load *creation, struct pyr_error
     } else if (reterr) {
         *reterr = creation->error;
     }
-    if (creation->err != PYR_OK && creation->ctx) {
-        log_undo_create(shard, creation->state.name);
+    if (creation->prepare == create_inline_log_job) {
+        shard->inline_count--;
+    } else {
+        shard->creating_count--;
     }
     log_load_deinit(creation);
     io_free(shard->io, creation);

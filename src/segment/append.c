@@ -361,6 +361,9 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
     if (job->is_full) {
         segment_state_set(open, SEGMENT_STATE_FULL);
     }
+    if (job->direct && !job->handle->direct) {
+        job->handle->direct = io_share(job->direct);
+    }
     file_cache_put(log->files, open, job->handle);
 }
 

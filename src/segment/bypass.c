@@ -45,13 +45,10 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
     bool is_ready = run->position + (int64_t)run->bytes <= info->bytes_allocated &&
                     (!log->is_appending || bypass->is_append_compatible) &&
                     bypass->pinned_end == ranges_end(bypass);
-    char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
-    is_ready = is_ready && segment_bypass_reserve(log) == PYR_OK &&
-               segment_path(path, log->dir, info->identity.offset_base, SEGMENT_KIND_LOG,
-                            SEGMENT_SUFFIX_NONE) &&
-               io_open(log->io, path, IO_OPEN_WRITE | IO_OPEN_DIRECT, &file) == 0;
-    return is_ready ? file : NULL;
+    /* Opening the file could block. If it is not open, the next append job opens it. */
+    const struct segment_handle *handle = segment_log_last(log)->handle;
+    is_ready = is_ready && handle && handle->direct && segment_bypass_reserve(log) == PYR_OK;
+    return is_ready ? io_share(handle->direct) : NULL;
 }
 
 enum pyr_err segment_bypass_reserve(struct segment_log *log)

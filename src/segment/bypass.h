@@ -37,7 +37,7 @@ static inline size_t segment_bypass_blocks(int64_t position, size_t bytes)
     return bytes > head ? (size_t)align_down(bytes - head, BLOCK_BYTES) : 0;
 }
 
-/** Open the active segment for a direct write of the blocks of @run. Returns NULL if the run must
+/** Return the active segment for a direct write of the blocks of @run. Returns NULL if the run must
  * go through the WAL. The caller owns the file, and calls segment_bypass_add() if it writes. */
 struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass_run *run);
 

@@ -109,6 +109,7 @@ void segment_handle_release(struct segment_handle *handle)
     if (handle->log_map) {
         io_unmap(handle->io, handle->log_map, handle->log_map_bytes);
     }
+    io_close(handle->io, handle->direct);
     io_close(handle->io, handle->digest);
     io_close(handle->io, handle->log);
     io_free(handle->io, handle);

@@ -31,12 +31,15 @@ struct segment_handle {
     const uint8_t *log_map; /* NULL unless mapped. */
     size_t log_map_bytes;
     bool is_writable;
+    /* The active segment's .log, opened for direct I/O by an append job, or NULL. Only the shard's
+     * thread uses this field (bypass.h). */
+    struct io_file *direct;
 };
 
 /* A cache of open segment files, and a pool of buffers for direct I/O. */
 struct file_cache {
     struct io *io;
-    uint32_t handles_max; /* Each handle uses two file descriptors. */
+    uint32_t handles_max; /* Each handle uses up to three file descriptors. */
     uint32_t handle_count;
     struct segment *lru_first; /* Least recently used. */
     struct segment *lru_last;

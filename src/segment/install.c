@@ -399,10 +399,10 @@ enum pyr_err segment_install_commit(struct segment_install *install)
 
 /* Rename the temporary files of the copied segments listed in @manifest to their final names. Skip
  * files that were already renamed. */
-static enum pyr_err files_rename(struct io *io,
-                                 const char *dir,
-                                 const struct segment_manifest *manifest,
-                                 struct pyr_error *reterr)
+enum pyr_err segment_install_rename(struct io *io,
+                                    const char *dir,
+                                    const struct segment_manifest *manifest,
+                                    struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; err == PYR_OK && index < manifest->segment_count; index++) {
@@ -411,9 +411,9 @@ static enum pyr_err files_rename(struct io *io,
     return err;
 }
 
-enum pyr_err segment_install_apply(struct segment_install *install,
-                                   struct segment_log *log,
-                                   struct pyr_error *reterr)
+enum pyr_err segment_install_plan(const struct segment_install *install,
+                                  struct segment_log *log,
+                                  struct pyr_error *reterr)
 {
     const struct segment_manifest *manifest = &install->manifest;
     int64_t end = manifest->end.offset;
@@ -428,10 +428,23 @@ enum pyr_err segment_install_apply(struct segment_install *install,
         (epochs_more > 0 && segment_log_reserve_epochs(log, epochs_more) != PYR_OK)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the segments of '%s'", log->dir);
     }
-    enum pyr_err err = files_rename(log->io, log->dir, manifest, reterr);
-    if (err != PYR_OK) {
+    log->is_installing = true;
+    log->is_truncating = true; /* Excludes all other jobs. */
+    return PYR_OK;
+}
+
+void segment_install_apply(struct segment_install *install,
+                           struct segment_log *log,
+                           bool is_renamed)
+{
+    const struct segment_manifest *manifest = &install->manifest;
+    int64_t end = manifest->end.offset;
+    bool replaces_all = segment_log_end(log).offset < end;
+    log->is_installing = false;
+    log->is_truncating = false;
+    if (!is_renamed) {
         log->has_failed = true; /* SEG-6: only recovery can finish the install. */
-        return err_recode(reterr, PYR_ERR_IO);
+        return;
     }
     segment_log_drop(log, 0, segment_log_index_of(log, end));
     ASSERT(log->count == 0 || log->rows[0]->info.identity.offset_base == end); /* SEG-7 */
@@ -454,7 +467,6 @@ enum pyr_err segment_install_apply(struct segment_install *install,
     if (log->synced.offset <= end) {
         log->synced = segment_end_of(&log->rows[manifest->segment_count - 1]->info);
     }
-    return PYR_OK;
 }
 
 /* Delete the files of the old segments that are replaced by the copied segments listed in
@@ -522,7 +534,7 @@ enum pyr_err segment_install_finish(struct io *io,
                       "'%s' is damaged; cannot finish installing segments from another replica",
                       path);
     }
-    err = err == PYR_OK ? files_rename(io, dir, ret_manifest, reterr) : err;
+    err = err == PYR_OK ? segment_install_rename(io, dir, ret_manifest, reterr) : err;
     err = err == PYR_OK ? old_segments_remove(io, dir, ret_manifest, reterr) : err;
     io_free(io, data.data);
     ret_manifest->data = (struct bytes){0};

@@ -99,12 +99,23 @@ void segment_install_discard(struct segment_install *install);
  * fully written. May be repeated after an error. Blocks; may be called from any thread. */
 MUST_CHECK enum pyr_err segment_install_commit(struct segment_install *install);
 
-/** Switch @log to the new segments of @install, after segment_install_commit(). Returns
- * PYR_ERR_BUSY while another operation is using the log's files, or PYR_ERR_NO_MEMORY. Other errors
- * are permanent (SEG-6). */
-MUST_CHECK enum pyr_err segment_install_apply(struct segment_install *install,
-                                              struct segment_log *log,
-                                              struct pyr_error *reterr);
+/** Begin to switch @log to the new segments of @install, after segment_install_commit(). No read or
+ * write of its segments starts until segment_install_apply(). Returns PYR_ERR_BUSY while another
+ * operation is using the log's files, or PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err segment_install_plan(const struct segment_install *install,
+                                             struct segment_log *log,
+                                             struct pyr_error *reterr);
+
+/** Rename the segments of @manifest over the old ones in @dir. Blocks; any thread. */
+MUST_CHECK enum pyr_err segment_install_rename(struct io *io,
+                                               const char *dir,
+                                               const struct segment_manifest *manifest,
+                                               struct pyr_error *reterr);
+
+/** Finish the switch. If @is_renamed is false, @log fails permanently instead (SEG-6). */
+void segment_install_apply(struct segment_install *install,
+                           struct segment_log *log,
+                           bool is_renamed);
 
 /** Finish replacing the segments in @dir with copies from another replica, if that was interrupted
  * after its commit point. *@ret_manifest receives the description of the new segments; do not use

@@ -54,6 +54,7 @@ struct segment_log {
      * next removal job, to keep startup fast. */
     int64_t retired[SEGMENT_REMOVE_MAX];
     uint32_t retired_count;
+    bool has_deleted_state; /* The next removal job also unlinks the file deleted.state. */
 
     /* Segments left over from before the log was emptied to continue at a later offset. They are
      * deleted once the log start offset reaches pre_reset_end. */
@@ -75,6 +76,7 @@ struct segment_log {
     bool is_truncating;
     bool is_removing;
     bool is_compacting;
+    bool is_installing; /* Files are being replaced, so no read may start. */
 };
 
 /** Return the last segment, or NULL. */

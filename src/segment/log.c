@@ -492,6 +492,17 @@ void segment_log_take_view(struct segment_log *log,
     }
 }
 
+bool segment_log_is_installing(const struct segment_log *log)
+{
+    return log->is_installing;
+}
+
+static enum pyr_err installing_error(const struct segment_log *log, struct pyr_error *reterr)
+{
+    return err_set(reterr, PYR_ERR_BUSY, "the segments of '%s' are being replaced; retry",
+                   log->dir);
+}
+
 enum pyr_err segment_log_view(struct segment_log *log,
                               int64_t offset,
                               struct segment_view *ret_view,
@@ -502,6 +513,9 @@ enum pyr_err segment_log_view(struct segment_log *log,
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is not in '%s', which holds %" PRId64 " to %" PRId64,
                        offset, log->dir, log->offset_start, segment_log_end_entry(log).offset);
+    }
+    if (log->is_installing) {
+        return installing_error(log, reterr);
     }
     segment_log_take_view(log, log->rows[index], ret_view);
     return PYR_OK;
@@ -519,6 +533,9 @@ enum pyr_err segment_log_view_retained(struct segment_log *log,
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is not in '%s', which ends at %" PRId64, offset,
                        log->dir, segment_log_end_entry(log).offset);
+    }
+    if (log->is_installing) {
+        return installing_error(log, reterr);
     }
     segment_log_take_view(log, log->rows[index], ret_view);
     return PYR_OK;

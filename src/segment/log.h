@@ -448,6 +448,9 @@ MUST_CHECK enum pyr_err segment_log_view(struct segment_log *log,
                                          struct segment_view *ret_view,
                                          struct pyr_error *reterr);
 
+/** Return whether the files of @log are being replaced (install.h). */
+bool segment_log_is_installing(const struct segment_log *log);
+
 /** Take a read reference to a segment like segment_log_view, but allow offsets below the log start
  * within the first segment. Used for replication. */
 MUST_CHECK enum pyr_err segment_log_view_retained(struct segment_log *log,

@@ -81,6 +81,7 @@ struct segment_removal {
     int64_t bases[SEGMENT_REMOVE_MAX];
     uint32_t count;
     bool is_unlink_phase; /* Second phase: unlink the renamed files. */
+    bool has_deleted_state;
     enum pyr_err err;
     struct pyr_error error;
     uint64_t bytes; /* Result: bytes removed. */
@@ -117,6 +118,9 @@ int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base);
  * files already renamed to *.deleted, unlinking those files comes first. Returns false if there is
  * nothing to remove or a conflicting job is running. */
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job);
+
+/** Make the next removal job of @log unlink its obsolete deleted.state file. */
+void segment_removal_add_deleted_state(struct segment_log *log);
 
 /** Run one of the two passes of a removal: the first renames the segment files to *.deleted, and
  * the second unlinks them. Blocks; any thread. */

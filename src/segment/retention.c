@@ -78,6 +78,11 @@ int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
     return clock_ms < INT64_MAX - log->age_max_ms ? clock_ms + log->age_max_ms : INT64_MAX;
 }
 
+void segment_removal_add_deleted_state(struct segment_log *log)
+{
+    log->has_deleted_state = true;
+}
+
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 {
     size_t end = 0;
@@ -85,7 +90,9 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
         return false;
     }
     *job = (struct segment_removal){.io = log->io, .dir = log->dir};
-    if (log->retired_count > 0) {
+    if (log->retired_count > 0 || log->has_deleted_state) {
+        job->has_deleted_state = log->has_deleted_state;
+        log->has_deleted_state = false;
         memcpy(job->bases, log->retired, sizeof job->bases);
         job->count = log->retired_count;
         job->is_unlink_phase = true;
@@ -153,6 +160,10 @@ static enum pyr_err remove_retired(struct segment_removal *job)
 
     for (uint32_t index = 0; index < job->count; index++) {
         remove_files(job, job->bases[index]);
+    }
+    char path[PATH_BYTES_MAX];
+    if (job->has_deleted_state && segment_path_join(path, job->dir, SEGMENT_DELETED_FILE_NAME)) {
+        (void)!io_remove(job->io, path); /* A leftover file is ignored. */
     }
     return PYR_OK;
 }

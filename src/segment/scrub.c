@@ -59,7 +59,8 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
     ASSERT(!scrub->view.segment);
     ASSERT(bytes_max > 0);
 
-    if (!segment_log_view_unopened(log, scrub->offset, scrub->offset_target, &scrub->view)) {
+    if (log->is_installing ||
+        !segment_log_view_unopened(log, scrub->offset, scrub->offset_target, &scrub->view)) {
         return false;
     }
     int64_t segment_end = scrub->view.info.end.offset;

@@ -4,7 +4,7 @@
  * restarts, and a follower that falls behind it is reset.
  *
  * Covers partition/replica/log_start.c, partition/replica/install_snapshot.c,
- * partition/replica/repair.c, partition/log/reset.c and segment/reset.c.
+ * partition/replica/repair.c, partition/log/reset.c, segment/file_write.c and segment/reset.c.
  */
 #include "fault/replica_case.h"
 #include "lib/case.h"

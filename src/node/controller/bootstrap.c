@@ -205,8 +205,13 @@ static void persist_has_peers(struct broker_shard *broker)
     struct pyr_error error;
 
     identity.has_peers = true;
-    if (identity_save(broker->node->dir, &identity, &error) == PYR_OK) {
+    struct bootstrap *bootstrap = &broker->manager->bootstrap;
+    enum pyr_err err =
+        identity_save_poll(&bootstrap->write, broker->loop, broker->node->dir, &identity, &error);
+    if (err == PYR_OK) {
         broker->node->identity->has_peers = true;
+    } else if (err == PYR_ERR_BUSY) {
+        bootstrap->next_ns = 0;
     } else {
         broker_log(broker, "bootstrap_failed", "%s", error.message);
     }

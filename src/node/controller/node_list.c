@@ -7,7 +7,7 @@
 #include "base/time_units.h"
 #include "io/full_io.h"
 #include "node/controller/metadata_manager.h"
-#include "segment/writer.h"
+#include "segment/file_write.h"
 
 #define FILE_NAME "pyralog.peers"
 #define REPEAT_NS UINT64_C(500000000)
@@ -134,9 +134,12 @@ static enum pyr_err save(struct broker_shard *broker,
         err = wire_encode(message, (struct bytes_mut){broker->scratch, BROKER_SCRATCH_BYTES},
                           &bytes, reterr);
     }
+    const struct file_write_options options = {.loop = broker->loop,
+                                               .dir = broker->node->dir->path,
+                                               .name = FILE_NAME};
     return err != PYR_OK ? err
-                         : segment_file_replace(broker->io, broker->node->dir->path, FILE_NAME,
-                                                (struct bytes){broker->scratch, bytes}, reterr);
+                         : file_write_poll(&broker->manager->node_list.write, &options,
+                                           (struct bytes){broker->scratch, bytes}, reterr);
 }
 
 /* Return an ADDED_NODES message with the list's records. Its rows are in broker->rows. */
@@ -173,13 +176,17 @@ void node_list_step(struct metadata_manager *manager)
         }
     }
     list->image_version = image_version;
-    if (list->version == 0 || list->next_ns > broker->now_ns) {
+    if (list->version == 0 || list->next_ns > broker->now_ns ||
+        file_write_is_running(list->write)) {
         return;
     }
     list->next_ns = broker->now_ns + REPEAT_NS;
     struct wire_message message = make_message(manager);
     if (list->saved_version == list->version || save(broker, &message, &error) == PYR_OK) {
         list->saved_version = list->version;
+    } else if (file_write_is_running(list->write)) {
+        list->next_ns = 0;
+        return;
     } else {
         broker_log(broker, "node_list_error", "%s; will retry", error.message);
     }

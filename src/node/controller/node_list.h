@@ -27,13 +27,14 @@ struct node_list {
     uint64_t saved_version; /* The last `version` saved to disk and given to the transport. */
     uint32_t image_version; /* cluster_counts.peer_versions when the image was last read. */
     uint64_t next_ns;       /* When to send the list, or retry saving it. */
+    struct file_write *write;
 };
 
 /** Fill the list of @manager from the configuration and the data directory. Blocks. */
 MUST_CHECK enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *reterr);
 
 /** Take new records from the metadata image, and pass changes on to the host, the file and the
- * peers. Blocks while writing the file. */
+ * peers. */
 void node_list_step(struct metadata_manager *manager);
 
 /** Handle an ADDED_NODES or ADDED_NODES_RESPONSE message. */

@@ -57,6 +57,9 @@ struct produce_op {
     struct batch_validation validation;
     bool is_validated; /* The batch's records are valid. */
     bool is_applying;  /* A table has started to apply the batch; see table_produce. */
+    /* A job has compressed the batch into hosted_partition.compressed, which is empty if the batch
+     * did not shrink. */
+    bool is_compressed;
     struct replica_response response;
     uint64_t appended_ns;
     struct trace_replica replicas[REPLICATION_FACTOR_MAX]; /* The voters, with the leader. */

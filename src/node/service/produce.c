@@ -219,25 +219,24 @@ static size_t batch_compress(struct broker_shard *broker,
     }
     uint64_t start_ns = io_now_mono_ns(broker->io);
     size_t bytes = compress_copy_batch(codec, batch, broker->compress_workspace, buffer);
-    if (broker->counters) {
-        struct stats_compression *compression = &broker->counters->compression;
-        compression->input_bytes += batch.count;
-        compression->output_bytes += bytes > 0 ? bytes : batch.count;
-        compression->duration_ns += io_now_mono_ns(broker->io) - start_ns;
-    }
+    validator_count_compression(broker, batch.count, bytes, io_now_mono_ns(broker->io) - start_ns);
     return bytes;
 }
 
-/* Copy @batch to @buffer, compressed if the topic asks for that, and return the size of the copy.
- * Without memory for the codec, the batch stays uncompressed. */
+/* Copy the batch of @produce to @buffer, compressed if the topic asks for that, and return the
+ * size of the copy. Without memory for the codec, the batch stays uncompressed. */
 static size_t batch_copy(const struct hosted_partition *hosted,
-                         struct bytes batch,
+                         const struct produce_op *produce,
                          struct bytes_mut buffer)
 {
+    struct bytes batch = produce->batch;
+    if (produce->is_compressed && hosted->compressed.count > 0) {
+        batch = (struct bytes){hosted->compressed.data, hosted->compressed.count};
+    }
     struct broker_shard *broker = hosted->broker;
     struct bytes_mut *workspace = &broker->compress_workspace;
     enum batch_codec codec = hosted->partition->options.compression;
-    size_t needed = compress_copy_workspace_bytes(codec);
+    size_t needed = produce->is_compressed ? 0 : compress_copy_workspace_bytes(codec);
     if (needed > workspace->count) {
         io_free(broker->io, workspace->data);
         workspace->data = io_alloc(broker->io, needed, COMPRESS_WORKSPACE_ALIGNMENT);
@@ -288,7 +287,7 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
         return err;
     }
     ASSERT(buffer.count >= produce->batch.count);
-    size_t bytes = batch_copy(hosted, produce->batch, buffer);
+    size_t bytes = batch_copy(hosted, produce, buffer);
     produce_set_time(hosted, produce, (struct bytes_mut){buffer.data, bytes});
     const struct replica_request wanted = {
         .token = produce->token,
@@ -400,6 +399,7 @@ static void append_queued(struct hosted_partition *hosted)
             return;
         }
         (void)queue_pop(queue);
+        validator_release(hosted);
         if (status != STATUS_OK) {
             status = status == STATUS_NOT_LEADER ? not_leader_status(hosted, &error) : status;
             produce->op.leader = hosted_leader(hosted);
@@ -444,6 +444,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     validation->ctx = &produce->op;
     validation->is_compacted = hosted->partition->options.is_compacted;
     validation->table = limits->table;
+    validator_add_compression(hosted, produce);
     if (err == PYR_ERR_UNSUPPORTED && batch_header_read(produce->batch, &header, NULL) == PYR_OK &&
         batch_is_transactional(&header)) {
         return STATUS_UNSUPPORTED;

@@ -3,11 +3,55 @@
 
 #include "record/compress.h"
 
-/* Any thread may call this. */
-static enum pyr_err validate_compressed(struct io *io,
-                                        struct batch_validation *validation,
-                                        struct pyr_error *reterr)
+/* The work of compressing a byte, relative to that of decompressing one. */
+enum { GZIP_COST = 16, OTHER_CODEC_COST = 2 };
+
+/* Return the codec with which the topic compresses the batch of @produce. */
+static enum batch_codec codec_for(const struct hosted_partition *hosted,
+                                  const struct produce_op *produce)
 {
+    const struct batch_header *header = &produce->validation.header;
+    enum batch_codec codec = hosted->partition->options.compression;
+    bool is_plain = batch_codec(header) == BATCH_CODEC_NONE && header->record_count > 0;
+    return is_plain && compress_copy_workspace_bytes(codec) > 0 ? codec : BATCH_CODEC_NONE;
+}
+
+void validator_add_compression(const struct hosted_partition *hosted, struct produce_op *produce)
+{
+    enum batch_codec codec = codec_for(hosted, produce);
+    if (codec != BATCH_CODEC_NONE) {
+        produce->validation.cost +=
+            produce->batch.count * (codec == BATCH_CODEC_GZIP ? GZIP_COST : OTHER_CODEC_COST);
+    }
+}
+
+void validator_release(struct hosted_partition *hosted)
+{
+    io_free(hosted->broker->io, hosted->compressed.data);
+    hosted->compressed = (struct bytes_mut){0};
+}
+
+void validator_count_compression(struct broker_shard *broker,
+                                 size_t input_bytes,
+                                 size_t output_bytes,
+                                 uint64_t duration_ns)
+{
+    if (broker->counters) {
+        struct stats_compression *compression = &broker->counters->compression;
+        compression->input_bytes += input_bytes;
+        compression->output_bytes += output_bytes > 0 ? output_bytes : input_bytes;
+        compression->duration_ns += duration_ns;
+    }
+}
+
+/* Any thread may call this. */
+static enum pyr_err validate(struct io *io,
+                             struct batch_validation *validation,
+                             struct pyr_error *reterr)
+{
+    if (batch_codec(&validation->header) == BATCH_CODEC_NONE) {
+        return batch_validate_records(validation, NULL, reterr);
+    }
     uint8_t *scratch = io_alloc_raw(io, validation->scratch_bytes, COMPRESS_WORKSPACE_ALIGNMENT);
     if (!scratch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
@@ -46,8 +90,7 @@ enum pyr_err validator_check(struct broker_shard *broker,
                        "was not written");
     }
     validator->step_cost += validation->cost;
-    enum pyr_err err = validation->cost > 0 ? validate_compressed(broker->io, validation, reterr)
-                                            : batch_validate_records(validation, NULL, reterr);
+    enum pyr_err err = validate(broker->io, validation, reterr);
     produce->is_validated = err == PYR_OK;
     return err;
 }
@@ -55,9 +98,24 @@ enum pyr_err validator_check(struct broker_shard *broker,
 static void job_run(struct io_job *job)
 {
     struct validator *validator = job->ctx;
+    struct io *io = validator->hosted->broker->io;
+    const struct bytes batch = validator->produce->batch;
+    struct bytes_mut *out = &validator->hosted->compressed;
 
-    validator->err = validate_compressed(validator->hosted->broker->io,
-                                         &validator->produce->validation, &validator->error);
+    validator->err = validate(io, &validator->produce->validation, &validator->error);
+    if (validator->err != PYR_OK || validator->codec == BATCH_CODEC_NONE) {
+        return;
+    }
+    uint64_t start_ns = io_now_mono_ns(io);
+    struct bytes_mut workspace = {.count = compress_copy_workspace_bytes(validator->codec)};
+    workspace.data = io_alloc(io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
+    out->data = io_alloc_raw(io, batch.count, 1);
+    if (workspace.data && out->data) { /* Otherwise the batch stays uncompressed. */
+        out->count = compress_copy_batch(validator->codec, batch, workspace,
+                                         (struct bytes_mut){out->data, batch.count});
+    }
+    io_free(io, workspace.data);
+    validator->compress_ns = io_now_mono_ns(io) - start_ns;
 }
 
 static void job_done(struct io_job *job)
@@ -75,6 +133,11 @@ static void job_done(struct io_job *job)
         return;
     }
     produce->is_validated = true;
+    produce->is_compressed = validator->codec != BATCH_CODEC_NONE;
+    if (produce->is_compressed) {
+        validator_count_compression(hosted->broker, produce->batch.count, hosted->compressed.count,
+                                    validator->compress_ns);
+    }
     queue_push_front(&hosted->awaiting_space, &produce->op);
 }
 
@@ -110,6 +173,8 @@ void validator_step(struct broker_shard *broker)
          * batch while the job reads it. */
         validator->hosted = hosted;
         validator->produce = (struct produce_op *)queue_pop(&hosted->awaiting_space);
+        validator->codec = codec_for(hosted, validator->produce);
+        validator_release(hosted);
         validator->job =
             (struct io_job){.run = job_run, .done = job_done, .ctx = validator, .is_urgent = true};
         hosted->pending_reads++;

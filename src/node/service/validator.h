@@ -7,6 +7,9 @@
  * VALIDATE_STEP_BYTES_MAX in each step of its event loop. The oldest batch that exceeds this budget
  * is validated on the job pool. A shard runs one such job at a time, which bounds the memory.
  *
+ * A batch that the topic compresses counts against the same budget. If it does not fit, the job
+ * also compresses it.
+ *
  * Only the first request in a partition's queue is validated, so appends keep their order.
  */
 #ifndef SERVICE_VALIDATOR_H
@@ -19,6 +22,18 @@
 MUST_CHECK enum pyr_err validator_check(struct broker_shard *broker,
                                         struct produce_op *produce,
                                         struct pyr_error *reterr);
+
+/** Add the work of compressing the batch of @produce to its cost, if the topic asks for that. */
+void validator_add_compression(const struct hosted_partition *hosted, struct produce_op *produce);
+
+/** Free the batch that a job has compressed for @hosted, if any. */
+void validator_release(struct hosted_partition *hosted);
+
+/** Count the compression of @input_bytes to @output_bytes, or 0 if it did not shrink. */
+void validator_count_compression(struct broker_shard *broker,
+                                 size_t input_bytes,
+                                 size_t output_bytes,
+                                 uint64_t duration_ns);
 
 /** Return the status for the error @err of a batch's validation. */
 enum status validator_status(enum pyr_err err);

@@ -234,7 +234,7 @@ void shard_hints_step(struct shard *shard)
 {
     struct shard_hints *hints = &shard->hints;
     ASSERT(!hints->is_running || hints->may_exist);
-    if (hints->is_running || shard->is_stopping || shard->failure.code != PYR_OK) {
+    if (hints->is_running || shard->moves || shard->is_stopping || shard->failure.code != PYR_OK) {
         return;
     }
     if (!hints_need_write(shard)) {
@@ -275,17 +275,12 @@ void hints_save(struct shard *shard)
     }
 }
 
-enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
+enum pyr_err hints_remove(const struct shard *shard, struct pyr_error *reterr)
 {
-    struct shard_hints *hints = &shard->hints;
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    if (hints->is_running) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "the shard is saving its background cleanup progress; retry");
-    }
     hints_dir(shard, dir);
-    if (!hints->may_exist || !segment_path_join(path, dir, HINTS_FILE_NAME)) {
+    if (!segment_path_join(path, dir, HINTS_FILE_NAME)) {
         return PYR_OK;
     }
     int error = io_remove(shard->io, path);
@@ -293,15 +288,17 @@ enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr)
     if (error == 0) {
         error = io_sync_dir(shard->io, dir);
     }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "remove '%s'", path);
-    }
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "remove '%s'", path);
+}
+
+void hints_on_removed(struct shard *shard)
+{
+    struct shard_hints *hints = &shard->hints;
     hints->may_exist = false;
     hints->may_list_live_logs = false;
-    /* The hints file, removed above, held the time since deletion of every deleted log that is
+    /* The hints file held the time since deletion of every deleted log that is
      * still on disk. Write it again soon, or a restart would reset those times and keep the logs on
      * disk for longer. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + HINTS_INTERVAL_NS;
     hints->due_ns = hints->due_ns == 0 || hints->due_ns > soon_ns ? soon_ns : hints->due_ns;
-    return PYR_OK;
 }

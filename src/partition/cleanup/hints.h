@@ -54,8 +54,11 @@ void hints_save(struct shard *shard);
  * before restoring a log, and before deleting a log that the file may still list from an earlier
  * deletion. Otherwise the old entry could get the log's data removed too early (NTE-1). Blocks.
  *
- * Returns PYR_ERR_BUSY while the file is being written.
+ * Any thread may call this, but not while the file is being written.
  */
-MUST_CHECK enum pyr_err hints_remove(struct shard *shard, struct pyr_error *reterr);
+MUST_CHECK enum pyr_err hints_remove(const struct shard *shard, struct pyr_error *reterr);
+
+/** Record that hints_remove() has succeeded. */
+void hints_on_removed(struct shard *shard);
 
 #endif /* CLEANUP_HINTS_H */

@@ -240,7 +240,8 @@ void shard_scrub_step(struct shard *shard)
         return;
     }
     while (scrub->partition &&
-           !segment_scrub_plan(&scrub->inner, scrub->partition->segments, SCRUB_STEP_BYTES)) {
+           (scrub->partition->is_deleting ||
+            !segment_scrub_plan(&scrub->inner, scrub->partition->segments, SCRUB_STEP_BYTES))) {
         pass_next(shard);
     }
     if (!scrub->partition) {

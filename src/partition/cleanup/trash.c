@@ -112,9 +112,7 @@ bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id
 
 /* -- deleted.state -- */
 
-enum pyr_err deleted_state_write(const struct partition *partition,
-                                 const char *path,
-                                 struct pyr_error *reterr)
+struct bytes_mut deleted_state_encode(const struct partition *partition)
 {
     ASSERT(partition->checkpoint_target == partition->offset_end);
 
@@ -124,18 +122,14 @@ enum pyr_err deleted_state_write(const struct partition *partition,
     size_t bytes = checkpoint_header_bytes() + checkpoint_entry_bytes(&state);
     uint8_t *data = io_alloc(io, bytes + CRC_BYTES, 1);
     if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory while saving the metadata of deleted log '%s'", path);
+        return (struct bytes_mut){0};
     }
     checkpoint_header_encode(data, 1);
     size_t used = checkpoint_header_bytes() +
                   checkpoint_entry_write(partition, &state, data + checkpoint_header_bytes());
     ASSERT(used == bytes);
     put_le32(data + bytes, checksum_crc32c(0, (struct bytes){data, bytes}));
-    struct bytes whole = {data, bytes + CRC_BYTES};
-    enum pyr_err err = segment_file_replace(io, path, DELETED_STATE_FILE_NAME, whole, reterr);
-    io_free(io, data);
-    return err;
+    return (struct bytes_mut){data, bytes + CRC_BYTES};
 }
 
 /* Read a whole file. The caller must free the result with io_free(). */
@@ -507,7 +501,7 @@ static struct deleted *deleted_first(struct shard *shard)
             return NULL;
         }
         bool is_sooner = !first || deleted_due_ns(shard, at) < deleted_due_ns(shard, first);
-        first = is_sooner ? at : first;
+        first = is_sooner && !at->is_restoring ? at : first;
     }
     return first;
 }

@@ -61,6 +61,7 @@ struct deleted {
     uint64_t position;
     bool is_expired; /* The log may be removed without waiting out its grace period. */
     bool is_removing;
+    bool is_restoring;
     struct deleted *next;
 };
 
@@ -75,11 +76,9 @@ bool deleted_id_parse(const char *text, struct log_id *ret_id);
  * @entry is not such a name. A very long log name comes back shortened, as it appears in @entry. */
 bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id);
 
-/** Durably save the state of @partition, which is being deleted and must be idle, to the file
- * deleted.state in the directory @path. Blocks. */
-MUST_CHECK enum pyr_err deleted_state_write(const struct partition *partition,
-                                            const char *path,
-                                            struct pyr_error *reterr);
+/** Return the contents of the deleted.state file of @partition, which must be synced. The caller
+ * must free them with io_free(). The data is NULL if out of memory. */
+struct bytes_mut deleted_state_encode(const struct partition *partition);
 
 /** Read the file deleted.state, which saves a log's state at its deletion, from the directory
  * @path. *@ret_state points into *@ret_body, which the caller must free with io_free(). Blocks.

@@ -157,11 +157,9 @@ MUST_CHECK enum pyr_err partition_reset(struct partition *partition,
 struct segment_install;
 
 /** Switch @partition to the segment files that @install has copied and made durable. If they extend
- * past the partition's commit offset, they replace the whole log, as in partition_reset(). Errors
- * are those of segment_install_apply(); a permanent error puts the shard in the failed state. */
-MUST_CHECK enum pyr_err partition_install(struct partition *partition,
-                                          struct segment_install *install,
-                                          struct pyr_error *reterr);
+ * past the partition's commit offset, they replace the whole log, as in partition_reset(). Call
+ * this after segment_install_apply(). */
+void partition_install(struct partition *partition, const struct segment_install *install);
 
 /** Advance the start offset of the replicated @partition to @start, which must be committed.
  * @record_start is the same position in the offsets that users see, which skip control batches.

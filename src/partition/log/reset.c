@@ -155,22 +155,13 @@ enum pyr_err partition_reset(struct partition *partition,
     return PYR_OK;
 }
 
-enum pyr_err partition_install(struct partition *partition,
-                               struct segment_install *install,
-                               struct pyr_error *reterr)
+void partition_install(struct partition *partition, const struct segment_install *install)
 {
     const struct segment_manifest *manifest = &install->manifest;
     const struct digest_entry *end = &manifest->end;
     ASSERT(manifest->purged_to <= manifest->cleaned_to);
 
-    enum pyr_err err = segment_install_apply(install, partition->segments, reterr);
-    partition->has_install_file = err != PYR_ERR_BUSY && err != PYR_ERR_NO_MEMORY;
-    if (err != PYR_OK) {
-        if (partition->has_install_file) {
-            shard_fail(partition->shard, reterr);
-        }
-        return err;
-    }
+    partition->has_removal = true; /* No removal could start during the switch. */
     partition->cleaned_to = manifest->cleaned_to;
     partition->purge_wanted = manifest->purged_to;
     partition->purge_written = manifest->purged_to;
@@ -191,7 +182,6 @@ enum pyr_err partition_install(struct partition *partition,
         partition->offset_durable = end->offset;
         after_reset(partition);
     }
-    return PYR_OK;
 }
 
 /* -- Recovery -- */

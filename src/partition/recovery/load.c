@@ -334,8 +334,7 @@ static enum pyr_err inline_recover(struct log_load *load)
     return err;
 }
 
-/* Do the blocking part of opening a log. Safe on any thread (PAR-7). */
-static void load_run(struct log_load *load)
+void log_load_run(struct log_load *load)
 {
     ASSERT(!load->partition); /* PAR-7 */
 
@@ -417,7 +416,11 @@ static enum pyr_err err_propagate(enum pyr_err err,
 
 static void job_run(struct io_job *job)
 {
-    load_run(job->ctx);
+    struct log_load *load = job->ctx;
+    log_load_run(load);
+    if (load->err != PYR_OK && load->undo) {
+        load->undo(load->shard, load->state.name);
+    }
 }
 
 static void job_done(struct io_job *job)
@@ -492,7 +495,7 @@ enum pyr_err log_load_now(struct shard *shard,
                           struct pyr_error *reterr)
 {
     struct log_load load = {.shard = shard, .state = *state};
-    load_run(&load);
+    log_load_run(&load);
     if (load.err != PYR_OK) {
         return err_propagate(load.err, &load.error, reterr);
     }

@@ -17,7 +17,7 @@
  *          log_load. The shard's thread then adds the loaded logs in the order in which they were
  *          requested
  *
- * Threads: the shard's thread; load_run runs on the thread pool.
+ * Threads: the shard's thread; log_load_run runs on the thread pool.
  */
 #ifndef RECOVERY_LOAD_H
 #define RECOVERY_LOAD_H
@@ -33,6 +33,8 @@ struct log_load {
     /* Optional callback, run on the thread pool before the log is opened. It may set any fields of
      * `state` that the caller left unset, and returns whether to open the log. */
     bool (*prepare)(struct log_load *load);
+    /* Optional callback, run on the thread pool if the log @name could not be opened. */
+    void (*undo)(struct shard *shard, const char *name);
     void *ctx; /* For the caller. */
 
     /* Output: the opened log, not yet in the shard; NULL if skipped or failed. */
@@ -67,6 +69,9 @@ MUST_CHECK enum pyr_err log_load_now(struct shard *shard,
                                      struct shard_report *report,
                                      struct partition **ret_partition,
                                      struct pyr_error *reterr);
+
+/** Do the blocking part of @load. Safe on any thread (PAR-7). */
+void log_load_run(struct log_load *load);
 
 /** Start @load on the thread pool. Its `shard`, `state` and optional `prepare` fields must be set,
  * and it must not move while is_running is true. */

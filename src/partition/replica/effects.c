@@ -106,7 +106,10 @@ static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct
     if (err == PYR_OK) {
         err = partition_truncate(replica->partition, offset, reterr);
     }
-    replica->counts.records_quarantined += err == PYR_OK ? records : 0;
+    if (err == PYR_OK) {
+        replica->counts.records_quarantined += records;
+        replica->quarantined_end = 0;
+    }
     return err;
 }
 

@@ -44,12 +44,14 @@ enum install_state {
     INSTALL_DISCARDING, /* Job: delete the staged files. */
     INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
     INSTALL_COMMITTED,  /* Waiting until the open log can switch. */
+    INSTALL_SWITCHING,  /* `task` renames the segments, and then switches the open log. */
     INSTALL_APPLIED,    /* Waiting for a checkpoint that describes the new segments. */
     INSTALL_FINISHING,  /* Job: delete the old segments and install.state. */
 };
 
 struct replica_install {
     struct io_job job;
+    struct io_task task;
     struct replica *replica;
     struct io *io;
     char dir[PATH_BYTES_MAX];
@@ -104,6 +106,14 @@ static void job_run(struct io_job *job)
     install->err = err;
 }
 
+static void task_start(struct replica_install *install, struct io_task task)
+{
+    install->task = task;
+    install->task.job.ctx = install;
+    install->replica->reads++;
+    io_task_start(install->replica->partition->shard->loop, &install->task);
+}
+
 static void job_done(struct io_job *job)
 {
     struct replica_install *install = job->ctx;
@@ -113,6 +123,9 @@ static void job_done(struct io_job *job)
     /* Delay any retry of a failed job by one election timeout. */
     install->due_ns = now_of(install->replica) + install->replica->consensus.timeout_ns;
     replica_schedule(install->replica);
+    if (install->replica->is_stopping) {
+        install_stop(install->replica);
+    }
 }
 
 static void job_start(struct replica_install *install, enum install_state state)
@@ -242,20 +255,41 @@ static void install_abandon(struct replica_install *install)
     job_start(install, INSTALL_DISCARDING);
 }
 
-void install_free(struct replica *replica)
+static enum pyr_err forget_run(struct io_task *task, struct pyr_error *reterr)
+{
+    const struct replica_install *install = task->job.ctx;
+    return segment_install_forget(install->io, install->dir, reterr);
+}
+
+static void task_done(struct io_task *task)
+{
+    struct replica_install *install = task->job.ctx;
+    install->replica->reads--;
+    if (task->err != PYR_OK) {
+        task->err = err_recode(&task->error, PYR_ERR_IO);
+        shard_fail(install->replica->partition->shard, &task->error);
+    }
+}
+
+void install_stop(struct replica *replica)
 {
     struct replica_install *install = replica->install;
-    struct pyr_error error;
-    if (!install) {
-        return;
-    }
     /* A file on disk may tell recovery to replace the log's segments with copies from a peer.
      * Remove that file: the log stays open and may change, which would make the copies stale. */
-    if (install_is_committing(replica) &&
-        segment_install_forget(install->io, install->dir, &error) != PYR_OK) {
-        shard_fail(replica->partition->shard, &error);
+    if (install_is_committing(replica) && install->state != INSTALL_SWITCHING &&
+        !install->is_running) {
+        install->state = INSTALL_DISCARDING;
+        task_start(install, (struct io_task){.run = forget_run, .done = task_done});
     }
-    install_destroy(replica);
+}
+
+void install_free(struct replica *replica)
+{
+    if (replica->install) {
+        install_stop(replica);
+        io_task_wait(&replica->install->task);
+        install_destroy(replica);
+    }
 }
 
 /* -- Copying -- */
@@ -403,7 +437,7 @@ bool install_is_committing(const struct replica *replica)
 {
     const struct replica_install *install = replica->install;
 
-    return install && (install->state == INSTALL_COMMITTING || install->state == INSTALL_COMMITTED);
+    return install && install->state >= INSTALL_COMMITTING && install->state <= INSTALL_SWITCHING;
 }
 
 bool install_commit(struct replica *replica, struct bytes snapshot)
@@ -419,6 +453,33 @@ bool install_commit(struct replica *replica, struct bytes snapshot)
     return true;
 }
 
+static enum pyr_err switch_run(struct io_task *task, struct pyr_error *reterr)
+{
+    const struct replica_install *install = task->job.ctx;
+    return segment_install_rename(install->io, install->dir, &install->files.manifest, reterr);
+}
+
+/* The old files are gone, so the log switches even if the replica has stopped meanwhile. After an
+ * error, recovery finishes the switch at the next start. */
+static void switch_done(struct io_task *task)
+{
+    struct replica_install *install = task->job.ctx;
+    struct replica *replica = install->replica;
+    struct partition *partition = replica->partition;
+
+    task_done(task);
+    partition->has_install_file = true;
+    segment_install_apply(&install->files, partition->segments, task->err == PYR_OK);
+    if (task->err == PYR_OK) {
+        partition_install(partition, &install->files);
+    }
+    if (task->err == PYR_OK && !install->is_repair) {
+        replica_epochs_fill(partition, &replica->consensus.epochs);
+        consensus_set_installed_start(&replica->consensus, replica_first_position(partition));
+    }
+    replica_schedule(replica);
+}
+
 enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
 {
     struct replica_install *install = replica->install;
@@ -427,22 +488,18 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
 
     bool is_ready = install->state == INSTALL_COMMITTED &&
                     (install->is_repair || replica_epochs_reserve(replica, manifest->epoch_count));
-    if (!is_ready) {
+    if (is_ready && segment_install_plan(&install->files, partition->segments, NULL) == PYR_OK) {
+        install->state = INSTALL_SWITCHING;
+        task_start(install, (struct io_task){.run = switch_run, .done = switch_done});
+    }
+    if (install->state != INSTALL_SWITCHING) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is installing segments", partition->name);
     }
-    enum pyr_err err = partition_install(partition, &install->files, reterr);
-    if (err == PYR_ERR_BUSY || err == PYR_ERR_NO_MEMORY) {
-        return err;
-    }
-    /* Set even on error: recovery at the next start will finish switching to the new segments. */
-    install->state = INSTALL_APPLIED;
+    enum pyr_err err = io_task_result(&install->task, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    if (!install->is_repair) {
-        replica_epochs_fill(partition, &replica->consensus.epochs);
-        consensus_set_installed_start(&replica->consensus, replica_first_position(partition));
-    }
+    install->state = INSTALL_APPLIED;
     replica->counts.installs++;
     repair_on_install(replica, manifest->end.offset);
     checkpoint_await(install);
@@ -526,7 +583,9 @@ static void switching_step(struct replica_install *install, bool is_due)
         /* The segments copied from other replicas are complete. If they repair corrupt data, start
          * using them now. If this follower copied them to catch up, it starts using them later,
          * when it resets its log and calls install_apply(). */
-        install->state = INSTALL_COMMITTED;
+        if (install->state == INSTALL_COMMITTING) {
+            install->state = INSTALL_COMMITTED;
+        }
         if (install->is_repair) {
             (void)!install_apply(replica, &error);
         }

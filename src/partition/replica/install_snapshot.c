@@ -111,15 +111,13 @@ static enum pyr_err reset_to_empty(struct replica *replica,
                                    struct pyr_error *reterr)
 {
     struct partition *partition = replica->partition;
-    char dir[PATH_BYTES_MAX];
 
-    dir_path(partition->shard->dir, partition->name, dir);
-    enum pyr_err err =
-        segment_file_replace(partition->shard->io, dir, SNAPSHOT_FILE_NAME, snapshot, reterr);
+    /* This comes first, so that no snapshot of the old state is saved during the write. */
+    replica_snapshot_await(replica, info->position);
+    enum pyr_err err = replica_snapshot_write(replica, snapshot, reterr);
     if (err != PYR_OK) {
         return err;
     }
-    replica_snapshot_await(replica, info->position);
     const struct partition_reset_point where = {.offset = head->position.end,
                                                 .epoch = head->position.epoch,
                                                 .digest = head->digest,
@@ -159,7 +157,8 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     struct partition *partition = replica->partition;
     struct snapshot_info info = {0};
     struct segment_manifest manifest;
-    ASSERT(head->position.end > partition->offset_committed); /* RPL-10 */
+    /* RPL-10. On a retry, the log may already have switched to the copied segments. */
+    ASSERT(head->position.end > partition->offset_committed || install_is_committing(replica));
 
     bool has_segments = manifest_take(&payload, &manifest);
     enum pyr_err err = partition_state_inspect(payload, &partition->id, &info);
@@ -183,6 +182,7 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     }
     if (err == PYR_OK) {
         replica->counts.records_quarantined += records;
+        replica->quarantined_end = 0;
         config_reset(replica, &info);
     }
     return err;

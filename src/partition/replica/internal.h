@@ -16,6 +16,7 @@
 #include "partition/shard/throttle.h"
 #include "partition/state/state.h"
 #include "record/control.h"
+#include "segment/file_write.h"
 
 /* Maximum number of actions (effects) from one consensus step that can be deferred. */
 enum { REPLICA_DEFERRED_MAX = 8 };
@@ -130,7 +131,10 @@ struct replica {
     uint32_t quorum_read_skipped;      /* Bit set of the voters that the last read did not need. */
     struct partition_state state;      /* State derived by applying the log. */
     struct snapshot_write *saving;     /* A running or finished snapshot write. */
-    int64_t snapshot_offset;           /* Log offset of the last saved state snapshot. */
+    struct state_build *build;         /* A rebuild of `state` in progress; see snapshot.c. */
+    struct file_write *write;          /* A write of a peer's snapshot, or of truncated records. */
+    int64_t quarantined_end; /* How far a deferred truncation has saved its records, or 0. */
+    int64_t snapshot_offset; /* Log offset of the last saved state snapshot. */
     /* The log position of a saved snapshot that is ahead of the log. The snapshot cannot be loaded
      * until the log catches up. `snapshot_awaited.end` is 0 if there is no such snapshot. */
     struct quorum_position snapshot_awaited;
@@ -385,7 +389,7 @@ void replica_read_on_response(struct replica *replica, const struct peer_msg *ms
 /** Call before truncating the log at @offset. If the topic allows unclean elections, copy the
  * records past @offset to the quarantine directory and count them; see quarantine_tail.c.
  * Blocks. */
-MUST_CHECK enum pyr_err quarantine_tail(const struct replica *replica,
+MUST_CHECK enum pyr_err quarantine_tail(struct replica *replica,
                                         int64_t offset,
                                         uint64_t *ret_records,
                                         struct pyr_error *reterr);
@@ -480,7 +484,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg);
 bool install_commit(struct replica *replica, struct bytes snapshot);
 
 /** Make the log use the segments that were copied from peers. Call this after install_commit().
- * Returns PYR_ERR_BUSY if the switch is not possible yet, or an error from partition_install(). */
+ * Returns PYR_ERR_BUSY if the switch has not finished yet, or PYR_ERR_IO. */
 MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr);
 
 /** Return whether segments copied from peers are being written or committed. */
@@ -500,6 +504,9 @@ uint64_t install_due_ns(const struct replica *replica);
  * to the copied segments yet, remove install.state so that recovery does not switch either. May
  * block. */
 void install_free(struct replica *replica);
+
+/** Call off a switch to copied segments that has not renamed them yet, because @replica stops. */
+void install_stop(struct replica *replica);
 
 /* -- repair.c -- */
 
@@ -551,8 +558,17 @@ bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 void replica_snapshot_await(struct replica *replica, struct quorum_position cursor);
 
 /** Rebuild the state derived from the log (such as producer sequences), from the snapshot or the
- * log start. Blocks. On failure the state is unknown and state_failure holds the reason. */
-void replica_state_build(struct replica *replica);
+ * log start. Returns false while a read is in progress; call again then. On failure the state is
+ * unknown and state_failure holds the reason. */
+bool replica_state_build(struct replica *replica);
+
+/** Abandon the build of the state, if there is one. Waits for a read that is in progress. */
+void replica_state_cancel_build(struct replica *replica);
+
+/** Replace the snapshot file with a peer's @snapshot. Works like file_write_poll(). */
+MUST_CHECK enum pyr_err replica_snapshot_write(struct replica *replica,
+                                               struct bytes snapshot,
+                                               struct pyr_error *reterr);
 
 /** Rebuild the state derived from the log, or save a snapshot of it, if either is due. */
 void replica_state_step(struct replica *replica);

@@ -10,9 +10,8 @@
  * tail may hold the only copy of acknowledged records. The replica writes them to a file in segment
  * format and counts them. The tail is uncommitted, so all of it is in the cache (PAR-9).
  *
- * A truncation that is deferred and retried overwrites the same file.
+ * The truncation is deferred while the files are being written.
  */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -35,20 +34,24 @@ static uint64_t count_data_records(struct bytes batches)
     return records;
 }
 
+static void write_done(struct io_task *task)
+{
+    struct replica *replica = task->job.ctx;
+    replica->partition->quarantined += task->err == PYR_OK && replica->write->is_new;
+    replica_schedule(replica);
+}
+
 /* Write @batches, which start at @offset, to the log's quarantine directory. */
-static enum pyr_err write_quarantine_file(const struct replica *replica,
+static enum pyr_err write_quarantine_file(struct replica *replica,
                                           int64_t offset,
                                           struct bytes batches,
                                           struct pyr_error *reterr)
 {
     struct partition *partition = replica->partition;
-    struct io *io = partition->shard->io;
-    struct io_stat before;
     ASSERT(offset >= partition->offset_committed);
 
     char dir[PATH_BYTES_MAX];
     char place[PATH_BYTES_MAX + sizeof SEGMENT_QUARANTINE_NAME + 1];
-    char path[sizeof place + 64];
     char name[64];
     dir_path(partition->shard->dir, partition->name, dir);
     (void)snprintf(place, sizeof place, "%s/" SEGMENT_QUARANTINE_NAME, dir);
@@ -58,18 +61,16 @@ static enum pyr_err write_quarantine_file(const struct replica *replica,
     if (err != PYR_OK) {
         return err;
     }
-    int error = io_create_dir(io, place);
-    if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "create directory '%s'", place);
-    }
-    (void)snprintf(path, sizeof path, "%s/%s", place, name);
-    bool is_new = io_stat(io, path, &before) != 0;
-    err = segment_file_replace(io, place, name, batches, reterr);
-    partition->quarantined += err == PYR_OK && is_new;
-    return err;
+    const struct file_write_options options = {.loop = partition->shard->loop,
+                                               .dir = place,
+                                               .name = name,
+                                               .creates_dir = true,
+                                               .done = write_done,
+                                               .ctx = replica};
+    return file_write_poll(&replica->write, &options, batches, reterr);
 }
 
-enum pyr_err quarantine_tail(const struct replica *replica,
+enum pyr_err quarantine_tail(struct replica *replica,
                              int64_t offset,
                              uint64_t *ret_records,
                              struct pyr_error *reterr)
@@ -86,14 +87,15 @@ enum pyr_err quarantine_tail(const struct replica *replica,
         ASSERT(chunk); /* PAR-9 */
         struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &place);
         uint64_t found = count_data_records(part);
-        enum pyr_err err =
-            found > 0 ? write_quarantine_file(replica, offset, part, reterr) : PYR_OK;
+        bool is_due = found > 0 && offset >= replica->quarantined_end;
+        enum pyr_err err = is_due ? write_quarantine_file(replica, offset, part, reterr) : PYR_OK;
         cache_chunk_release(chunk);
         if (err != PYR_OK) {
             return err;
         }
         ASSERT(place.offset > offset);
         offset = place.offset;
+        replica->quarantined_end = is_due ? offset : replica->quarantined_end;
         records += found;
     }
     *ret_records = records;

@@ -136,8 +136,8 @@ static bool send_snapshot_for_config(struct replica *replica, const struct peer_
 }
 
 /* Save @payload, an untrusted state snapshot from a peer, if it is valid and ends past the corrupt
- * part of the local log. Return whether it was saved; if so, the caller must rebuild the
- * partition's state from it. Blocks for a write. */
+ * part of the local log. Return whether it was accepted. The state is rebuilt after the write; if
+ * the write fails, that finds the damage again. */
 static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
 {
     struct partition *partition = replica->partition;
@@ -147,14 +147,15 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
     bool is_past = partition_state_inspect(payload, &partition->id, &place) == PYR_OK &&
                    place.position.end >= replica_replay_start(replica) &&
                    place.position.end > replica->damage; /* BLD-1 */
-    if (!replica->is_config_unknown || !is_past) {
+    if (!replica->is_config_unknown || !is_past || replica->build ||
+        file_write_is_running(replica->write)) {
         return false;
     }
-    char dir[PATH_BYTES_MAX];
-    dir_path(partition->shard->dir, partition->name, dir);
-    enum pyr_err err =
-        segment_file_replace(partition->shard->io, dir, SNAPSHOT_FILE_NAME, payload, NULL);
-    replica->state_retry_ns = 0;
+    enum pyr_err err = replica_snapshot_write(replica, payload, NULL);
+    if (file_write_is_running(replica->write)) {
+        replica->state_retry_ns = UINT64_MAX;
+        err = PYR_OK;
+    }
     replica->counts.configs_recovered += err == PYR_OK;
     return err == PYR_OK;
 }

@@ -220,10 +220,10 @@ static const struct partition_hooks replica_hooks = {
     .collect_peer_acks = peer_acks_collect,
 };
 
-enum pyr_err replica_open(struct partition *partition,
-                          const struct replica_options *options,
-                          struct replica **ret_replica,
-                          struct pyr_error *reterr)
+enum pyr_err replica_open_start(struct partition *partition,
+                                const struct replica_options *options,
+                                struct replica **ret_replica,
+                                struct pyr_error *reterr)
 {
     ASSERT(partition->is_replicated);
 
@@ -252,11 +252,20 @@ enum pyr_err replica_open(struct partition *partition,
     membership_init(&replica->membership, io);
     partition_state_init(&replica->state, io);
     replica->state.membership = &replica->membership;
-    replica_state_build(replica);
-    err = config_open(replica, reterr);
+    *ret_replica = replica;
+    return PYR_OK;
+}
+
+bool replica_open_poll(struct replica *replica)
+{
+    return replica_state_build(replica);
+}
+
+enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr)
+{
+    struct partition *partition = replica->partition;
+    enum pyr_err err = config_open(replica, reterr);
     if (err != PYR_OK) {
-        partition_state_clear(&replica->state);
-        replica_free(replica);
         return err;
     }
     partition->state = &replica->state;
@@ -264,6 +273,25 @@ enum pyr_err replica_open(struct partition *partition,
     partition->hooks = &replica_hooks;
     timer_set(replica);
     replica_schedule(replica);
+    return PYR_OK;
+}
+
+enum pyr_err replica_open(struct partition *partition,
+                          const struct replica_options *options,
+                          struct replica **ret_replica,
+                          struct pyr_error *reterr)
+{
+    struct replica *replica = NULL;
+    enum pyr_err err = replica_open_start(partition, options, &replica, reterr);
+    if (replica) {
+        bool is_read = replica_open_poll(replica);
+        ASSERT(is_read); /* The caller is not a serving shard. */
+        err = replica_open_finish(replica, reterr);
+    }
+    if (err != PYR_OK) {
+        replica_close(replica);
+        return err;
+    }
     *ret_replica = replica;
     return PYR_OK;
 }
@@ -281,12 +309,14 @@ void replica_stop(struct replica *replica)
         relaxed_ack_update(replica, true);
         replica_state_stop(replica);
         replica_halt(replica);
+        install_stop(replica);
     }
 }
 
 bool replica_is_idle(const struct replica *replica)
 {
-    return replica->reads == 0 && replica_snapshot_is_idle(replica);
+    return replica->reads == 0 && replica_snapshot_is_idle(replica) &&
+           !file_write_is_running(replica->write);
 }
 
 void replica_close(struct replica *replica)
@@ -294,6 +324,7 @@ void replica_close(struct replica *replica)
     if (!replica) {
         return;
     }
+    replica_state_cancel_build(replica);
     ASSERT(replica_is_idle(replica));
     ASSERT(!replica->quorum_reads); /* Callers must end their quorum reads first. */
     replica_halt(replica);
@@ -303,6 +334,7 @@ void replica_close(struct replica *replica)
     replicator_free_orphaned_reads(replica);
     install_free(replica);
     repair_free(replica);
+    file_write_free(&replica->write);
     replica_unreserve(replica);
     effects_drop(replica);
     replica_state_free(replica);
@@ -541,10 +573,9 @@ static void step_without_config(struct replica *replica)
 
     repair_step(replica);
     uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
-    if (replica->damage < 0 && now_ns >= replica->state_retry_ns) {
+    if ((replica->damage < 0 || replica->build) && now_ns >= replica->state_retry_ns) {
         partition_state_clear(&replica->state);
-        replica_state_build(replica);
-        if (config_open(replica, &error) != PYR_OK) {
+        if (replica_state_build(replica) && config_open(replica, &error) != PYR_OK) {
             replica_fail(replica, &error);
             return;
         }

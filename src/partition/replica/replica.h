@@ -154,14 +154,26 @@ struct replica_counts {
 
 /** Start a replica on @partition, which must be open as replicated and stay open. The caller must
  * free it with replica_close(). Errors: PYR_ERR_INVALID (invalid configuration),
- * PYR_ERR_NO_MEMORY. */
+ * PYR_ERR_NO_MEMORY. Blocks; a serving shard uses the next three functions instead. */
 MUST_CHECK enum pyr_err replica_open(struct partition *partition,
                                      const struct replica_options *options,
                                      struct replica **ret_replica,
                                      struct pyr_error *reterr);
 
-/** Free @replica, which must be NULL or satisfy replica_is_idle(). Its log stays open. Without a
- * prior replica_stop() nothing is saved, as in a crash. */
+/** Allocate a replica that does not run yet. The caller must free it with replica_close(). */
+MUST_CHECK enum pyr_err replica_open_start(struct partition *partition,
+                                           const struct replica_options *options,
+                                           struct replica **ret_replica,
+                                           struct pyr_error *reterr);
+
+/** Read the snapshot and the log of @replica. Call this until it returns true. */
+bool replica_open_poll(struct replica *replica);
+
+/** Start running @replica, after replica_open_poll() has returned true. */
+MUST_CHECK enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr);
+
+/** Free @replica, which must be NULL, not run yet, or satisfy replica_is_idle(). Its log stays
+ * open. Without a prior replica_stop() nothing is saved, as in a crash. */
 void replica_close(struct replica *replica);
 
 /** Begin a clean shutdown of @replica. It starts no new reads, and may save a snapshot of the state

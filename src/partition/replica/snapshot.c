@@ -4,7 +4,8 @@
  * snapshot and the batches after it. Also saves snapshots in the background.
  *
  * The state is built at open, and rebuilt after a truncation too long to undo or after running out
- * of memory. A build blocks the thread. A failed build is retried with backoff; meanwhile
+ * of memory. A task reads the files (io/turn.h). The build pauses for it only at committed offsets,
+ * so appends and truncations may continue. A failed build is retried with backoff; meanwhile
  * idempotent and conditional appends fail, but the log keeps working.
  *
  * After every 16 MiB of batches, a job saves a snapshot as of the commit offset. A crash can leave
@@ -33,6 +34,18 @@ struct snapshot_write {
     int64_t offset; /* The snapshot covers the log up to this offset. */
     enum pyr_err err;
     bool is_done;
+};
+
+/* A build in progress. */
+struct state_build {
+    struct io_task task;
+    struct replica *replica;
+    struct bytes_mut snapshot;    /* The snapshot file; NULL if it could not be read. */
+    struct partition_state state; /* The incomplete state, while a segment is being read. */
+    bool is_stale;                /* The snapshot file has been replaced. */
+    struct log_reader reader;
+    struct segment_view view;
+    struct segment_read want;
 };
 
 /* -- The snapshot -- */
@@ -67,16 +80,19 @@ static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
     return data;
 }
 
-/* Read the snapshot file, or return NULL. The caller must free the result with io_free(). */
-static uint8_t *snapshot_read(const struct partition *partition, size_t *ret_count)
+static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr)
 {
+    struct state_build *build = task->job.ctx;
+    const struct partition *partition = build->replica->partition;
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
+    (void)reterr;
 
     dir_path(partition->shard->dir, partition->name, dir);
-    return !partition->is_inline && segment_path_join(path, dir, SNAPSHOT_FILE_NAME)
-               ? file_read(partition->shard->io, path, ret_count)
-               : NULL;
+    if (segment_path_join(path, dir, SNAPSHOT_FILE_NAME)) {
+        build->snapshot.data = file_read(partition->shard->io, path, &build->snapshot.count);
+    }
+    return PYR_OK;
 }
 
 static bool log_contains(const struct replica *replica, struct quorum_position position)
@@ -122,18 +138,15 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
  * contains the offset at which it was taken. Otherwise, if the log can be replayed from offset 0,
  * start with an empty state. Failing both, wait until replication extends the log to the
  * snapshot. */
-static enum pyr_err snapshot_load(struct replica *replica)
+static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
 {
     struct partition *partition = replica->partition;
-    struct io *io = partition->shard->io;
     ASSERT(!replica->state.is_known);
     ASSERT(partition->offset_start <= partition->offset_committed);
 
-    size_t count = 0;
-    uint8_t *data = snapshot_read(partition, &count);
     enum pyr_err err = PYR_ERR_NOT_FOUND;
-    if (data) {
-        err = partition_state_decode(&replica->state, (struct bytes){data, count}, &partition->id,
+    if (data.data) {
+        err = partition_state_decode(&replica->state, data, &partition->id,
                                      &replica->consensus.epochs, partition->offset_committed);
     }
     if (err == PYR_OK && replica->state.conditions.offset_end < replica_replay_start(replica)) {
@@ -149,9 +162,8 @@ static enum pyr_err snapshot_load(struct replica *replica)
         partition_state_start(&replica->state, 0, partition->offset_committed);
         err = PYR_OK;
     } else if (err != PYR_ERR_NO_MEMORY) {
-        err = snapshot_await(replica, (struct bytes){data, count});
+        err = snapshot_await(replica, data);
     }
-    io_free(io, data);
     return err;
 }
 
@@ -175,112 +187,170 @@ static enum pyr_err apply_batches(struct partition_state *state, struct bytes ru
     return state->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
-/* Apply the segment that holds *@offset, and advance *@offset. */
-static enum pyr_err apply_segment(struct replica *replica,
-                                  struct log_reader *reader,
-                                  int64_t *offset)
+static enum pyr_err segment_read(struct io_task *task, struct pyr_error *reterr)
 {
-    struct segment_log *segments = replica->partition->segments;
-    ASSERT(replica->state.is_known);
-    ASSERT(*offset < replica->partition->offset_written); /* PAR-9 */
-
-    struct segment_view view;
-    enum pyr_err err = segment_log_view(segments, *offset, &view, NULL);
-    if (err != PYR_OK) {
-        return err;
-    }
-    int64_t end = segment_log_end(segments).offset;
-    int64_t base = segment_log_segment_of(segments, *offset);
-    ASSERT(base <= *offset);
-    while (err == PYR_OK && *offset < end && segment_log_segment_of(segments, *offset) == base) {
-        const struct segment_read want = {.offset = *offset,
-                                          .offset_end = replica->partition->offset_written,
-                                          .bytes_max = STATE_READ_BYTES};
-        err = log_reader_read(reader, &view, want, NULL);
-        if (err == PYR_OK && reader->run.data.count > 0) {
-            err = apply_batches(&replica->state, reader->run.data);
-        }
-        *offset = err == PYR_OK ? reader->run.offset_next : *offset;
-        log_reader_release(reader);
-    }
-    segment_log_view_release(segments, &view);
-    return err;
+    struct state_build *build = task->job.ctx;
+    return log_reader_read(&build->reader, &build->view, build->want, reterr);
 }
 
-/* Bring the state that the replica derives from its log, such as producer sequence numbers, up to
- * date by applying the batches that have not been applied yet. */
-static enum pyr_err apply_log(struct replica *replica)
+static void read_done(struct io_task *task)
+{
+    struct state_build *build = task->job.ctx;
+    struct replica *replica = build->replica;
+    if (build->view.segment) {
+        segment_log_view_release(replica->partition->segments, &build->view);
+    }
+    replica->reads--;
+    replica->state_retry_ns = 0;
+    if (replica->partition->replica) { /* Otherwise the replica is being opened. */
+        replica_schedule(replica);
+    }
+}
+
+static void read_start(struct replica *replica,
+                       enum pyr_err (*read)(struct io_task *task, struct pyr_error *reterr))
+{
+    struct state_build *build = replica->build;
+    build->task = (struct io_task){.job.ctx = build, .run = read, .done = read_done};
+    replica->reads++;
+    io_task_start(replica->partition->shard->loop, &build->task);
+}
+
+/* Apply the cached batches from @offset onward. At the first batch that is not cached, set the
+ * state aside and start reading the segment. */
+static enum pyr_err apply_log(struct replica *replica, int64_t offset)
 {
     struct partition *partition = replica->partition;
-    struct log_reader reader = {.buffer_bytes_min = STATE_READ_BYTES};
-    ASSERT(replica->state.is_known);
-
-    int64_t offset = replica->state.conditions.offset_end;
+    struct state_build *build = replica->build;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && offset < partition->offset_end) {
         struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
-        if (chunk) {
-            struct cache_cursor position = {0};
-            err = apply_batches(&replica->state,
-                                cache_chunk_slice(chunk, offset, INT64_MAX, &position));
-            offset = position.offset;
-            cache_chunk_release(chunk);
-            continue;
+        if (!chunk) {
+            break;
         }
-        err = apply_segment(replica, &reader, &offset);
+        struct cache_cursor position = {0};
+        err =
+            apply_batches(&replica->state, cache_chunk_slice(chunk, offset, INT64_MAX, &position));
+        offset = position.offset;
+        cache_chunk_release(chunk);
     }
-    log_reader_deinit(&reader);
-    if (err == PYR_ERR_CORRUPT && replica->damage < 0) {
-        replica->damage = offset; /* See repair.c. */
+    if (err != PYR_OK || offset >= partition->offset_end) {
+        return err;
     }
-    return err;
-}
-
-/* Build the replica's in-memory state from its snapshot and its log. If the snapshot is ahead of
- * the local log, replay the log from offset 0 instead. If that is impossible or hits a corrupt
- * batch, wait until replication extends the log to the snapshot, which can then be used. */
-static enum pyr_err load_state(struct replica *replica)
-{
-    ASSERT(!replica->state.is_known);
-    ASSERT(replica->snapshot_awaited.end == 0);
-
-    enum pyr_err err = snapshot_load(replica);
+    ASSERT(offset < partition->offset_written); /* PAR-9 */
+    err = segment_log_view(partition->segments, offset, &build->view, NULL);
     if (err == PYR_OK) {
-        err = apply_log(replica);
-        if (err == PYR_ERR_CORRUPT) {
-            size_t count = 0;
-            uint8_t *data = snapshot_read(replica->partition, &count);
-            partition_state_clear(&replica->state);
-            err = snapshot_await(replica, (struct bytes){data, count});
-            io_free(replica->partition->shard->io, data);
-        }
+        build->want = (struct segment_read){.offset = offset,
+                                            .offset_end = partition->offset_written,
+                                            .bytes_max = STATE_READ_BYTES};
+        build->state = replica->state;
+        replica->state =
+            (struct partition_state){.io = build->state.io, .membership = &replica->membership};
+        read_start(replica, segment_read);
     }
     return err;
 }
 
-void replica_state_build(struct replica *replica)
+/* Continue the build with the snapshot or the batches that have been read. If the snapshot is ahead
+ * of the local log, replay the log from offset 0 instead. If that is impossible or hits a corrupt
+ * batch, wait until replication extends the log to the snapshot, which can then be used. */
+static enum pyr_err build_continue(struct replica *replica)
+{
+    struct state_build *build = replica->build;
+    const struct bytes snapshot = {build->snapshot.data, build->snapshot.count};
+    const struct segment_run *run = &build->reader.run;
+    enum pyr_err err = build->task.err;
+
+    if (!build->state.is_known) {
+        err = snapshot_load(replica, snapshot);
+        return err == PYR_OK ? apply_log(replica, replica->state.conditions.offset_end) : err;
+    }
+    if (err == PYR_ERR_CORRUPT) {
+        replica->damage =
+            replica->damage < 0 ? build->want.offset : replica->damage; /* See repair.c. */
+        return snapshot_await(replica, snapshot);
+    }
+    replica->state = build->state;
+    build->state = (struct partition_state){0};
+    partition_state_commit(&replica->state, replica->partition->offset_committed);
+    if (err == PYR_OK && run->data.count > 0) {
+        err = apply_batches(&replica->state, run->data);
+    }
+    return err == PYR_OK ? apply_log(replica, run->offset_next) : err;
+}
+
+void replica_state_cancel_build(struct replica *replica)
+{
+    struct state_build *build = replica->build;
+    if (build) {
+        io_task_wait(&build->task);
+        partition_state_clear(&build->state);
+        log_reader_deinit(&build->reader);
+        io_free(replica->state.io, build->snapshot.data);
+        io_free(replica->state.io, build);
+        replica->build = NULL;
+    }
+}
+
+/* Start a build, unless one is in progress and still matches the log. */
+static enum pyr_err build_start(struct replica *replica)
+{
+    struct state_build *build = replica->build;
+    if (build) {
+        bool is_overtaken =
+            build->state.is_known && build->want.offset < replica_replay_start(replica);
+        if (build->task.is_running || (!build->is_stale && !is_overtaken)) {
+            return PYR_OK;
+        }
+        replica_state_cancel_build(replica);
+    }
+    replica->snapshot_awaited = (struct quorum_position){0};
+    replica->counts.state_builds++;
+    file_write_free(&replica->write);
+    build = io_alloc(replica->state.io, sizeof *build, _Alignof(struct state_build));
+    if (!build) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    build->replica = replica;
+    build->reader.buffer_bytes_min = STATE_READ_BYTES;
+    replica->build = build;
+    if (!replica->partition->is_inline) {
+        read_start(replica, snapshot_read);
+    }
+    return PYR_OK;
+}
+
+bool replica_state_build(struct replica *replica)
 {
     struct partition *partition = replica->partition;
     ASSERT(!replica->state.is_known);
     ASSERT(!replica_has_deferred(replica));
 
-    replica->snapshot_awaited = (struct quorum_position){0};
-    replica->counts.state_builds++;
-    replica->state_failure = load_state(replica);
+    enum pyr_err err = build_start(replica);
+    while (err == PYR_OK && !replica->state.is_known) {
+        if (replica->build->task.is_running) {
+            replica->state_retry_ns = UINT64_MAX; /* Until read_done(). */
+            return false;
+        }
+        err = build_continue(replica);
+    }
+    replica_state_cancel_build(replica);
+    replica->state_failure = err;
     if (replica->snapshot_awaited.end > 0) {
-        return;
+        return true;
     }
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
         replica->state_failures += replica->state_failures < STATE_RETRY_DOUBLINGS;
         replica->state_retry_ns = io_now_mono_ns(partition->shard->io) + wait_ns;
         partition_state_clear(&replica->state);
-        return;
+        return true;
     }
     replica->state_failures = 0;
     ASSERT(replica->state.conditions.offset_end == partition->offset_end); /* FOL-1 */
     int64_t stamp_ms = replica->state.producers.clock.stamp_ms;
     clock_rewind(partition, stamp_ms > 0 ? stamp_ms : 0);
+    return true;
 }
 
 void replica_snapshot_await(struct replica *replica, struct quorum_position cursor)
@@ -292,6 +362,9 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position curs
     replica->snapshot_offset = cursor.end;
     replica->snapshot_awaited = cursor;
     replica->state_failure = PYR_ERR_BUSY;
+    if (replica->build) {
+        replica->build->is_stale = true;
+    }
 }
 
 /* A snapshot that is ahead of the log's end cannot be loaded until the log reaches its offset.
@@ -304,6 +377,30 @@ static bool has_reached_snapshot(const struct replica *replica)
 }
 
 /* -- Saving -- */
+
+static void write_done(struct io_task *task)
+{
+    struct replica *replica = task->job.ctx;
+    if (replica->is_config_unknown) { /* Build the state from the new snapshot. */
+        replica->state_retry_ns = replica->write->retry_ns;
+    }
+    replica_schedule(replica);
+}
+
+enum pyr_err replica_snapshot_write(struct replica *replica,
+                                    struct bytes snapshot,
+                                    struct pyr_error *reterr)
+{
+    struct shard *shard = replica->partition->shard;
+    char dir[PATH_BYTES_MAX];
+    dir_path(shard->dir, replica->partition->name, dir);
+    const struct file_write_options options = {.loop = shard->loop,
+                                               .dir = dir,
+                                               .name = SNAPSHOT_FILE_NAME,
+                                               .done = write_done,
+                                               .ctx = replica};
+    return file_write_poll(&replica->write, &options, snapshot, reterr);
+}
 
 static void save_run(struct io_job *job)
 {
@@ -411,7 +508,7 @@ void replica_state_step(struct replica *replica)
     bool is_due = !replica->state.is_known && !replica_has_deferred(replica) &&
                   has_reached_snapshot(replica) && io_now_mono_ns(io) >= replica->state_retry_ns;
     if (is_due) {
-        replica_state_build(replica);
+        (void)replica_state_build(replica);
     }
     if (save_is_due(replica, save_bytes(replica))) {
         save_start(replica);

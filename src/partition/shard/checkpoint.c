@@ -344,27 +344,11 @@ static void retention_checkpoint_done(struct shard *shard)
             segment_log_set_start(at->segments, at->start_durable);
             at->has_removal = true;
         }
-    }
-}
-
-/* Remove the deleted.state marker file of each log whose deletion failed or was undone. This is
- * safe now that the new checkpoint lists those logs. */
-static void delete_checkpoint_done(struct shard *shard)
-{
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
-
-    for (struct partition *at = shard->partitions; at; at = at->next) {
-        char dir[PATH_BYTES_MAX];
-        char path[PATH_BYTES_MAX];
-        if (!at->has_state_file) {
-            continue;
+        if (at->has_state_file) { /* The checkpoint replaces the log's deleted.state file. */
+            segment_removal_add_deleted_state(at->segments);
+            at->has_state_file = false;
+            at->has_removal = true;
         }
-        dir_path(shard->dir, at->name, dir);
-        if (segment_path_join(path, dir, SEGMENT_DELETED_FILE_NAME)) {
-            /* Failure is harmless: a leftover deleted.state is ignored. */
-            (void)!io_remove(shard->io, path);
-        }
-        at->has_state_file = false;
     }
 }
 
@@ -405,7 +389,6 @@ void shard_checkpoint_step(struct shard *shard)
         shard->checkpoint_state = SHARD_CHECKPOINT_IDLE;
         shard->checkpoints++;
         retention_checkpoint_done(shard);
-        delete_checkpoint_done(shard);
         shard->has_removals = true;
         shard->progress++;
     }

@@ -642,6 +642,7 @@ static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
     while (partition) {
         bool is_due = flush_is_due(shard, partition, now_ns);
         if (is_due && !partition->works[WORK_APPEND] &&
+            !segment_log_is_installing(partition->segments) &&
             partition->offset_written < write_end(partition)) {
             return partition;
         }

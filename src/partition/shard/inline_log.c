@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "partition/shard/inline_log.h"
 
-#include <errno.h>
-
 #include "base/endian.h"
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
@@ -14,14 +12,10 @@ bool inline_is_allowed(const struct shard *shard,
                        const char *name,
                        const struct partition_options *options)
 {
-    char path[PATH_BYTES_MAX];
-    struct io_stat stat;
     uint32_t from = shard->options.inline_from;
-    dir_path(shard->dir, name, path);
     return options->is_replicated && from > 0 && shard->partition_count + 1 >= from &&
            shard->inline_count < shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES &&
-           sizeof(uint32_t) + strlen(name) <= WAL_STATE_PAYLOAD_BYTES_MAX &&
-           io_stat(shard->io, path, &stat) == ENOENT;
+           sizeof(uint32_t) + strlen(name) <= WAL_STATE_PAYLOAD_BYTES_MAX;
 }
 
 bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_state)
@@ -133,7 +127,7 @@ static void create_apply(struct shard *shard, struct work *work)
 
 void inline_request_dir(struct partition *partition)
 {
-    if (!partition->is_inline || partition->wants_dir) {
+    if (!partition->is_inline || partition->wants_dir || partition->is_deleting) {
         return;
     }
     partition->wants_dir = true;

@@ -25,7 +25,8 @@
 
 struct wal_entry;
 
-/** Return whether the new log @name with @options should start inline. */
+/** Return whether the new log @name with @options should start inline, provided that no
+ * directory has its name. */
 bool inline_is_allowed(const struct shard *shard,
                        const char *name,
                        const struct partition_options *options);

@@ -118,6 +118,7 @@ struct shard {
     struct partition *by_id[SHARD_LOG_BUCKETS]; /* See shard.c. */
     struct partition *by_name[SHARD_LOG_BUCKETS];
     uint32_t partition_count;
+    uint32_t creating_count; /* New logs whose directories are being created. */
 
     /* The pending queue: a ring of WAL entries that are not durable yet (SHD-2). */
     struct partition_pending *pending;
@@ -177,6 +178,7 @@ struct shard {
     uint32_t deleted_count;
     struct io_timer deleted_timer;
     struct partition *deleted_held; /* Deleted logs that still have an open handle. */
+    struct log_move *moves; /* Deletions and restores in progress; see partition/delete.c. */
 
     uint64_t retention_due_ns;      /* Earliest time of the next retention and compaction check. */
     bool has_removals;              /* Some log has segments to remove. */
