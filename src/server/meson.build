@@ -24,6 +24,7 @@ server_lib = static_library('server', files(
   'signals.c',
   'tls_relay.c',
   'tracer.c',
+  'turn_monitor.c',
   'profiler.c',
   'shard_thread.c'),
   include_directories: includes, implicit_include_directories: false,

@@ -209,7 +209,8 @@ uint32_t host_segments_open_max(const struct host *host, uint64_t connections, u
 {
     uint64_t taken = connections + SERVER_FILES_RESERVED + (uint64_t)shards * SHARD_FILES_RESERVED;
     uint64_t files = host->files_max > taken ? (host->files_max - taken) / 2 : 0;
-    uint64_t segments = files / shards / 2; /* An open segment takes two descriptors. */
+    /* An open segment takes two descriptors. A third, for direct I/O, comes from the other half. */
+    uint64_t segments = files / shards / 2;
     segments = segments < SHARD_PARTITIONS_MAX ? segments : SHARD_PARTITIONS_MAX;
     return segments > SHARD_SEGMENT_HANDLES_MAX ? (uint32_t)segments : SHARD_SEGMENT_HANDLES_MAX;
 }

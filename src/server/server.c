@@ -585,6 +585,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .after_iteration = on_loop_iteration,
         .receive_begin = worker_receive_begin,
         .receive = worker_receive,
+        .logger = server->options.logger,
         .failed = worker_failed};
     enum pyr_err err = PYR_OK;
     server->progress = PROGRESS_WORKERS;

@@ -130,8 +130,7 @@ static void fail(struct worker *worker, const struct pyr_error *error)
     }
 }
 
-/* Wait for work, then read the sockets. */
-static void wait_and_receive(struct worker *worker)
+static void wait_for_work(struct worker *worker)
 {
     struct processor *processor = worker->options.processor;
     /* While the WAL cannot start another write, waking up for each request gains nothing. Let
@@ -145,27 +144,36 @@ static void wait_and_receive(struct worker *worker)
     deadline_ns = broker_ns < deadline_ns ? broker_ns : deadline_ns;
     watch_sockets(worker, is_watched);
     io_loop_wait(worker->loop, clients_ns < deadline_ns ? clients_ns : deadline_ns);
-    uint64_t request_count = processor_request_count(processor);
-    bool has_peer_data = processor_receive(processor, io_now_mono_ns(worker->options.io));
-    if (has_peer_data) {
-        worker->options.receive(worker->options.ctx);
-    }
-    worker->has_read = has_peer_data || processor_request_count(processor) > request_count;
 }
 
 static void run_shard(struct worker *worker)
 {
-    wait_and_receive(worker);
+    struct processor *processor = worker->options.processor;
+    uint64_t request_count = processor_request_count(processor);
+    bool has_peer_data = processor_receive(processor, io_now_mono_ns(worker->options.io));
+    io_turn_end_phase("handling client requests");
+    if (has_peer_data) {
+        worker->options.receive(worker->options.ctx);
+        io_turn_end_phase("reading from other nodes");
+    }
+    worker->has_read = has_peer_data || processor_request_count(processor) > request_count;
     (void)io_loop_dispatch(worker->loop);
     broker_step(worker->broker);
     worker->options.after_iteration(worker->options.ctx, worker->options.broker.shard.index);
-    processor_flush(worker->options.processor);
+    processor_flush(processor);
+    io_turn_end_phase("writing to sockets");
 }
 
 static void run_iteration(struct worker *worker)
 {
     struct io *io = worker->options.io;
     struct pyr_error error;
+    struct io_turn turn;
+    wait_for_work(worker);
+    if (broker_is_serving(worker->broker)) {
+        io_turn_begin(&turn, worker->loop);
+        turn_monitor_begin(&worker->turns, &turn);
+    }
     run_shard(worker);
     if (broker_health(worker->broker, &error) != PYR_OK) {
         fail(worker, &error);
@@ -175,6 +183,10 @@ static void run_iteration(struct worker *worker)
     memory_release_step(&worker->release, io, broker_storage_shard(worker->broker),
                         worker->options.processor, now_ns);
     publish_stats(worker, now_ns);
+    io_turn_end_phase("collecting statistics and releasing memory");
+    if (io_turn_swap(NULL)) {
+        turn_monitor_end(&worker->turns, &turn);
+    }
 }
 
 static void run_until(struct worker *worker, enum worker_state wanted)
@@ -214,6 +226,9 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
     }
     struct stats_counters *numbers = stats_counters(options->slot);
     numbers->cache_bytes_max = options->broker.shard.cache_bytes_max;
+    worker->turns = (struct turn_monitor){.logger = options->logger,
+                                          .counters = numbers,
+                                          .shard = options->broker.shard.index};
     options->broker.counters = numbers;
     options->broker.shard.append_ns = &numbers->wal.append_ns;
     options->broker.shard.flush_ns = &numbers->wal.flush_ns;
@@ -247,11 +262,13 @@ static void drain(struct worker *worker)
     watch_sockets(worker, false);
     broker_halt(worker->broker);
     while (!processor_is_empty(processor) || !broker_is_drained(worker->broker)) {
+        wait_for_work(worker);
         run_shard(worker);
     }
     set_state(worker, WORKER_DRAINED);
     /* Shard 0 may have accepted one more connection before it stopped. */
     while (atomic_load(&worker->wanted) < WORKER_HALTED || !processor_is_empty(processor)) {
+        wait_for_work(worker);
         run_shard(worker);
     }
 }

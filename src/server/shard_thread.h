@@ -34,6 +34,7 @@
 #include "node/broker_shard.h"
 #include "server/memory_release.h"
 #include "server/socket_server.h"
+#include "server/turn_monitor.h"
 #include "stats/snapshot.h"
 #include "transport/transport.h"
 
@@ -51,6 +52,7 @@ struct worker_options {
     struct io *io;
     struct broker_options broker;
     struct stats_slot *slot;
+    struct logger *logger;
     struct processor *processor;
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
@@ -81,6 +83,7 @@ struct worker {
     struct io_mailbox shard_msgs;
     struct broker_shard *broker;
     struct memory_release release;
+    struct turn_monitor turns;
     uint64_t received;
     bool has_read;    /* The last iteration read a request or a peer's socket. */
     bool is_draining; /* The replicas are closed. */

@@ -110,6 +110,8 @@ struct stats_counters {
     struct stats_wal wal;
     uint64_t time_ns; /* When the counters were published; 0 if never. */
     uint64_t cpu_ns;
+    uint64_t turn_max_ns;
+    uint64_t blocking_calls;
     uint64_t requests_running;
     uint64_t request_problems;
     uint64_t background_problems;

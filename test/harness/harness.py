@@ -185,6 +185,11 @@ class Node:
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
         return "\n".join(f"    node {self.number}: {line}" for line in lines[-LOG_TAIL_LINES:])
 
+    def blocking_calls(self):
+        """Return the log lines that report a blocking file call on a shard's thread."""
+        lines = self.log.read_text(errors="replace").splitlines() if self.log.is_file() else []
+        return [line for line in lines if "shard_blocked" in line]
+
     def launch(self):
         words = [program(), "serve", "--config", self.config]
         if shutil.which("setpriv"):
@@ -302,7 +307,7 @@ class Cluster:
         self.close()
 
     def close(self):
-        """Kill all processes and remove all temporary files."""
+        """Kill all processes and remove all temporary files. Raises ClusterError if a shard made a blocking call."""
         for node in self.nodes.values():
             node.kill()
             for port in (node.peer, node.client, node.http, node.kafka):
@@ -311,7 +316,10 @@ class Cluster:
             self.network.close()
         for disk in self.disks.values():
             disk.close()
+        blocking_calls = [line for node in self.nodes.values() for line in node.blocking_calls()]
         self.closing.close()
+        if blocking_calls:
+            raise ClusterError("\n".join(blocking_calls))
 
     def launch(self, *numbers):
         for number in numbers or self.nodes:

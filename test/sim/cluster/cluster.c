@@ -604,6 +604,13 @@ static void node_end(struct cluster_sim_node *node)
     }
 }
 
+void cluster_sim_begin_turn(struct cluster_sim_broker *broker)
+{
+    if (broker_is_serving(broker->broker)) {
+        io_turn_begin(&broker->turn, broker->loop);
+    }
+}
+
 void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work)
 {
     struct cluster_sim *cluster = broker->node->cluster;
@@ -613,6 +620,7 @@ void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work)
     }
     broker_step(broker->broker);
     connections_read(broker);
+    sim_turn_end();
 }
 
 /* Run one event loop iteration on the next shard of @node. */
@@ -624,6 +632,7 @@ static void node_step(struct cluster_sim_node *node)
     /* The shards of a node share one queue of disk events, so the scheduler may have picked this
      * shard for another shard's event. */
     bool has_work = broker->notes || broker_deadline_ns(broker->broker) <= node->cluster->now_ns;
+    cluster_sim_begin_turn(broker);
     has_work |= io_loop_dispatch(broker->loop) > 0;
     notes_deliver(broker);
     cluster_sim_step_broker(broker, has_work);

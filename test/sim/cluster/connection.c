@@ -191,6 +191,7 @@ void connection_deliver(struct cluster_sim_frame *frame)
         frame->next = NULL;
         *(connection->unread ? &connection->unread_last->next : &connection->unread) = frame;
         connection->unread_last = frame;
+        cluster_sim_begin_turn(connection->broker);
         connection_read(connection);
         cluster_sim_step_broker(connection->broker, true);
         return;

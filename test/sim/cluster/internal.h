@@ -6,6 +6,7 @@
 #ifndef SIM_CLUSTER_INTERNAL_H
 #define SIM_CLUSTER_INTERNAL_H
 
+#include "io/turn.h"
 #include "node/disk_space.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/service/table_memory.h"
@@ -31,6 +32,7 @@ struct cluster_sim_node;
 
 /* One shard of a node, with its mailbox. */
 struct cluster_sim_broker {
+    struct io_turn turn;
     struct cluster_sim_node *node;
     uint32_t index;
     struct io_loop *loop;
@@ -126,6 +128,9 @@ bool cluster_sim_step(struct cluster_sim *cluster, uint64_t end_ns);
 /** Run a step of @broker, and let it read what that makes possible. The step counts as a wake-up
  * only if @has_work. */
 void cluster_sim_step_broker(struct cluster_sim_broker *broker, bool has_work);
+
+/** Forbid blocking calls until the end of cluster_sim_step_broker(), if @broker is serving. */
+void cluster_sim_begin_turn(struct cluster_sim_broker *broker);
 
 /** Log a message of the shard @ctx. */
 void cluster_sim_log(void *ctx, const char *event, const char *text);

@@ -267,6 +267,7 @@ static void deliver_to_shard(struct cluster_sim_node *node,
         links_frame_free(frame);
         return;
     }
+    cluster_sim_begin_turn(&node->brokers[index]);
     broker_on_peer_frame(node->brokers[index].broker, &taken);
     cluster_sim_step_broker(&node->brokers[index], true);
 }

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "io/turn.h"
 #include "sim/replica/internal.h"
 
 enum { PACKET_LOSS_PER_THOUSAND = 333, SLOW_PARTS = 4 };
@@ -259,7 +260,10 @@ static void deliver(struct world *world, struct world_node *node, const struct w
     history_msg(world, msg, "arrives");
     if (msg->kind == MSG_MESSAGE) {
         struct pyr_error error = {0};
+        struct io_turn turn;
+        io_turn_begin(&turn, node->loop);
         enum pyr_err err = replica_receive(node->replicas[msg->log].replica, &msg->inner, &error);
+        sim_turn_end();
         if (err == PYR_OK) {
             rollback_on_receive(world, msg);
         } else if (err == PYR_ERR_BUSY) {

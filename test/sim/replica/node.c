@@ -15,6 +15,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "io/turn.h"
 #include "partition/shard/internal.h"
 #include "sim/replica/internal.h"
 
@@ -400,9 +401,12 @@ void node_tick(struct world *world, struct world_node *node)
     uint64_t promises = world->result->counts[WORLD_COUNT_promises];
     uint64_t truncations = world->result->counts[WORLD_COUNT_truncations];
     uint64_t openings = world->result->counts[WORLD_COUNT_epoch_starts];
+    struct io_turn turn;
+    io_turn_begin(&turn, node->loop);
     (void)io_loop_dispatch(node->loop);
     shard_step(node->shard);
     shard_replicas_step(node->shard);
+    sim_turn_end();
     if (node->heartbeat_ns <= sim_now_ns(node->sim)) {
         heartbeats_send(world, node);
     }

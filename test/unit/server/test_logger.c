@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests server/logger.c: output formats, rate limiting, and that logging never blocks.
+ * Tests server/logger.c: output formats, rate limiting, and that logging never blocks. Also covers
+ * server/turn_monitor.c.
  */
 #include <fcntl.h>
 #include <pthread.h>
@@ -8,8 +9,10 @@
 #include <unistd.h>
 
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "lib/case.h"
 #include "server/logger.h"
+#include "server/turn_monitor.h"
 
 enum { TEXT_BYTES = 4 * 1024 * 1024, PIPE_READ = 0, PIPE_WRITE = 1 };
 
@@ -65,6 +68,37 @@ static size_t count_of(const char *text, const char *needle)
         count++;
     }
     return count;
+}
+
+TEST(turn_monitor, reports_long_turns_and_forgets_them)
+{
+    static struct stats_counters counters;
+    struct logger_case c;
+    begin(&c, LOGGER_TEXT, LOGGER_INFO);
+    struct turn_monitor monitor = {.logger = c.logger, .counters = &counters, .shard = 2};
+
+    for (uint64_t second = 1; second < 140; second++) {
+        bool is_long = second <= 15;
+        const struct io_turn turn = {.start_ns = second * NS_PER_S,
+                                     .end_ns = second * NS_PER_S +
+                                               (uint64_t)(is_long ? 900 : 1) * NS_PER_MS,
+                                     .longest_phase = "running replicas",
+                                     .blocking_count = second <= 2,
+                                     .blocking_call = "io_remove(a)"};
+        turn_monitor_begin(&monitor, &turn);
+        turn_monitor_end(&monitor, &turn);
+        CHECK(second > 75 || counters.turn_max_ns == 900 * NS_PER_MS);
+    }
+
+    const char *text = finish(&c);
+    CHECK_INT(counters.turn_max_ns, NS_PER_MS);
+    CHECK_INT(counters.blocking_calls, 2);
+    CHECK_INT(count_of(text, "shard_stalled shard=2 duration_ms=900"), 2);
+    CHECK_INT(count_of(text, "running replicas"), 2);
+    CHECK_INT(count_of(text, "the thread was not running"), 1);
+    CHECK_INT(count_of(text, "shard_blocked"), 1);
+    CHECK_INT(count_of(text, "io_remove(a)"), 2);
+    end(&c);
 }
 
 TEST(logger, writes_text_lines)
