@@ -25,7 +25,7 @@ const CHARTS = [
   ["WAL fsync latency", nanoseconds, max, percentiles("fsync")],
   ["Replication lag", nanoseconds, max, { "Slowest follower": "replication_lag_ns" }],
   ["Requests", perSecond(count), sum,
-    { Produce: "writes_per_s", Fetch: "reads_per_s", Failed: "write_errors_per_s" }],
+    { Produce: "writes_per_s", Fetch: "reads_per_s", "Failed produce": "write_errors_per_s" }],
   ["CPU", percent, sumByProcess, { "Share of one core": "cpu_cores" }],
   ["Memory", bytes, sumByProcess, { Resident: "memory_bytes" }],
 ];

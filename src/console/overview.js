@@ -20,6 +20,9 @@ export function overview(page) {
   function showStats() {
     const down = cluster.nodes.filter((node) => !node.is_up).length;
     const [text, tone] = healthOf(cluster);
+    // Only the leaders of __offsets measure lag, against what the other leaders report.
+    const lacksLeader = report?.findings.some(({ kind }) => kind === "no_leader");
+    const lag = lacksLeader ? null : charts.latest("group_lag_records");
     patch(state, h("small", `Cluster ${cluster.cluster.slice(0, 8)} · last 15 minutes\u2003`),
       link(badge(...verdictOf(report)), "health"));
     patch(stats,
@@ -30,7 +33,7 @@ export function overview(page) {
         tone === "good" ? "" : tone),
       stat("Produced", perSecond(count)(charts.latest("written_records_per_s")), "Records"),
       stat("Produce p99", nanoseconds(charts.latest("write_p99_ns", max)), "On the slowest node"),
-      stat("Consumer lag", count(charts.latest("group_lag_records")), "Records, all groups"),
+      stat("Consumer lag", count(lag), "Records, all groups"),
       stat("Stored", bytes(cluster.bytes), `${count(cluster.records)} records`));
   }
 

@@ -135,7 +135,8 @@ static bool lacks_other_leader(struct broker_shard *broker, const struct op *op)
 void health_on_op(struct broker_shard *broker, const struct op *op)
 {
     bool is_stall = false;
-    bool is_refusal = false;
+    bool is_refusal = op->status == STATUS_TABLE_FULL || op->status == STATUS_OFFSETS_FULL ||
+                      op->status == STATUS_NOT_ENOUGH_REPLICAS;
 
     switch ((int)status_error(op->status)) {
     case PYR_OK:
@@ -148,7 +149,6 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
         is_stall = lacks_other_leader(broker, op);
         break;
     case PYR_ERR_BUSY:
-        is_refusal = op->status == STATUS_OFFSETS_FULL || op->status == STATUS_NOT_ENOUGH_REPLICAS;
         is_stall = true;
         break;
     case PYR_ERR_CORRUPT:
@@ -159,7 +159,6 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
         is_refusal = op->status != STATUS_CORRUPT_BATCH;
         break;
     default: /* The other codes say what is wrong with the request. */
-        is_refusal = op->status == STATUS_TABLE_FULL;
         break;
     }
     if (is_refusal || (is_stall && !is_delay_expected(broker, op))) {
