@@ -26,6 +26,7 @@ static const struct {
     const char *kind;
     bool is_warning; /* If false, the finding may pass. */
 } mild_kinds[] = {
+    {"disk_low", true},
     {"cache_full", true},
     {"disk_slow", true},
     {"link_slow", true},

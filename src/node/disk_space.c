@@ -89,7 +89,8 @@ static int64_t ballast_wanted(const struct disk_space *space)
         wanted *= 2;
     }
     wanted = smaller(wanted, space->reserve_bytes / 2);
-    return wanted > bytes && !is_below(space, 2 * space->reserve_bytes) ? wanted : bytes;
+    bool has_space = !is_below(space, 2 * space->reserve_bytes + wanted - bytes);
+    return wanted > bytes && has_space ? wanted : bytes;
 }
 
 static void measure(const struct broker_node *node)
@@ -323,22 +324,30 @@ static bool has_records(struct bytes batches)
     return batches.count > 0;
 }
 
-bool disk_space_rejects(const struct hosted_partition *hosted, const struct wire_message *message)
+bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message)
 {
     const struct disk_space *space = hosted->broker->node->disk;
-    if (hosted->is_internal || message->payload.count == 0 ||
-        !is_below(space, space->reserve_bytes / 2)) {
+    if (hosted->is_internal || !is_below(space, space->reserve_bytes / 2)) {
         return false;
     }
     if (message->kind != WIRE_APPEND) {
         return message->kind == WIRE_REPAIR_RESPONSE && message->as.repair.is_copy;
     }
+    const struct wire_append *append = &message->as.append;
+    int64_t end = hosted->partition->offset_end;
+    if (message->payload.count == 0) {
+        /* An answer to this probe would only make the leader resend the rejected records. */
+        return hosted->rejected_end > end && append->before.end <= end && append->committed > end;
+    }
     /* Accept uncommitted records that cannot commit without this replica, because elections and
      * trims would be stuck behind them. The leader accepts no further ones. */
-    const struct wire_append *append = &message->as.append;
     if (append->offset_end > append->committed &&
         __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
         return false;
     }
-    return has_records(message->payload);
+    if (!has_records(message->payload)) {
+        return false;
+    }
+    hosted->rejected_end = append->offset_end;
+    return true;
 }

@@ -99,6 +99,6 @@ MUST_CHECK enum pyr_err disk_space_check_produce(const struct hosted_partition *
                                                  struct pyr_error *reterr);
 
 /** Return whether @hosted must drop the untrusted replication @message to protect the reserve. */
-bool disk_space_rejects(const struct hosted_partition *hosted, const struct wire_message *message);
+bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message);
 
 #endif /* NODE_DISK_SPACE_H */

@@ -197,6 +197,7 @@ struct hosted_partition {
     struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
     struct deferred_msg *deferred_last;
     uint32_t deferred_count;
+    int64_t rejected_end; /* The end of the last append that was dropped for lack of disk space. */
     struct op_queue awaiting_space;  /* Produces waiting for cache space. */
     struct op_queue awaiting_commit; /* Produces appended and waiting for commit. */
     uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
@@ -234,6 +235,7 @@ struct hosted_partition {
     /* During a reassignment, when to retry transferring leadership to a member of the new replica
      * set. */
     uint64_t leave_ns;
+    uint64_t full_disk_ns;    /* When to transfer the leadership because of a full disk, or 0. */
     struct node_id preferred; /* Preferred leader. */
     enum consensus_role role; /* Last observed role. */
     int32_t led_epoch;        /* Epoch in which this node last led. */

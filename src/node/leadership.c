@@ -20,6 +20,9 @@ enum { ROWS_MAX = 256 };
 #define TRANSFER_PAUSE_NS UINT64_C(200000000)
 #define LEADERSHIP_MIN_NS UINT64_C(30000000000)
 
+/* Disks of equal size fill up and recover almost together, and then a transfer is of no use. */
+#define FULL_DISK_WAIT_NS UINT64_C(2000000000)
+
 static bool is_leader(const struct hosted_partition *hosted)
 {
     int32_t epoch = 0;
@@ -216,6 +219,13 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
     const struct consensus *consensus = replica_consensus(hosted->replica);
     uint32_t voters = is_leader(hosted) ? disk_space_voters(hosted) : 0;
     if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
+        hosted->full_disk_ns = 0;
+        return false;
+    }
+    if (hosted->full_disk_ns == 0) {
+        hosted->full_disk_ns = hosted->broker->now_ns + FULL_DISK_WAIT_NS;
+    }
+    if (hosted->broker->now_ns < hosted->full_disk_ns) {
         return false;
     }
     uint32_t count = (uint32_t)consensus->set.member_count;
@@ -230,13 +240,16 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
     return false;
 }
 
-/* Wait one check before transferring, because disks of equal size fill up almost together. */
 static void check_full_disk(struct broker_shard *broker)
 {
     bool is_full = disk_space_state(broker, broker->node->self.node) == DISK_FULL;
-    struct hosted_partition *one = is_full && broker->was_disk_full ? broker->all : NULL;
+    struct hosted_partition *one = is_full || broker->was_disk_full ? broker->all : NULL;
     for (size_t count = 0; one && count < ROWS_MAX; one = one->all_next) {
-        count += transfer_from_full_disk(one);
+        if (is_full) {
+            count += transfer_from_full_disk(one);
+        } else {
+            one->full_disk_ns = 0;
+        }
     }
     broker->was_disk_full = is_full;
 }

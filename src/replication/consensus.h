@@ -194,7 +194,7 @@ struct consensus_event {
      * roles, it is not 0 on a shard with so many logs that timeouts are handled late, which the
      * rollback check allows for. */
     uint64_t grace_ns;
-    /* For CONSENSUS_EVENT_TRANSFER_LEADERSHIP: the reason is that the local disk is full. */
+    /* For CONSENSUS_EVENT_TRANSFER_LEADERSHIP: the reason is a full disk. */
     bool is_disk_full;
     bool
         postpones_election; /* For CONSENSUS_EVENT_TIME: restart the timer instead of campaigning. */

@@ -4,6 +4,7 @@ import json
 import subprocess
 import threading
 import unittest
+import urllib.request
 
 import harness
 import preload
@@ -23,12 +24,13 @@ class DiskErrors(unittest.TestCase):
     def test_full_disk(self):
         """disk errors: a full disk gives a one-line error, reads still work, and appends resume when space is freed"""
         try:
-            cluster = harness.Cluster(1, {}, {1: 48 << 20})
+            cluster = harness.Cluster(1, {}, {1: 32 << 20})
         except (OSError, subprocess.CalledProcessError):
             self.skipTest("a disk of its own needs root and a loop device")
         self.start(cluster)
-        lines = ("x" * 999 + "\n") * 48000
+        lines = ("x" * 999 + "\n") * 4000
         self.assertEqual(cluster.type("topic", "create", "bulk").stderr, "")
+        self.assertEqual(cluster.type("kv", "create", "users").stderr, "")
         harness.wait_for("a refusal", lambda: "is full" in cluster.type("produce", "--timeout=1s", "bulk", lines=lines).stderr)
         self.assertRegex(cluster.nodes[1].log.read_text(), r"warn.*disk_(low|full)")
         self.assertEqual(cluster.type("topic", "delete", "bulk").stderr, "")
@@ -36,6 +38,11 @@ class DiskErrors(unittest.TestCase):
         self.assertEqual(cluster.type("produce", "orders", lines="second\n").stderr, "")
         cluster.disks[1].fill()
         harness.wait_for("a finding", lambda: "has been full" in cluster.type("why").stdout)
+        with self.assertRaises(urllib.error.HTTPError) as refusal:
+            urllib.request.urlopen(urllib.request.Request(f"http://{cluster.nodes[1].http}/api/v1/topics/orders/records",
+                                                          b'{"records": [{"value": "x"}]}', {"Content-Type": "application/json"}))
+        self.assertEqual(refusal.exception.code, 507)
+        self.assertIn("is full", cluster.type("kv", "put", "--timeout=1s", "users", "key", "value").stderr)
 
         done = cluster.type("produce", "--timeout=2s", "--receipts", "--json", "orders", lines=("x" * 999 + "\n") * 12000)
 

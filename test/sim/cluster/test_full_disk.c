@@ -214,7 +214,7 @@ TEST(full_disk, one_full_node_stops_leading_and_copying)
     uint64_t sent = cluster_sim_costs(fixture.cluster).message_bytes;
     run(&fixture, 20);
     sent = cluster_sim_costs(fixture.cluster).message_bytes - sent;
-    CHECK(sent < 100 * MIB);
+    CHECK(sent < MIB);
     CHECK(free_bytes(&fixture, full) > 512 * KIB);
 
     /* The trim's control batch follows records for which the full node has no space. */
