@@ -115,42 +115,70 @@ static bool is_better(const struct move *move, const struct move *best)
     return move->topic != best->topic ? move->topic > best->topic : move->total > best->total;
 }
 
-/* Make the best move of @row that improves its topic or, if @for_totals, the totals. The margins
- * keep partitions of similar sizes from moving back and forth. Return whether there was a move. */
-static bool improve_row(struct planner *planner, struct plan_row *row, bool for_totals)
+/* Update @best with the moves of replica @place of @row that improve its topic or, if @for_totals,
+ * the totals. The margins keep partitions of similar sizes from moving back and forth. */
+static void consider_moves(const struct planner *planner,
+                           const struct plan_row *row,
+                           uint32_t place,
+                           bool for_totals,
+                           struct move *best)
 {
     const int64_t weight = weight_of(planner, row);
     const bool large = is_large(planner, row);
+    const struct node_load *from = &planner->loads[slot_of(row->nodes[place])];
+    for (uint32_t index = 0; index < planner->view->response->node_count; index++) {
+        const struct node_id node = planner->view->nodes[index].row->node;
+        const struct node_load *to = &planner->loads[slot_of(node)];
+        bool has_replica = index_of(row, node) < row->count;
+        if (!from->is_eligible || !to->is_eligible || has_replica != planner->is_leaders) {
+            continue;
+        }
+        struct move move = {.topic = from->topic - to->topic - weight,
+                            .total = from->totals[large] - to->totals[large] - weight,
+                            .place = place,
+                            .to = node};
+        if (!has_replica) {
+            move.racks = in_rack(planner, row, row->nodes[place], place) -
+                         in_rack(planner, row, node, place);
+        }
+        bool helps_totals = for_totals && move.total > weight / 2 && move.topic >= -weight / 4;
+        if ((move.racks > 0 || move.topic > weight / 2 || helps_totals) && is_better(&move, best)) {
+            *best = move;
+        }
+    }
+}
+
+/* Make the best move of @row. Return whether there was one. */
+static bool improve_row(struct planner *planner, struct plan_row *row, bool for_totals)
+{
     struct move best = {.topic = INT64_MIN};
 
     for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
-        const struct node_load *from = &planner->loads[slot_of(row->nodes[place])];
-        for (uint32_t index = 0; index < planner->view->response->node_count; index++) {
-            const struct node_id node = planner->view->nodes[index].row->node;
-            const struct node_load *to = &planner->loads[slot_of(node)];
-            bool has_replica = index_of(row, node) < row->count;
-            if (!from->is_eligible || !to->is_eligible || has_replica != planner->is_leaders) {
-                continue;
-            }
-            struct move move = {.topic = from->topic - to->topic - weight,
-                                .total = from->totals[large] - to->totals[large] - weight,
-                                .place = place,
-                                .to = node};
-            if (!has_replica) {
-                move.racks = in_rack(planner, row, row->nodes[place], place) -
-                             in_rack(planner, row, node, place);
-            }
-            bool helps_totals = for_totals && move.total > weight / 2 && move.topic >= -weight / 4;
-            if ((move.racks > 0 || move.topic > weight / 2 || helps_totals) &&
-                is_better(&move, &best)) {
-                best = move;
-            }
-        }
+        consider_moves(planner, row, place, for_totals, &best);
     }
     if (best.to.value != 0) {
         apply_move(planner, row, best.place, best.to);
     }
     return best.to.value != 0;
+}
+
+/* If @leader leads @row, add its followers that were not reached yet to the @count nodes in @queue.
+ * Return the new count. */
+static uint32_t enqueue_followers(struct planner *planner,
+                                  struct plan_row *row,
+                                  struct node_id leader,
+                                  struct node_id *queue,
+                                  uint32_t count)
+{
+    bool can_move = node_id_equal(row->nodes[0], leader) && !row->partition->row->is_moving;
+    for (uint32_t place = 1; can_move && place < row->count; place++) {
+        struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
+        if (load->is_eligible && !load->via && !node_id_equal(row->nodes[place], queue[0])) {
+            load->via = row;
+            queue[count++] = row->nodes[place];
+        }
+    }
+    return count;
 }
 
 /* Search for a node that leads at least two partitions of the topic fewer than @from, and that a
@@ -165,16 +193,7 @@ static struct node_id find_chain(struct planner *planner, struct node_id from)
             return queue[next];
         }
         for (struct plan_row *row = planner->first; row < planner->end; row++) {
-            bool can_move =
-                node_id_equal(row->nodes[0], queue[next]) && !row->partition->row->is_moving;
-            for (uint32_t place = 1; can_move && place < row->count; place++) {
-                struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
-                bool is_new =
-                    load->is_eligible && !load->via && !node_id_equal(row->nodes[place], from);
-                load->via = is_new ? row : load->via;
-                queue[count] = row->nodes[place];
-                count += is_new;
-            }
+            count = enqueue_followers(planner, row, queue[next], queue, count);
         }
     }
     return (struct node_id){0};
@@ -221,20 +240,26 @@ static bool improve_topic(struct planner *planner, bool for_totals)
     return has_moved;
 }
 
+static bool next_topic(struct planner *planner)
+{
+    const struct plan_row *end = planner->rows + planner->view->partition_count;
+    planner->first = planner->end;
+    while (planner->end < end &&
+           planner->end->partition->topic == planner->first->partition->topic) {
+        planner->end++;
+    }
+    return planner->first < end;
+}
+
 /* Improve all topics until nothing moves any more. */
 static void improve_topics(struct planner *planner, bool for_totals)
 {
-    const struct plan_row *end = planner->rows + planner->view->partition_count;
     bool has_moved = true;
 
     for (int round = 0; round < ROUNDS_MAX && has_moved; round++) {
         has_moved = false;
-        for (planner->end = planner->rows; planner->end < end;) {
-            planner->first = planner->end;
-            while (planner->end < end &&
-                   planner->end->partition->topic == planner->first->partition->topic) {
-                planner->end++;
-            }
+        planner->end = planner->rows;
+        while (next_topic(planner)) {
             has_moved |= improve_topic(planner, for_totals);
         }
     }
