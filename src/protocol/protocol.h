@@ -27,6 +27,9 @@
 struct protocol_session;
 struct session;
 
+/* The first bytes of a frame, which tell its size and its kind. No frame is shorter. */
+#define PROTOCOL_HEAD_BYTES 8
+
 /* An encoded response. Its pieces may point into the write cache, so that records are not
  * copied. */
 struct response {
@@ -107,6 +110,11 @@ struct protocol {
     /** Return the service's part of @session, which knows its user and its quotas. May be NULL if
      * the protocol has no users. */
     struct session *(*service_session)(struct protocol_session *session);
+    /** Return whether the quotas let the host read the frame of @bytes that starts with @head. If
+     * not, the host must ask again when the session resumes. Needed with `service_session`. */
+    bool (*admit)(struct protocol_session *session,
+                  const uint8_t head[PROTOCOL_HEAD_BYTES],
+                  uint32_t bytes);
     /** Handle an untrusted @frame, which includes its length prefix, and take ownership of it. */
     void (*receive)(struct protocol_session *session, const struct broker_frame *frame);
     /** Answer long polls (requests that are waiting for new records) immediately, to free their

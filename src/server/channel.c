@@ -43,10 +43,18 @@ static void progress_add(struct progress *progress, size_t bytes)
 
 /* -- Scheduling -- */
 
+/* Return how many more bytes of the current frame must arrive before it can get a buffer. */
+static uint32_t prefix_missing(const struct channel *channel)
+{
+    uint32_t bytes =
+        channel->needs_admission ? PROTOCOL_HEAD_BYTES : channel->protocol->prefix_bytes;
+    return bytes > channel->prefix_count ? bytes - channel->prefix_count : 0;
+}
+
 /* Return whether the current frame needs a buffer, or a larger one, before more can be read. */
 static bool needs_buffer(const struct channel *channel)
 {
-    return channel->prefix_count == channel->protocol->prefix_bytes &&
+    return prefix_missing(channel) == 0 &&
            (!channel->frame || channel->frame_filled == channel->frame->count);
 }
 
@@ -466,7 +474,7 @@ static void parse_prefix(struct channel *channel)
     }
     ASSERT(bytes >= channel->prefix_count);
     channel->frame_bytes = (uint32_t)bytes;
-    channel->frame_filled = channel->prefix_count;
+    channel->needs_admission = channel->service && session_has_quotas(channel->service);
     channel->request = (struct progress){.bytes = 0};
 }
 
@@ -478,6 +486,12 @@ static bool grow_frame(struct channel *channel, size_t more)
     if (!channel->frame && (is_throttled(channel) || processor_is_overloaded(processor))) {
         return false; /* CHN-2 */
     }
+    if (channel->needs_admission &&
+        !channel->protocol->admit(channel->session, channel->prefix, channel->frame_bytes)) {
+        apply_quota(channel);
+        return false;
+    }
+    channel->needs_admission = false;
     struct request_buffer *frame =
         request_acquire(&processor->pool, channel->frame_bytes, channel->frame_filled + more);
     if (!frame) {
@@ -522,7 +536,9 @@ static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t ca
 
 static void take_prefix(struct channel *channel, struct bytes *input)
 {
-    take(input, channel->prefix, &channel->prefix_count, channel->protocol->prefix_bytes);
+    take(input, channel->prefix, &channel->prefix_count,
+         channel->prefix_count + prefix_missing(channel));
+    channel->frame_filled = channel->prefix_count;
     if (channel->prefix_count == channel->protocol->prefix_bytes) {
         parse_prefix(channel);
     }
@@ -570,7 +586,7 @@ static size_t read_ahead_bytes(const struct channel *channel)
     if (channel->processor->leftover_bytes >= CHANNEL_LEFTOVER_BYTES_MAX) {
         /* Read only the next frame's size prefix, so that no unprocessed bytes have to be kept if
          * reading pauses. */
-        return channel->protocol->prefix_bytes - channel->prefix_count;
+        return prefix_missing(channel);
     }
     /* Read ahead only a little after a large frame. The next frame is probably large too, and bytes
      * that are read ahead must be copied. */

@@ -25,7 +25,7 @@
 #include "server/client_memory.h"
 #include "server/socket_server.h"
 
-#define CHANNEL_PREFIX_BYTES_MAX  8
+#define CHANNEL_PREFIX_BYTES_MAX  PROTOCOL_HEAD_BYTES
 #define CHANNEL_ADDRESS_BYTES_MAX 56 /* An IPv6 address in brackets, and a port. */
 #define SOCKET_SERVER_LISTENERS   2
 #define SOCKET_SERVER_HOSTS       1024 /* Buckets for counting connections by IP address. */
@@ -79,6 +79,7 @@ struct channel {
     uint32_t login_frames;  /* Frames that arrived before the client logged in. */
     struct io_timer resume; /* Runs while reading is paused by a quota. */
     bool is_refunded;       /* The connection no longer counts against its address; see pacer.h. */
+    bool needs_admission;   /* The protocol has yet to admit the current frame. */
     bool has_input_ended;
     bool has_handshake_ended; /* The next read reports its result. */
 

@@ -205,6 +205,59 @@ class WithTls(Case):
         self.assertGreater(time.monotonic() - start, 1.3)
         self.assertEqual(len(self.succeeds(*self.kcat("admin", "PLAIN", "-C", "-e", "-t", "bulk")).split()), 500)
 
+    def open_log(self, user, topic):
+        """Return a client of @user that addresses the only partition of @topic, and the id of its log."""
+        client = self.enterContext(self.log_in(user))
+        row = harness.wait_for("the topic has a leader", lambda: (row := client.partition(topic, 0))["leader"] and row)
+        client.shard_key = wire.crc32c(topic.encode())
+        return client, row["log"]
+
+    def test_quota_of_many_connections(self):
+        """auth: many connections together get only their user's byte quotas, for native and Kafka writes and for reads"""
+        batch, count, rate = wire.batch_of([bytes(20_000)]), 20, 160_000
+
+        def produce(client, log):
+            client.call("PRODUCE", batch, log=log, acks=2, timeout_ms=30000, token=-1, expected_end=-1)
+
+        def fetch(client, log):
+            while not client.call("FETCH", log=log, bytes_max=1, level=1)[1]:
+                pass
+
+        def ask_kafka(connection, key, version, body):
+            connection.sendall(struct.pack(">ihhih", 10 + len(body), key, version, 0, -1) + body)
+            with connection.makefile("rb") as source:
+                return source.read(int.from_bytes(source.read(4), "big"))
+
+        def open_kafka():
+            connection, plain = self.enterContext(connect(self.node.kafka, self.context)), f"\0fox\0{password_of('fox')}".encode()
+            ask_kafka(connection, 17, 1, b"\0\5PLAIN")
+            ask_kafka(connection, 36, 0, struct.pack(">i", len(plain)) + plain)
+            return connection, 0, 3, struct.pack(">hhiih4siii", -1, -1, 30000, 1, 4, b"many", 1, 0, len(batch)) + batch
+
+        self.add(*credentials("fox"), allow("fox", WRITE, TOPIC, "many"), allow("fox", READ, TOPIC, "many"),
+                 *({"kind": QUOTA, "user": "fox", "type": kind, "number": rate} for kind in (0, 1)), topic="many")
+        writes = [(produce, *self.open_log("fox", "many")) if number % 2 else (ask_kafka, *open_kafka()) for number in range(count)]
+        for calls in writes, [(fetch, *self.open_log("fox", "many")) for _ in range(count)]:
+            start = time.monotonic()
+            with ThreadPoolExecutor(count) as pool:
+                list(pool.map(lambda call: call[0](*call[1:]), calls))
+            self.assertGreater(time.monotonic() - start, (count - 1) * len(batch) / rate - 1)
+        self.assertEqual(len(self.succeeds(*self.kcat("admin", "PLAIN", "-C", "-e", "-t", "many", "-f", "%o ")).split()), count)
+
+    def test_waiting_fetch(self):
+        """auth: a waiting fetch returns no records after its ACL is deleted"""
+        acl = allow("gus", READ, TOPIC, "news")
+        self.add(*credentials("gus"), acl, topic="news")
+        gus, log = self.open_log("gus", "news")
+        gus.send("FETCH", log=log, bytes_min=1, bytes_max=1000, wait_ms=60000, level=1)
+        gus.call("PING")
+        self.add(acl | {"is_deletion": True})
+        harness.wait_for("the ACL is gone", lambda: gus.ask("FETCH", log=log)[0]["error"])
+        self.succeeds(*self.kcat("admin", "PLAIN", "-P", "-t", "news"), lines="secret\n")
+        response = gus.response()
+        self.assertEqual(response.payload, b"")
+        self.assertIn("permission denied", response.fields["message"])
+
     def test_quota_of_compressed_batches(self):
         """auth: a batch of 4 KB that expands to 4 MB uses 500 KB of a quota"""
         self.add(*credentials("dog"), allow("dog", WRITE, TOPIC, "zeros"), {"kind": QUOTA, "user": "dog", "number": 200_000}, topic="zeros")

@@ -8,7 +8,8 @@
  * Invariants:
  *   ACC-1  With authentication on, no operation but OP_LOGIN runs for a session without a user.
  *   ACC-2  An operation runs only if its user is a superuser, or the ACLs in this node's metadata
- *          allow it. An operation whose rules name no permission is left to superusers.
+ *          allow it. An operation whose rules name no permission is left to superusers. Records
+ *          are returned only if the ACLs still allow it when the operation completes.
  *   ACC-3  The user and the address of a session change only while no other operation of it is
  *          pending, so the shard that runs an operation may read them.
  *   ACC-4  Only a client with a node's certificate can name an address other than its own.
@@ -27,12 +28,12 @@
 /* The user whose password is in auth.admin_password_file. */
 #define ACCESS_ADMIN "admin"
 
-enum { QUOTA_SLOTS = 2048, SESSION_MECHANISMS_MAX = 4 };
+enum { QUOTA_SLOTS = 4096, SESSION_MECHANISMS_MAX = 4 };
 
-/* How much of its quotas one user has used on this node; see quota.c. */
+/* How much of one quota one user has used on this node; see quota.c. */
 struct quota_slot {
     _Atomic uint32_t key;
-    _Atomic uint64_t paid_ns[QUOTA_TYPE_COUNT];
+    _Atomic uint64_t paid_ns;
 };
 
 /* A node's settings for access control, and its use of quotas. Zero it, then set the settings. */
@@ -146,8 +147,21 @@ MUST_CHECK enum pyr_err audit_admit_change(const struct access_control *access,
 /* -- Quotas -- */
 
 /** Count @amount against the quota of @type of @session's user. If that exceeds the quota, advance
- * session->resume_ns. The front end counts each request, and the service counts bytes. */
+ * session->resume_ns. */
 void session_charge(struct session *session, enum quota_type type, uint64_t amount);
+
+/** Return whether @session may transfer @bytes under its byte quota of @type now, and count them if
+ * so. Otherwise the caller must ask again at session->resume_ns. @shard_key is 0 for a write. */
+MUST_CHECK bool session_take_turn(struct session *session,
+                                  enum quota_type type,
+                                  uint32_t bytes,
+                                  uint32_t shard_key);
+
+/** Give back the bytes for which @session is waiting. */
+void session_cancel_turns(struct session *session);
+
+/** Return whether any user of @session's node has a quota. */
+bool session_has_quotas(const struct session *session);
 
 /** Return for how long the server must not read from the client of @session, or 0. */
 uint32_t session_throttle_ms(const struct session *session);

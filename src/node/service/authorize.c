@@ -166,6 +166,21 @@ static struct bytes resource_name(const struct op *op)
     return name.data ? name : bytes_of_text("");
 }
 
+/* Like session_check. If the client gave only the id of a topic that it may not see, the refusal
+ * does not name that topic. */
+static enum status op_check(const struct op *op, struct acl_action action, struct pyr_error *reterr)
+{
+    enum status status = session_check(op->session, action, reterr);
+    bool is_named = is_topic_op(op) && action.name.data == ((const struct topic_op *)op)->name.data;
+    if (status == STATUS_TOPIC_DENIED && !is_named &&
+        !session_sees_topic(op->session, op->origin, action.name)) {
+        (void)err_set(reterr, PYR_ERR_DENIED,
+                      "permission denied: user '%s' needs an ACL that allows '%s' on the topic",
+                      op->session->user, acl_operation_names[action.operation]);
+    }
+    return status;
+}
+
 /* Check the permission for each topic in the offsets of @group. An unknown topic has no name that
  * an ACL could match, and its offsets tell nothing about any record. */
 static enum status check_offsets(const struct group_op *group, struct pyr_error *reterr)
@@ -179,7 +194,7 @@ static enum status check_offsets(const struct group_op *group, struct pyr_error 
         const struct view_topic *topic = view_topic_by_id(service_metadata(op->origin), id);
         if (topic && (index == 0 || !topic_id_equal(id, &group->offsets[index - 1].topic))) {
             const struct acl_action action = {operation, ACL_TOPIC, topic->name};
-            status = session_check(op->session, action, reterr);
+            status = op_check(op, action, reterr);
         }
     }
     return status;
@@ -215,15 +230,14 @@ static enum status check_alter(const struct topic_op *alter,
     enum status status = STATUS_OK;
 
     if (alter->is_direct || !(adds_partitions || moves_replicas)) {
-        status = session_check(op->session, action, reterr);
+        status = op_check(op, action, reterr);
     }
     action.operation = ACL_ALTER;
     if (status == STATUS_OK && adds_partitions) {
-        status = session_check(op->session, action, reterr);
+        status = op_check(op, action, reterr);
     }
-    return status == STATUS_OK && moves_replicas
-               ? session_check(op->session, ON_CLUSTER(ACL_ALTER), reterr)
-               : status;
+    return status == STATUS_OK && moves_replicas ? op_check(op, ON_CLUSTER(ACL_ALTER), reterr)
+                                                 : status;
 }
 
 /* Check @op, whose rules ask for @action. */
@@ -253,7 +267,7 @@ static enum status check_arguments(const struct op *op,
         if (list->with_secrets) {
             return deny(session, ACL_CLUSTER, "to be a superuser to read credentials", reterr);
         }
-        return list->only_caller ? STATUS_OK : session_check(session, action, reterr);
+        return list->only_caller ? STATUS_OK : op_check(op, action, reterr);
     case OP_FETCH: /* No record has this offset: it is how a client asks for the end offset. */
         action.operation = second.operation =
             ((const struct fetch_op *)op)->offset == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
@@ -268,9 +282,9 @@ static enum status check_arguments(const struct op *op,
     default:
         break;
     }
-    enum status status = session_check(session, action, reterr);
+    enum status status = op_check(op, action, reterr);
     if (status == STATUS_OK && second.operation != action.operation) {
-        return session_check(session, second, reterr);
+        return op_check(op, second, reterr);
     }
     bool has_offsets = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE;
     return status == STATUS_OK && has_offsets ? check_offsets((const struct group_op *)op, reterr)

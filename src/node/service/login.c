@@ -68,9 +68,7 @@ static bool set_user(struct session *session, const char *user, const char *meth
     session->is_trusted = session->is_trusted || is_super_user(access, user);
     session_audit(session, "login", method);
     /* A client must not escape its quota by reconnecting. */
-    for (enum quota_type type = 0; type < QUOTA_TYPE_COUNT; type++) {
-        session_charge(session, type, 0);
-    }
+    session_charge(session, QUOTA_REQUESTS, 0);
     return true;
 }
 
@@ -90,6 +88,7 @@ static void end_exchange(struct session *session)
 
 static void forget_user(struct session *session)
 {
+    session_cancel_turns(session);
     end_exchange(session);
     io_free(session->broker->io, session->user);
     session->user = NULL;

@@ -180,9 +180,9 @@ static bool waits_for_rebalance(const struct op *op)
            ((const struct group_op *)op)->waits_for_rebalance;
 }
 
-/* Return how many bytes of a quota the untrusted @batch uses. A batch that expands unusually far
- * counts as more than its size, or a client could keep a core busy within a small quota. */
-static size_t batch_quota_bytes(struct bytes batch)
+/* Count the untrusted @batch as more than its size if it expands unusually far. Otherwise a client
+ * could keep a core busy within a small quota. */
+static void charge_expansion(struct session *session, struct bytes batch)
 {
     /* A zstd stream that does not declare its size is estimated in blocks of 128 KiB. The estimate
      * for LZ4 is even coarser, but LZ4 is fast and expands at most 255 times. */
@@ -194,23 +194,9 @@ static size_t batch_quota_bytes(struct bytes batch)
         compress_decoded_bytes_max(batch_codec(&header), batch_records(batch, &header), &bytes,
                                    NULL) != PYR_OK ||
         bytes <= FREE_BYTES + RATIO_MAX * batch.count) {
-        return batch.count;
+        return;
     }
-    return (bytes - FREE_BYTES) / RATIO_MAX;
-}
-
-/* Return how many bytes of a quota @op uses, which is a produce or a write to a table. */
-static size_t written_bytes(const struct op *op)
-{
-    if (op->kind == OP_PRODUCE) {
-        return batch_quota_bytes(((const struct produce_op *)op)->batch);
-    }
-    const struct wire_table_write *write = &((const struct table_write_op *)op)->args;
-    size_t bytes = 0;
-    for (uint32_t index = 0; index < write->change_count; index++) {
-        bytes += write->changes[index].key.count + write->changes[index].value.count;
-    }
-    return bytes;
+    session_charge(session, QUOTA_PRODUCE_BYTES, (bytes - FREE_BYTES) / RATIO_MAX - batch.count);
 }
 
 void service_submit(struct session *session, struct op *op)
@@ -230,8 +216,8 @@ void service_submit(struct session *session, struct op *op)
     enum status verdict = op_authorize(op, &error);
     op->shard = rule->needs_shard_0 ? 0 : op->shard_key % broker->node->dir->shards;
     op->shard = verdict != STATUS_OK || op->kind == OP_LOGIN ? broker->index : op->shard;
-    if (op_has_records(op)) {
-        session_charge(session, QUOTA_PRODUCE_BYTES, written_bytes(op));
+    if (op->kind == OP_PRODUCE) {
+        charge_expansion(session, ((const struct produce_op *)op)->batch);
     }
     op->away_count = 1;
     op->is_long_poll = would_wait && service->long_poll_count < LONG_POLLS_MAX;
@@ -332,13 +318,48 @@ void service_op_destroy(struct op *op)
 
 /* -- The shard -- */
 
-/* Record the completed @op in its user's quotas, or in the audit log. */
-static void account_for(const struct op *op)
+/* Turn the successful @op into a failure. */
+static void overrule(struct op *op, enum status status, const char *message)
+{
+    op->status = status;
+    op_set_message(op, message);
+    op->message = op->message ? op->message : status_text(status);
+}
+
+/* Check the permission for the completed @op again, because it may have waited for minutes. */
+static bool is_still_allowed(struct op *op)
+{
+    struct pyr_error error;
+    enum status status = op->status == STATUS_OK ? op_authorize(op, &error) : STATUS_OK;
+    if (status != STATUS_OK) { /* ACC-2 */
+        overrule(op, status, error.message);
+    }
+    return op->status == STATUS_OK;
+}
+
+static bool fits_quota(const struct op *op, size_t bytes)
+{
+    return bytes == 0 ||
+           session_take_turn(op->session, QUOTA_FETCH_BYTES, (uint32_t)bytes, op->shard_key);
+}
+
+/* Withhold the results of the completed @op if its user may not have them now, or audit it. */
+static void account_for(struct op *op)
 {
     if (op->kind == OP_FETCH) {
-        session_charge(op->session, QUOTA_FETCH_BYTES, ((const struct fetch_op *)op)->bytes);
+        struct fetch_op *fetch = (struct fetch_op *)op;
+        if (!is_still_allowed(op) || !fits_quota(op, fetch->bytes)) {
+            fetch->piece_count = 0;
+            fetch->bytes = 0;
+            fetch->offset_next = fetch->offset;
+            fetch->cleaned_to = fetch->cleaned_to_given;
+        }
     } else if (op_is_table_read(op)) {
-        session_charge(op->session, QUOTA_FETCH_BYTES, ((const struct table_read_op *)op)->bytes);
+        if (is_still_allowed(op) && !fits_quota(op, ((struct table_read_op *)op)->bytes)) {
+            overrule(op, STATUS_BUSY, "the user is over its quota of fetched bytes; retry");
+        }
+    } else if (op_rules_of(op)->is_long_poll) {
+        (void)is_still_allowed(op);
     } else if (op_rules_of(op)->is_audited) {
         op_audit(op);
     }

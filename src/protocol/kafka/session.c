@@ -398,6 +398,14 @@ static struct session *service_session(struct protocol_session *opaque)
     return &((struct kafka_session *)opaque)->service;
 }
 
+static bool session_admit(struct protocol_session *opaque,
+                          const uint8_t head[PROTOCOL_HEAD_BYTES],
+                          uint32_t bytes)
+{
+    return get_be16(head + KAFKA_PREFIX_BYTES) != KAFKA_API_Produce ||
+           session_take_turn(service_session(opaque), QUOTA_PRODUCE_BYTES, bytes, 0);
+}
+
 static void session_receive(struct protocol_session *opaque, const struct broker_frame *frame)
 {
     struct kafka_session *session = (struct kafka_session *)opaque;
@@ -469,6 +477,7 @@ const struct protocol protocol_kafka = {
     .idle_ms = KAFKA_IDLE_MS,
     .open = session_open,
     .service_session = service_session,
+    .admit = session_admit,
     .receive = session_receive,
     .end_long_polls = session_end_long_polls,
     .close = session_close,

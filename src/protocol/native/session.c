@@ -12,6 +12,7 @@ ASSERT_STATIC(sizeof(struct native_request) <= OP_BLOCK_BYTES, "a request fits t
 
 enum {
     LENGTH_BYTES = 4,
+    KIND_POSITION = 6, /* See wire/frame.h. */
     /* A request of a few bytes can ask for megabytes of metadata or offsets. A session starts no
      * further request of that sort while this many are running or have an unsent response. */
     LARGE_RESPONSES_MAX = 4,
@@ -286,6 +287,20 @@ static void request_admit(struct native_request *request)
     session->waiting_last = request;
 }
 
+static bool session_admit(struct protocol_session *session,
+                          const uint8_t head[PROTOCOL_HEAD_BYTES],
+                          uint32_t bytes)
+{
+    uint16_t kind = get_le16(head + KIND_POSITION);
+    bool is_admitted = (kind != WIRE_PRODUCE && kind != WIRE_TABLE_WRITE) ||
+                       session_take_turn(&session->session, QUOTA_PRODUCE_BYTES, bytes, 0);
+
+    if (!is_admitted) {
+        announce_pause(session);
+    }
+    return is_admitted;
+}
+
 static void session_receive(struct protocol_session *session, const struct broker_frame *frame)
 {
     struct broker_shard *broker = session->session.broker;
@@ -370,5 +385,6 @@ const struct protocol protocol_native = {.name = "native",
                                          .encode_error = encode_error,
                                          .open = session_open,
                                          .service_session = service_session,
+                                         .admit = session_admit,
                                          .receive = session_receive,
                                          .close = session_close};

@@ -593,6 +593,32 @@ TEST(access, some_arguments_need_a_further_permission)
     cluster_sim_destroy(world.cluster);
 }
 
+TEST(access, a_refusal_by_id_names_only_a_topic_that_the_user_may_see)
+{
+    struct wire_group_offset offset = {0};
+    world_open();
+    alter(allow(ACL_READ, ACL_GROUP, GROUP), 0);
+    struct wire_message requests[] = {
+        fetch_of(world.log),
+        {.kind = WIRE_TOPIC_ALTER},
+        {.kind = WIRE_OFFSETS_COMMIT,
+         .as.offsets = {.group = bytes_of_text(GROUP), .offsets = &offset, .offset_count = 1}}};
+    address_fields(&requests[1]);
+    memcpy(offset.topic.value, world.topic.value, TOPIC_ID_BYTES);
+    for (int may_see = 0; may_see < 2; may_see++) {
+        struct native *ann = connect_as(0, "ann");
+        for (size_t index = 0; index < sizeof requests / sizeof *requests; index++) {
+            CHECK_INT(call(ann, requests[index]), PYR_ERR_DENIED);
+            struct bytes text = ann->response.as.outcome.message;
+            CHECK_INT(memmem(text.data, text.count, "'" ASK_TOPIC "'", strlen(ASK_TOPIC) + 2) !=
+                          NULL,
+                      may_see);
+        }
+        alter(allow(ACL_DESCRIBE, ACL_TOPIC, ASK_TOPIC), 0);
+    }
+    cluster_sim_destroy(world.cluster);
+}
+
 /* -- Logins -- */
 
 TEST(access, ends_the_login_of_a_deleted_credential)
@@ -751,4 +777,42 @@ TEST(access, throttles_a_user_over_all_connections)
     CHECK_INT(peer.throttle_ms, 0);
     cluster_sim_destroy(world.cluster);
     kafka_client_deinit(&peer.client);
+}
+
+/* 50 sessions on two shards each want 100 KB of 3 partitions, always in the same order. */
+TEST(access, shares_a_byte_quota_among_connections_and_partitions)
+{
+    enum { SESSIONS = 50, KEYS = 3, BYTES = 100000, PER_SECOND = 10, SECONDS = 40 };
+
+    static struct session sessions[SESSIONS];
+    int counts[SESSIONS * KEYS] = {0};
+    int total = 0;
+    world_open();
+    alter((struct wire_access){.kind = ACCESS_QUOTA,
+                               .user = bytes_of_text("ann"),
+                               .type = QUOTA_FETCH_BYTES,
+                               .number = (uint64_t)PER_SECOND * BYTES},
+          0);
+    for (uint32_t index = 0; index < SESSIONS; index++) {
+        session_init(&sessions[index], cluster_sim_broker(world.cluster, 0, index % 2), "a:1");
+        session_set_certificate(&sessions[index], "ann");
+    }
+    for (int step = 0; step < SECONDS * PER_SECOND; step++) {
+        bool is_paused = false;
+        for (uint32_t index = 0; index < SESSIONS * KEYS; index++) {
+            struct session *session = &sessions[index / KEYS];
+            is_paused = index % KEYS == 0 ? session_throttle_ms(session) > 0 : is_paused;
+            bool is_served =
+                !is_paused && session_take_turn(session, QUOTA_FETCH_BYTES, BYTES, index % KEYS);
+            counts[index] += is_served;
+            total += is_served;
+        }
+        CHECK(total >= step && total <= step + PER_SECOND + 1);
+        cluster_sim_run(world.cluster, NS_PER_S / PER_SECOND);
+    }
+    for (uint32_t index = 0; index < SESSIONS * KEYS; index++) {
+        CHECK(counts[index] > 0);
+        session_deinit(&sessions[index / KEYS]);
+    }
+    cluster_sim_destroy(world.cluster);
 }

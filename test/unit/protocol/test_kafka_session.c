@@ -98,6 +98,16 @@ void session_charge(struct session *session, enum quota_type type, uint64_t amou
     (void)amount;
 }
 
+bool session_take_turn(struct session *session,
+                       enum quota_type type,
+                       uint32_t bytes,
+                       uint32_t shard_key)
+{
+    (void)shard_key;
+    session_charge(session, type, bytes);
+    return true;
+}
+
 uint32_t session_throttle_ms(const struct session *session)
 {
     return (uint32_t)session->resume_ns;
