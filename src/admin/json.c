@@ -2,7 +2,6 @@
 #include "admin/json.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include "base/assert.h"
 #include "base/strbuf.h"
@@ -12,16 +11,23 @@
 
 void json_string_to(FILE *out, struct bytes value)
 {
-    char *buffer = malloc(ESCAPED_BYTES(value.count));
-    if (!buffer) {
-        (void)fputs("null", out);
-        return;
+    enum { PIECE_BYTES = 512, CONTINUATIONS_MAX = 3 };
+
+    char buffer[ESCAPED_BYTES(PIECE_BYTES + CONTINUATIONS_MAX)];
+    (void)fputc('"', out);
+    while (value.count > 0 && !ferror(out)) {
+        size_t count = value.count < PIECE_BYTES ? value.count : PIECE_BYTES;
+        while (count < value.count && count < PIECE_BYTES + CONTINUATIONS_MAX &&
+               (value.data[count] & 0xC0) == 0x80) {
+            count++; /* Do not split a UTF-8 character. */
+        }
+        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+        strbuf_put_json_string(&text, (struct bytes){value.data, count});
+        ASSERT(!text.is_truncated);
+        (void)fwrite(buffer + 1, 1, text.count - 2, out); /* Without the quotes. */
+        value = (struct bytes){value.data + count, value.count - count};
     }
-    struct strbuf text = strbuf_of(buffer, ESCAPED_BYTES(value.count));
-    strbuf_put_json_string(&text, value);
-    ASSERT(!text.is_truncated);
-    (void)fputs(buffer, out);
-    free(buffer);
+    (void)fputc('"', out);
 }
 
 void json_field_to(FILE *out, bool is_next, const char *name, const char *value)

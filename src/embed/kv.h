@@ -168,4 +168,7 @@ void kv_snapshot_if_due(struct pyr_kv *kv);
  * since the last one. No other call may be in progress. */
 void kv_snapshot_on_close(struct pyr_kv *kv);
 
+/** Return the client's part of @watch, or NULL if its table is embedded. */
+struct served_watch *kv_watch_served(const struct pyr_kv_watch *watch);
+
 #endif /* EMBED_KV_H */

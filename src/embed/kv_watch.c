@@ -127,6 +127,11 @@ uint32_t pyr_kv_watch_partition(const struct pyr_kv_watch *watch)
     return watch->partition;
 }
 
+struct served_watch *kv_watch_served(const struct pyr_kv_watch *watch)
+{
+    return watch->served;
+}
+
 void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 {
     if (!watch || kv_check_fork(watch->kv, NULL) != PYR_OK) {

@@ -6,19 +6,30 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/list.h"
 #include "base/strbuf.h"
+#include "client/consumer/fetcher.h"
 #include "node/service/access_ops.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
 
 enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16, BODY_BYTES_MAX = 4 * MIB };
+
+/* A client that has held memory for SLOW_MS may be disconnected when others need it. */
+enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
+
+/* Decompressed batches of up to SMALL_BATCH_BYTES may exceed their limit by a reserve. */
+enum { SMALL_BATCH_BYTES = 2 * MIB, BATCH_RESERVE_BYTES = 16 * MIB };
+
+enum pool { POOL_BODIES, POOL_BATCHES, POOL_COUNT };
+
+enum grant { GRANT_OK, GRANT_LATER, GRANT_REFUSED };
 
 /* Concurrent requests of each kind. The remaining connections are left for probes. */
 static const uint32_t requests_max[] =
@@ -29,7 +40,6 @@ static const uint32_t requests_max[] =
 struct http {
     struct http_options options;
     struct MHD_Daemon *daemon;
-    _Atomic size_t body_bytes; /* Total size of the large bodies in memory. */
     char address[CONFIG_TEXT_BYTES_MAX];
 
     pthread_mutex_t lock;    /* Guards the fields below. */
@@ -39,11 +49,13 @@ struct http {
     struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
     size_t connection_count;
     uint32_t requests[HTTP_ROUTE_PROBE];
+    struct list exchanges;
+    size_t used_bytes[POOL_COUNT];
 };
 
 /* A request or response body. */
 struct body {
-    struct http *http;
+    struct exchange *exchange;
     char *data;
     size_t count;
     size_t capacity;
@@ -60,7 +72,14 @@ struct exchange {
     struct body upload;
     struct body page;
     size_t sent_bytes; /* The part of @page that has been sent. */
+    struct reader_budget budget;
     bool is_started;
+    _Atomic bool is_running; /* The exchange is not waiting for its client. */
+
+    /* The server's lock guards the rest. */
+    struct list_node link;
+    size_t held_bytes[POOL_COUNT];
+    uint64_t held_since_ns[POOL_COUNT];
     bool is_admitted; /* The request counts against requests_max. */
 };
 
@@ -114,22 +133,60 @@ static void on_connection(void *ctx,
     (void)pthread_mutex_unlock(&http->lock);
 }
 
-/* Return whether the handler of @exchange may run now. */
-static bool exchange_admit(struct exchange *exchange, struct MHD_Connection *connection)
+/* Return whether the user of @exchange would have more than three quarters of the handlers, or of
+ * the memory for bodies, that other users leave. The caller must hold the lock. */
+static bool exceeds_share(const struct exchange *exchange)
+{
+    struct http *http = exchange->http;
+    enum http_route_kind kind = exchange->route->kind;
+    size_t own_count = 1;
+    size_t own_bytes = exchange->held_bytes[POOL_BODIES];
+    size_t left_count = requests_max[kind];
+    size_t left_bytes = HTTP_PAGES_BYTES_MAX;
+    LIST_FOREACH (link, &http->exchanges) {
+        const struct exchange *other = container_of(link, struct exchange, link);
+        if (!other->is_admitted || other->route->kind != kind) {
+            continue;
+        }
+        if (strcmp(other->request.user, exchange->request.user) == 0) {
+            own_count++;
+            own_bytes += other->held_bytes[POOL_BODIES];
+        } else {
+            left_count--;
+            left_bytes -= other->held_bytes[POOL_BODIES];
+        }
+    }
+    return own_count > 1 && (own_count > left_count * 3 / 4 || own_bytes > left_bytes * 3 / 4);
+}
+
+/* Return PYR_OK if the handler of @exchange may run now. */
+static enum pyr_err exchange_admit(struct exchange *exchange,
+                                   struct MHD_Connection *connection,
+                                   struct pyr_error *reterr)
 {
     struct http *http = exchange->http;
     enum http_route_kind kind = exchange->route->kind;
     bool can_wait = kind < HTTP_ROUTE_SCRAPE || exchange->request.login;
     (void)pthread_mutex_lock(&http->lock);
     bool is_open = connections_remove(http, connection);
-    if (is_open && can_wait && http->requests[kind] < requests_max[kind]) {
+    bool is_over_share = exchange->request.user && exceeds_share(exchange);
+    if (is_open && can_wait && !is_over_share && http->requests[kind] < requests_max[kind]) {
         http->requests[kind]++;
         exchange->is_admitted = true;
     } else if (is_open) {
         connections_touch(http, connection);
     }
     (void)pthread_mutex_unlock(&http->lock);
-    return exchange->is_admitted || !can_wait;
+    if (is_over_share) {
+        exchange->request.status = MHD_HTTP_TOO_MANY_REQUESTS;
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "user '%s' has too many concurrent HTTP requests; send fewer at a time",
+                       exchange->request.user);
+    }
+    if (can_wait && !exchange->is_admitted) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
+    }
+    return PYR_OK;
 }
 
 /* Undo exchange_admit, if that is still necessary. */
@@ -145,6 +202,78 @@ static void exchange_dismiss(struct exchange *exchange, struct MHD_Connection *c
     (void)pthread_mutex_unlock(&http->lock);
 }
 
+/* -- Memory -- */
+
+/* Try to bring the use of @pool down to @bytes_max for @exchange, by disconnecting the slow client
+ * that holds the most. Return whether waiting may help. The caller must hold the lock. */
+static bool memory_reclaim(const struct exchange *exchange, enum pool pool, size_t bytes_max)
+{
+    uint64_t now_ns = io_now_mono_ns(exchange->http->options.io);
+    const struct exchange *victim = NULL;
+    size_t running_bytes = 0;
+    bool is_largest = true;
+    LIST_FOREACH (link, &exchange->http->exchanges) {
+        const struct exchange *other = container_of(link, struct exchange, link);
+        size_t bytes = other->held_bytes[pool];
+        is_largest = is_largest && bytes <= exchange->held_bytes[pool];
+        if (other->is_running) {
+            running_bytes += bytes;
+        } else if (bytes > (victim ? victim->held_bytes[pool] : 0) &&
+                   now_ns > other->held_since_ns[pool] + SLOW_MS * NS_PER_MS) {
+            victim = other;
+        }
+    }
+    if (running_bytes > bytes_max) {
+        return !is_largest; /* One must give up, or they would all wait for each other. */
+    }
+    if (victim) {
+        (void)shutdown(victim->request.socket, SHUT_RDWR);
+    }
+    return true;
+}
+
+/* Count @bytes of @pool for @exchange, unless the pool would then exceed @bytes_max. */
+static enum grant memory_take(struct exchange *exchange,
+                              enum pool pool,
+                              size_t bytes,
+                              size_t bytes_max)
+{
+    struct http *http = exchange->http;
+    enum grant grant = GRANT_REFUSED;
+    (void)pthread_mutex_lock(&http->lock);
+    if (http->used_bytes[pool] + bytes <= bytes_max) {
+        if (exchange->held_bytes[pool] == 0) {
+            exchange->held_since_ns[pool] = io_now_mono_ns(http->options.io);
+        }
+        exchange->held_bytes[pool] += bytes;
+        http->used_bytes[pool] += bytes;
+        grant = GRANT_OK;
+    } else if (bytes <= bytes_max && memory_reclaim(exchange, pool, bytes_max - bytes)) {
+        grant = GRANT_LATER;
+    }
+    (void)pthread_mutex_unlock(&http->lock);
+    return grant;
+}
+
+static void memory_release(struct exchange *exchange, enum pool pool, size_t bytes)
+{
+    (void)pthread_mutex_lock(&exchange->http->lock);
+    exchange->held_bytes[pool] -= bytes;
+    exchange->http->used_bytes[pool] -= bytes;
+    (void)pthread_mutex_unlock(&exchange->http->lock);
+}
+
+static bool charge_batch(void *ctx, int64_t bytes)
+{
+    if (bytes < 0) {
+        memory_release(ctx, POOL_BATCHES, (size_t)-bytes);
+        return true;
+    }
+    size_t bytes_max = BATCH_DECOMPRESSED_BYTES_MAX + BATCH_RESERVE_BYTES;
+    bytes_max += bytes <= SMALL_BATCH_BYTES ? BATCH_RESERVE_BYTES : 0;
+    return memory_take(ctx, POOL_BATCHES, (size_t)bytes, bytes_max) == GRANT_OK;
+}
+
 /* -- Bodies -- */
 
 /* Return how much of a body of @bytes counts against HTTP_PAGES_BYTES_MAX. A small body is exempt,
@@ -154,14 +283,31 @@ static size_t charged_bytes(size_t bytes)
     return bytes > HTTP_PAGE_BYTES_MIN ? bytes : 0;
 }
 
-/* Append to the body @ctx. Return @bytes, or 0 if there is no memory for them. */
+/* Count @bytes of a body for @exchange, and wait for them if that may help. */
+static bool body_charge(struct exchange *exchange, size_t bytes)
+{
+    for (int waited_ms = 0; waited_ms < MEMORY_WAIT_MS; waited_ms += MEMORY_POLL_MS) {
+        enum grant grant = memory_take(exchange, POOL_BODIES, bytes, HTTP_PAGES_BYTES_MAX);
+        if (grant != GRANT_LATER || !http_sleep(&exchange->request, MEMORY_POLL_MS)) {
+            return grant == GRANT_OK;
+        }
+    }
+    return false;
+}
+
+static void body_clear(struct body *body)
+{
+    free(body->data);
+    memory_release(body->exchange, POOL_BODIES, charged_bytes(body->count));
+    *body = (struct body){.exchange = body->exchange};
+}
+
+/* Append to the body @ctx. Return @bytes, or discard the body and return 0 if memory runs out. */
 static ssize_t body_write(void *ctx, const char *data, size_t bytes)
 {
     struct body *body = ctx;
     size_t count = body->count + bytes;
     size_t charge = charged_bytes(count) - charged_bytes(body->count);
-    size_t total = atomic_fetch_add(&body->http->body_bytes, charge) + charge;
-    body->is_truncated |= charge > 0 && total > HTTP_PAGES_BYTES_MAX;
     if (!body->is_truncated && count >= body->capacity) {
         char *larger = realloc(body->data, 2 * count + 1);
         body->is_truncated = !larger;
@@ -170,20 +316,14 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
             body->capacity = 2 * count + 1;
         }
     }
-    if (body->is_truncated) {
-        atomic_fetch_sub(&body->http->body_bytes, charge);
+    if (body->is_truncated || (charge > 0 && !body_charge(body->exchange, charge))) {
+        body_clear(body);
+        body->is_truncated = true;
         return 0;
     }
     memcpy(body->data + body->count, data, bytes);
     body->count = count;
     return (ssize_t)bytes;
-}
-
-static void body_clear(struct body *body)
-{
-    atomic_fetch_sub(&body->http->body_bytes, charged_bytes(body->count));
-    free(body->data);
-    *body = (struct body){.http = body->http};
 }
 
 /* -- Requests -- */
@@ -196,7 +336,10 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
         return NULL;
     }
     struct http_request *request = &exchange->request;
-    exchange->http = exchange->upload.http = exchange->page.http = ctx;
+    exchange->http = ctx;
+    exchange->upload.exchange = exchange->page.exchange = exchange;
+    exchange->budget = (struct reader_budget){charge_batch, exchange};
+    request->budget = &exchange->budget;
     request->out = fopencookie(&exchange->page, "w", (cookie_io_functions_t){.write = body_write});
     if (!request->out) {
         free(exchange);
@@ -209,6 +352,9 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
         (void)err_set(&exchange->error, PYR_ERR_TOO_LARGE, "the URL is too long (maximum %d bytes)",
                       HTTP_TARGET_BYTES_MAX - 1);
     }
+    (void)pthread_mutex_lock(&exchange->http->lock);
+    list_push_back(&exchange->http->exchanges, &exchange->link);
+    (void)pthread_mutex_unlock(&exchange->http->lock);
     return exchange;
 }
 
@@ -226,11 +372,14 @@ static void on_completed(void *ctx,
     if (exchange->request.release) {
         exchange->request.release(exchange->request.state);
     }
-    http_login_end(exchange->http->options.logins, &exchange->request);
     exchange_dismiss(exchange, connection);
+    http_login_end(exchange->http->options.logins, &exchange->request);
     (void)fclose(exchange->request.out);
     body_clear(&exchange->upload);
     body_clear(&exchange->page);
+    (void)pthread_mutex_lock(&exchange->http->lock);
+    list_remove(&exchange->link);
+    (void)pthread_mutex_unlock(&exchange->http->lock);
     free(exchange);
     *request_ctx = NULL;
 }
@@ -338,8 +487,11 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
                                     struct pyr_error *reterr)
 {
     struct http_request *request = &exchange->request;
-    if (exchange->upload.is_truncated || !exchange_admit(exchange, connection)) {
-        return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
+    if (exchange->upload.is_truncated) {
+        return err_set(reterr, PYR_ERR_BUSY, "too many large HTTP requests at once; retry");
+    }
+    if (exchange_admit(exchange, connection, reterr) != PYR_OK) {
+        return PYR_ERR_BUSY;
     }
     request->body = (struct bytes){(const uint8_t *)exchange->upload.data, exchange->upload.count};
     request->last_event_id = header_of(connection, "Last-Event-ID");
@@ -379,8 +531,10 @@ static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_
         }
         body_clear(&exchange->page);
         exchange->sent_bytes = 0;
+        exchange->is_running = true;
         request->next = request->next(request) ? request->next : NULL;
         (void)fflush(request->out);
+        exchange->is_running = false;
         if (exchange->page.is_truncated) {
             return MHD_CONTENT_READER_END_WITH_ERROR;
         }
@@ -459,8 +613,10 @@ static enum MHD_Result on_request(void *ctx,
         error->code = error->code ? error->code : exchange_start(exchange, connection, error);
         return MHD_YES;
     }
+    exchange->is_running = true;
     if (*upload_bytes == 0) {
         error->code = error->code ? error->code : exchange_handle(exchange, connection, error);
+        exchange->is_running = false;
         return exchange_respond(exchange, connection);
     }
     /* The body of a rejected request is discarded, so that the client can read the error. */
@@ -471,6 +627,7 @@ static enum MHD_Result on_request(void *ctx,
     } else if (error->code == PYR_OK && strcmp(exchange->request.method, "GET") != 0) {
         (void)body_write(&exchange->upload, upload, *upload_bytes);
     }
+    exchange->is_running = false;
     *upload_bytes = 0;
     return MHD_YES;
 }
@@ -585,6 +742,7 @@ enum pyr_err http_open(const struct http_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
     }
     http->options = *options;
+    list_init(&http->exchanges);
     store_address(http, file);
     (void)pthread_mutex_init(&http->lock, NULL);
     /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
@@ -638,7 +796,7 @@ void http_close(struct http *http)
     (void)pthread_mutex_unlock(&http->lock);
     tls_relay_close(relay);
     MHD_stop_daemon(http->daemon); /* Shuts down every socket, and joins the threads. */
-    ASSERT(http->body_bytes == 0);
+    ASSERT(http->used_bytes[POOL_BODIES] == 0 && http->used_bytes[POOL_BATCHES] == 0);
     (void)pthread_mutex_destroy(&http->lock);
     io_free(http->options.io, http);
 }

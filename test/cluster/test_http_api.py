@@ -6,6 +6,7 @@ protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c and server/h
 """
 import base64
 import contextlib
+import gzip
 import json
 import random
 import re
@@ -13,9 +14,11 @@ import socket
 import subprocess
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import harness
+import wire
 
 SOURCE = Path(__file__).resolve().parents[2] / "src" / "protocol" / "http"
 SPEC = json.loads((SOURCE / "openapi.json").read_text())
@@ -391,6 +394,45 @@ class HttpApi(unittest.TestCase):
                 connection.shutdown(socket.SHUT_WR)
                 connection.recv(1)
         self.assertEqual(self.api("GET", "/topics/hostile")["records"], 0)
+
+    def test_slow_uploads(self):
+        """http: unfinished uploads give their memory up to other requests"""
+        self.create("uploads")
+        head = f"POST /api/v1/topics HTTP/1.1\r\nHost: localhost\r\n{JSON}\r\nContent-Length: {4 << 20}\r\n\r\n"
+        for _ in range(8):
+            self.send(head.encode() + b" " * ((4 << 20) - 1))
+        for _ in range(3):
+            self.api("POST", "/topics/uploads/records", {"value": "x" * 500_000})
+            self.api("GET", "/topics/uploads/partitions/0/records")
+
+    def test_compressed_batch(self):
+        """http: concurrent reads, tails and watches of a batch that expands to 60 MB take turns with the memory"""
+        self.create("zeros", table={})
+        records = [(b"k", b"a" * 5000)] * 12_000
+        batch = wire.seal(gzip.compress(wire.encode_records(records)), len(records), int(time.time() * 1000), attributes=1)
+        with wire.Client(str(self.cluster.nodes[1].client), SECONDS_MAX) as client:
+            row = harness.wait_for("a leader", lambda: (row := client.partition("zeros", 0))["leader"] and row)
+        with wire.Client(str(self.cluster.nodes[row["leader"]].client), SECONDS_MAX) as client:
+            client.shard_key = wire.crc32c(b"zeros")
+            client.call("PRODUCE", batch, log=row["log"], acks=2, timeout_ms=30000, token=-1, expected_end=-1)
+        process = Path(f"/proc/{self.cluster.nodes[1].process.pid}")
+
+        def peak_mib():
+            return int(re.search(r"VmHWM:\s+(\d+)", (process / "status").read_text())[1]) >> 10
+
+        def read(path):
+            while True:  # On a slow machine, a read may time out before its turn.
+                with self.tail(path)[1] as connection, connection.makefile("rb") as lines:
+                    if any(b"aaaa" in line for line in lines):
+                        return
+                self.assertLess(time.monotonic(), deadline)
+        before, deadline = peak_mib(), time.monotonic() + 3 * SECONDS_MAX
+        paths = ["/topics/zeros/partitions/0/records?limit=1"] * 10 + ["/topics/zeros/tail?offset=0", "/tables/zeros/watch?from=start"] * 3
+        with ThreadPoolExecutor(len(paths)) as pool:
+            list(pool.map(read, paths))
+        print(f"# the peak memory rose by {peak_mib() - before} MiB")
+        if not re.search("lib[at]san", (process / "maps").read_text()):  # Sanitizers keep freed memory.
+            self.assertLess(peak_mib() - before, 200)
 
     def test_limits(self):
         """http: tails are limited, and survive a flood of silent clients that cannot lock out /health"""

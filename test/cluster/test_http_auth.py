@@ -12,6 +12,7 @@ import http.client
 import json
 import random
 import re
+import select
 import socket
 import ssl
 import subprocess
@@ -360,6 +361,19 @@ class HttpAuth(Secured):
             plain = socket.create_connection((harness.HOST, self.node.http.number), SECONDS_MAX)
             self.enterContext(self.context.wrap_socket(plain, server_hostname=harness.HOST)).sendall(head.encode() + b" " * ((4 << 20) - 1))
         self.admin("POST", "/topics/orders/records", {"value": "x" * 1_000_000})
+
+    def test_throttled_user(self):
+        """http: the requests of a user who is over its quota leave space for those of others"""
+        self.admin("PATCH", "/users/slow/quotas", {"produce_bytes": 1000})
+        login = self.add_acls("slow", {"operation": "write", "name": "orders"}) | {"Content-Type": "application/json"}
+        self.assertEqual(self.send("POST", API + "/topics/orders/records", login, {"value": "x" * 100_000}).status, 200)
+        crowd = [self.connect() for _ in range(50)]
+        for connection in crowd:
+            connection.request("POST", API + "/topics/orders/records", b'{"value": "v"}', login)
+        harness.wait_for("the user is refused", lambda: len(select.select([one.sock for one in crowd], [], [], 0)[0]) >= 14)
+        self.assertEqual(self.status(ADMIN, API + "/topics"), 200)
+        self.admin("DELETE", "/users/slow")
+        self.assertIn(429, [connection.getresponse().status for connection in crowd])
 
     def test_with_cli(self):
         """http: the commands that read the nodes' pages log in, and no secret of any test so far is in a bundle or a log"""

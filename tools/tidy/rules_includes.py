@@ -38,7 +38,7 @@ MAY_INCLUDE = {
     "admin": _TO_6 + ["client"],
     "sql": ["base", "io", "client"],
     "protocol": _TO_7,
-    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "admin", "protocol"],
+    "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
     "console": ["base", "protocol"],
     "server": _TO_7 + ["client", "admin", "console", "protocol"],
     # The load tool shares cli/common: argument parsing and formatting.

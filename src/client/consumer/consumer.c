@@ -124,6 +124,7 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
         .level = levels[consumer->options.level],
         .lane = source->number,
         .bytes_max = consumer->options.fetch_bytes,
+        .budget = &consumer->budget,
         .on_response = consumer_notify,
         .on_response_ctx = consumer};
     ASSERT(!source->reader);

@@ -45,7 +45,8 @@ struct client_reader {
     struct bytes rest;              /* Unread batches of the current response. */
     struct record_iter walk;
     bool is_walking;
-    void *decompressed; /* Decompressed records of the current batch. */
+    void *decompressed;    /* Decompressed records of the current batch. */
+    int64_t charged_bytes; /* The size of `decompressed`. */
 };
 
 /* -- Fetching -- */
@@ -162,12 +163,28 @@ static enum pyr_err position_resolve(struct client_reader *reader,
     return err;
 }
 
+static bool budget_charge(struct client_reader *reader, int64_t bytes)
+{
+    const struct reader_budget *budget = reader->options.budget;
+    if (bytes != 0 && budget && budget->charge && !budget->charge(budget->ctx, bytes)) {
+        return false;
+    }
+    reader->charged_bytes += bytes;
+    return true;
+}
+
+static void decompressed_free(struct client_reader *reader)
+{
+    io_free(reader->client->io, reader->decompressed);
+    reader->decompressed = NULL;
+    (void)budget_charge(reader, -reader->charged_bytes);
+}
+
 static void response_release(struct client_reader *reader)
 {
     transport_buffer_release(reader->frame);
-    io_free(reader->client->io, reader->decompressed);
+    decompressed_free(reader);
     reader->frame = NULL;
-    reader->decompressed = NULL;
     reader->rest = (struct bytes){0};
     reader->is_walking = false;
 }
@@ -326,7 +343,11 @@ static enum pyr_err records_decompress(struct client_reader *reader,
     if (err != PYR_OK) {
         return err;
     }
-    io_free(io, reader->decompressed);
+    decompressed_free(reader);
+    if (!budget_charge(reader, (int64_t)bytes)) {
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "timed out waiting for memory to decompress a batch");
+    }
     reader->decompressed = io_alloc_raw(io, bytes, COMPRESS_WORKSPACE_ALIGNMENT);
     void *workspace = io_alloc_raw(io, workspace_bytes + 1, COMPRESS_WORKSPACE_ALIGNMENT);
     if (!reader->decompressed || !workspace) {

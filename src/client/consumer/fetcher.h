@@ -27,6 +27,14 @@ enum client_level {
     CLIENT_LEVEL_QUORUM, /* Each read is confirmed by a quorum of replicas. */
 };
 
+/* Limits the memory that several readers use for decompressed batches. */
+struct reader_budget {
+    /** Count @bytes, which are negative when memory is freed. Return false if they do not fit; the
+     * read then times out, and the next one tries again. NULL: no limit. */
+    bool (*charge)(void *ctx, int64_t bytes);
+    void *ctx;
+};
+
 struct client_reader_options {
     struct client_partition *partition;
     int64_t offset;     /* Start offset; may be inside a batch. */
@@ -43,6 +51,7 @@ struct client_reader_options {
      * NULL. */
     void (*on_response)(void *ctx);
     void *on_response_ctx;
+    const struct reader_budget *budget; /* May be NULL. Must outlive the reader. */
 };
 
 /* A log position to look up. */

@@ -49,7 +49,8 @@ struct pyr_consumer {
     struct membership *membership; /* NULL: not in a group. */
     /* The last poll result had is_end set (all partitions were read to the end). */
     bool is_end_reported;
-    bool needs_tombstones; /* For the next assignment; see struct client_reader_options. */
+    bool needs_tombstones;       /* For the next assignment; see struct client_reader_options. */
+    struct reader_budget budget; /* May be set before the first poll. */
 
     /* Storage for the last poll's result. */
     struct pyr_record *records; /* Allocated by the first poll. */

@@ -26,6 +26,7 @@
 #include "record/table_indexes.h"
 
 struct served_reader;
+struct reader_budget;
 struct served_watch;
 
 struct served_partition {
@@ -191,6 +192,9 @@ MUST_CHECK enum pyr_err served_watch_open(struct served_table *table,
                                           int64_t *positions,
                                           struct served_watch **ret_watch,
                                           struct pyr_error *reterr);
+
+/** Make the new @watch count its decompressed batches against a copy of @budget. */
+void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget);
 
 /** Free @watch (NULL does nothing). */
 void served_watch_close(struct served_watch *watch);

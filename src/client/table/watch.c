@@ -52,6 +52,11 @@ enum pyr_err served_watch_open(struct served_table *table,
     return PYR_OK;
 }
 
+void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget)
+{
+    watch->consumer->budget = *budget;
+}
+
 void served_watch_close(struct served_watch *watch)
 {
     if (watch) {

@@ -423,6 +423,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
     if (err == PYR_OK) {
         ASSERT(request->login);
         request->client = request->login->client;
+        request->user = request->login->user;
         if (!request->login->is_audited) {
             audit(logins, request, "login",
                   session           ? "session cookie"
@@ -462,7 +463,8 @@ void http_login_audit(const struct http_logins *logins,
                       const struct pyr_error *error)
 {
     bool is_login = request->status != 403 && request->authorization;
-    if (request->status == 401 || request->status == 403 || request->status == 429) {
+    if (request->status == 401 || request->status == 403 ||
+        (request->status == 429 && !request->login)) {
         audit(logins, request, is_login ? "login_failed" : "access_denied", error->message);
     }
 }

@@ -6,16 +6,17 @@
 
 #include "admin/json.h"
 #include "client/api.h"
-#include "client/consumer/fetcher.h"
+#include "client/consumer/internal.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
 
 enum {
-    RECORDS_MAX = 1000,        /* In one request or response. */
-    HEADERS_MAX = 4000,        /* In one request. */
-    PAGE_BYTES = MIB,          /* A page ends after the record that exceeds this. */
-    SEARCH_MS = 2000,          /* A page ends after this time. */
-    POLL_MS = 250,             /* The interval at which a waiting handler checks its connection. */
+    RECORDS_MAX = 1000, /* In one request or response. */
+    HEADERS_MAX = 4000, /* In one request. */
+    PAGE_BYTES = MIB,   /* A page ends after the record that exceeds this. */
+    SEARCH_MS = 2000,   /* A page ends after this time. */
+    POLL_MS = 50,       /* How often a waiting fetch checks its connection, and asks for memory. */
+    TAIL_POLL_MS = 500,
     TAIL_PARTITIONS_MAX = 128, /* Each partition occupies one of the client's calls. */
     TAIL_FETCH_BYTES = 32 * KIB,
 };
@@ -205,6 +206,9 @@ static enum pyr_err consumer_start(struct http_request *request,
     options.fetch_bytes = is_tail ? TAIL_FETCH_BYTES : options.fetch_bytes;
     struct pyr_consumer *consumer = NULL;
     err = err ? err : pyr_consumer_open(request->client, &options, &consumer, reterr);
+    if (err == PYR_OK) {
+        consumer->budget = *request->budget;
+    }
     request->state = consumer;
     request->release = consumer_release;
     for (int64_t number = range.min; number <= range.max && err == PYR_OK; number++) {
@@ -269,7 +273,9 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
     request->state = NULL;
     return err != PYR_OK || batch.topic
                ? err
-               : err_set(reterr, PYR_ERR_TIMEOUT, "the partition's leader does not respond");
+               : err_set(reterr, PYR_ERR_TIMEOUT,
+                         "timed out: the partition's leader does not respond, the user is over its "
+                         "quota, or other reads of large batches use this node's memory; retry");
 }
 
 bool records_end_stream(FILE *out, const struct pyr_error *error)
@@ -284,7 +290,7 @@ static bool tail_next(struct http_request *request)
 {
     struct pyr_batch batch = {.record_count = 0};
     struct pyr_error error;
-    enum pyr_err err = pyr_consumer_poll(request->state, 2 * (int64_t)POLL_MS, &batch, &error);
+    enum pyr_err err = pyr_consumer_poll(request->state, TAIL_POLL_MS, &batch, &error);
     if (err == PYR_ERR_TIMEOUT) {
         (void)fputs(":\n\n", request->out); /* A comment, which keeps the connection active. */
     } else if (err != PYR_OK) {

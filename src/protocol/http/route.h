@@ -22,6 +22,7 @@
 struct http_login;
 struct http_logins;
 struct pyr_client;
+struct reader_budget;
 
 enum {
     HTTP_TARGET_BYTES_MAX = 4096,
@@ -41,6 +42,7 @@ struct http_request {
     const char *last_event_id; /* The header with which a client resumes a stream, or NULL. */
     void *ctx;                 /* The context of the route's table. */
     struct pyr_client *client; /* For the routes of the API: a client of the cluster. */
+    const struct reader_budget *budget; /* Every consumer of the request must use it. */
 
     FILE *out;                /* The response body. Writes fail once it is too large. */
     const char *content_type; /* Initially that of the route. */
@@ -58,6 +60,7 @@ struct http_request {
 
     /* Set by login.c. */
     struct http_login *login; /* NULL if the request needs no login. */
+    const char *user;         /* The user of `login`, or NULL. */
     uint32_t
         cluster_operations; /* One bit for each enum acl_operation that the user may perform. */
 

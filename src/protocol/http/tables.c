@@ -9,6 +9,7 @@
 #include "admin/json.h"
 #include "base/limits.h"
 #include "base/strbuf.h"
+#include "embed/kv.h"
 #include "protocol/http/api.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
@@ -443,6 +444,7 @@ static enum pyr_err watch_table(struct http_request *request, struct pyr_error *
         err ? err
             : http_table_watch_open(table->kv, &range, from ? from : "end", &table->watch, reterr);
     if (err == PYR_OK) {
+        served_watch_set_budget(kv_watch_served(table->watch), request->budget);
         event_finish(request->out, table);
         request->next = watch_stream_next;
     }
