@@ -11,6 +11,14 @@
 
 enum { TEXT_COLUMNS = 79 };
 
+struct printable format_printable(struct bytes value)
+{
+    struct printable show = {{0}};
+    struct strbuf text = strbuf_of(show.text, sizeof show.text);
+    strbuf_put_printable(&text, value);
+    return show;
+}
+
 struct formatted format_count(uint64_t count)
 {
     struct formatted show = {{0}};

@@ -19,6 +19,15 @@ struct formatted {
     char text[40];
 };
 
+struct printable {
+    char text[1280];
+};
+
+/** Return @value as in strbuf_put_printable. Use it for any text that a client may have chosen. */
+struct printable format_printable(struct bytes value);
+
+#define PRINTABLE(string) (format_printable(bytes_of_text(string)).text)
+
 /** Return @count with thousands separators: "1,234,567". */
 struct formatted format_count(uint64_t count);
 

@@ -100,6 +100,26 @@ bool strbuf_is_utf8(struct bytes bytes)
     return true;
 }
 
+bool strbuf_is_control(struct bytes rest)
+{
+    uint8_t lead = rest.data[0];
+    return lead < 0x20 || lead == 0x7F || (lead == 0xC2 && rest.count > 1 && rest.data[1] < 0xA0);
+}
+
+void strbuf_put_printable(struct strbuf *text, struct bytes value)
+{
+    while (value.count > 0) {
+        size_t count = utf8_bytes(value);
+        if (count == 0 || strbuf_is_control(value)) {
+            count = 1;
+            strbuf_format(text, "\\x%02x", value.data[0]);
+        } else {
+            strbuf_put_bytes(text, (struct bytes){value.data, count});
+        }
+        value = (struct bytes){value.data + count, value.count - count};
+    }
+}
+
 /* Append the first character of @rest, escaped. Return the number of input bytes consumed. */
 static size_t put_json_character(struct strbuf *text, struct bytes rest)
 {
@@ -115,8 +135,8 @@ static size_t put_json_character(struct strbuf *text, struct bytes rest)
         strbuf_put(text, "\\n");
     } else if (lead == '\t') {
         strbuf_put(text, "\\t");
-    } else if (lead < 0x20 || lead == 0x7F) {
-        strbuf_format(text, "\\u%04x", lead);
+    } else if (strbuf_is_control(rest)) {
+        strbuf_format(text, "\\u%04x", rest.data[count - 1]);
     } else {
         strbuf_put_bytes(text, (struct bytes){.data = rest.data, .count = count});
     }

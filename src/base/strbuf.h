@@ -45,6 +45,13 @@ void strbuf_format(struct strbuf *text, const char *format, ...)
  * not fit is omitted entirely, and @text is marked as truncated. */
 void strbuf_put_json_string(struct strbuf *text, struct bytes value);
 
+/** Append @value with its control characters and invalid UTF-8 as \xNN, so that it cannot send
+ * commands to a terminal. */
+void strbuf_put_printable(struct strbuf *text, struct bytes value);
+
+/** Return whether the nonempty UTF-8 text @rest starts with a control character (C0, DEL or C1). */
+bool strbuf_is_control(struct bytes rest);
+
 /** Return whether @bytes is valid UTF-8. */
 bool strbuf_is_utf8(struct bytes bytes);
 

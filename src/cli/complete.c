@@ -81,7 +81,8 @@ const char *complete_operands(const struct args_command *command)
 }
 
 /* Shell function that completes an operand. It finds the operand's position by counting the earlier
- * words that are not options. */
+ * words that are not options. It leaves out unusual names, because compgen would run a command such
+ * as $(id) in the name of a group. */
 static const char operand_function[] =
     "# Complete an operand. Arguments: the command's word count, then one hint per operand.\n"
     "_pyralog_operand()\n"
@@ -99,7 +100,7 @@ static const char operand_function[] =
     "    [[ $COMP_LINE =~ --server=([^[:space:]]+) ]]\n"
     "    words=$(pyralog \"$1\" list --timeout=2s "
     "${BASH_REMATCH:+\"--server=${BASH_REMATCH[1]}\"} 2>/dev/null |\n"
-    "      awk 'NR > 1 && !/^__/ { print $1 }') ;;\n"
+    "      awk 'NR > 1 && !/^__/ && $1 !~ /[^A-Za-z0-9._:@-]/ { print $1 }') ;;\n"
     "  esac\n"
     "}\n";
 

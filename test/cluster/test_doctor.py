@@ -292,6 +292,7 @@ class Doctor(unittest.TestCase):
             self.assertEqual([one["node"] for one in findings if one["kind"] == "node_unreachable"], [3])
             with tarfile.open(archive) as tar:
                 files = {one.name.removeprefix("pyralog-bundle/"): tar.extractfile(one).read() for one in tar}
+                self.assertEqual({one.mode for one in tar} | {archive.stat().st_mode & 0o777}, {0o600})
             self.assertEqual(json.loads(files["doctor.json"])["findings"], findings)
             self.assertEqual(json.loads(files["node1/config.json"])["storage.wal.file_bytes"], 64 << 20)
             self.assertEqual([name for name in files if name.endswith(".error")], [])

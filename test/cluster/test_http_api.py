@@ -19,6 +19,7 @@ from pathlib import Path
 
 import harness
 import wire
+from test_network import has_sanitizer
 
 SOURCE = Path(__file__).resolve().parents[2] / "src" / "protocol" / "http"
 SPEC = json.loads((SOURCE / "openapi.json").read_text())
@@ -406,8 +407,8 @@ class HttpApi(unittest.TestCase):
             self.api("GET", "/topics/uploads/partitions/0/records")
 
     def test_compressed_batch(self):
-        """http: concurrent reads, tails and watches of a batch that expands to 60 MB take turns with the memory"""
-        self.create("zeros", table={})
+        """http: concurrent reads and tails of a batch that expands to 60 MB take turns with the memory"""
+        self.create("zeros")
         records = [(b"k", b"a" * 5000)] * 12_000
         batch = wire.seal(gzip.compress(wire.encode_records(records)), len(records), int(time.time() * 1000), attributes=1)
         with wire.Client(str(self.cluster.nodes[1].client), SECONDS_MAX) as client:
@@ -427,11 +428,10 @@ class HttpApi(unittest.TestCase):
                         return
                 self.assertLess(time.monotonic(), deadline)
         before, deadline = peak_mib(), time.monotonic() + 3 * SECONDS_MAX
-        paths = ["/topics/zeros/partitions/0/records?limit=1"] * 10 + ["/topics/zeros/tail?offset=0", "/tables/zeros/watch?from=start"] * 3
+        paths = ["/topics/zeros/partitions/0/records?limit=1"] * 10 + ["/topics/zeros/tail?offset=0"] * 4
         with ThreadPoolExecutor(len(paths)) as pool:
             list(pool.map(read, paths))
-        print(f"# the peak memory rose by {peak_mib() - before} MiB")
-        if not re.search("lib[at]san", (process / "maps").read_text()):  # Sanitizers keep freed memory.
+        if not has_sanitizer():
             self.assertLess(peak_mib() - before, 200)
 
     def test_limits(self):

@@ -161,6 +161,24 @@ class Users(unittest.TestCase):
                                ("--cluster --operation=read,eat", "--operation: .*eat"), ("--producer --topic=t --host=a", "IP address")):
             self.fails(f"acl add cy {words}", message, 2)
 
+    def test_hostile_names(self):
+        """users: names cannot send commands to a terminal, or to the shell that completes them"""
+        self.ok("topic create names")
+        marker = self.directory / "marker"
+        for group in ("a\x1b[2J\x9b\xe9", f"$(>{marker})", "ordinary"):
+            self.ok(f"group reset {group} names --to=end")
+        self.ok("acl add u\x9b --operation=read --group=g\x9b")
+        self.assertIn("a\\x1b[2J\\xc2\\x9b\xe9", self.ok("group list"))
+        for words in ("group list --json", "user list", "acl list", "group describe a\x1b[2J\x9b\xe9", "group describe b\x1b"):
+            done = self.execute(words)
+            self.assertNotRegex(done.stdout + done.stderr, "[\x1b\x9b]")
+        script = self.ok("completion").replace("--timeout=2s", "") + """
+            COMP_LINE='pyralog group describe ' COMP_POINT=23 COMP_CWORD=3 COMP_WORDS=(pyralog group describe '')
+            _pyralog; echo "${COMPREPLY[@]}" """
+        env = self.env | {"PATH": f"{harness.program().parent}:{os.environ['PATH']}"}
+        self.assertIn(b"ordinary", subprocess.check_output(["bash", "-c", script], env=env))
+        self.assertFalse(marker.exists())
+
     def test_everyday_commands(self):
         """commands: the matching ACLs are enough, and a denial is reported at once"""
         writer, reader = self.create("writer"), self.create("reader")

@@ -5,13 +5,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "admin/users.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
 
 #define BIT(operation) (1U << (operation))
-#define TEXT(bytes)    (int)(bytes).count, (const char *)(bytes).data
+#define TEXT(bytes)    (format_printable(bytes).text)
 
 enum { TOPICS, GROUPS, CLUSTER, TYPE_COUNT }; /* The order of enum acl_resource. */
 
@@ -195,9 +196,9 @@ static void print_acls(struct selection selection, const char *verb)
         struct strbuf text = strbuf_of(data, sizeof data);
         if (verb) {
             access_format(acl, &text);
-            (void)printf("%s: %s\n", verb, data);
+            (void)printf("%s: %s\n", verb, PRINTABLE(data));
         } else {
-            (void)printf("%-20.*s %-10s %-16s %-8s %-7s %-24.*s %.*s\n", TEXT(acl->user),
+            (void)printf("%-20s %-10s %-16s %-8s %-7s %-24s %s\n", TEXT(acl->user),
                          acl->permission == ACL_ALLOW ? "allow" : "deny",
                          acl_operation_names[acl->operation], acl_resource_names[acl->type],
                          acl->pattern == ACL_LITERAL ? "literal" : "prefix", TEXT(acl->name),

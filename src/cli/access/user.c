@@ -147,12 +147,12 @@ static void print_user(struct access_table user)
         } else if (at->kind == ACCESS_CREDENTIAL) {
             strbuf_format(&logins, "%s%s", logins.count > 0 ? ", " : "",
                           at->type == CREDENTIAL_TOKEN ? "token " : credential_names[at->type]);
-            strbuf_put_bytes(&logins, at->name);
+            strbuf_put_printable(&logins, at->name);
         }
     }
-    (void)printf("%-20.*s %4u %10s %10s %10s  %s\n", (int)user.entries->user.count,
-                 (const char *)user.entries->user.data, acl_count, quotas[0].text, quotas[1].text,
-                 quotas[2].text, logins.count > 0 ? data : "-");
+    (void)printf("%-20s %4u %10s %10s %10s  %s\n", format_printable(user.entries->user).text,
+                 acl_count, quotas[0].text, quotas[1].text, quotas[2].text,
+                 logins.count > 0 ? data : "-");
 }
 
 static void print_users(struct access_table table, bool is_json)

@@ -2,6 +2,7 @@
 #include "cli/cluster/bundle.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,7 +43,7 @@ static void tar_put(gzFile archive, const char *name, const char *data, size_t b
     (void)snprintf(block, TAR_NAME_BYTES, "pyralog-bundle/%s", name);
     /* Mode, owner, group, length, time, a blank checksum, and the type of a regular file. */
     (void)snprintf(block + TAR_NAME_BYTES, sizeof block - TAR_NAME_BYTES,
-                   "0000644 0000000 0000000 %011zo %011" PRIo64 "         0", bytes,
+                   "0000600 0000000 0000000 %011zo %011" PRIo64 "         0", bytes,
                    (uint64_t)time(NULL));
     (void)snprintf(block + 257, 9, "ustar%c00", 0);
     for (size_t index = 0; index < sizeof block; index++) {
@@ -82,10 +83,12 @@ enum pyr_err bundle_write(const char *path,
                           struct pyr_error *reterr)
 {
     static const char end[2 * TAR_BLOCK_BYTES];
-    gzFile archive = gzopen(path, "wbxe");
-    if (!archive) {
+    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    if (fd < 0) {
         return err_set_errno(reterr, errno, "create %s", path);
     }
+    gzFile archive = gzdopen(fd, "wb");
+    ASSERT(archive != NULL);
     tar_put(archive, "doctor.json", report, strlen(report));
     for (uint32_t index = 0; index < doctor->count; index++) {
         if (doctor->nodes[index].error.code == PYR_OK) {

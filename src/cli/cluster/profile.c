@@ -3,6 +3,7 @@
  * `pyralog profile`: fetches a profile from one of a node's /debug pages, and prints or saves it.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 
 #include "admin/http_auth.h"
@@ -85,7 +86,8 @@ static enum pyr_err save(const char *path, struct bytes data, struct pyr_error *
         (void)fwrite(data.data, 1, data.count, stdout); /* args_finish reports a failure. */
         return PYR_OK;
     }
-    FILE *file = fopen(path, "we");
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
     bool is_written = file && fwrite(data.data, 1, data.count, file) == data.count;
     if (!file || fclose(file) != 0 || !is_written) {
         return err_set_errno(reterr, errno, "write '%s'", path);

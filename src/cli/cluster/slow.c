@@ -120,15 +120,10 @@ static void print_request(const cJSON *row)
             (void)printf("no ack yet\n");
         }
     }
-    if (text_of(row, "label")[0]) { /* A client chose it, so escape its control characters. */
-        char *label = cJSON_PrintUnformatted(cJSON_GetObjectItem(row, "label"));
-        (void)printf("    label %s\n", label ? label : "");
-        cJSON_free(label);
-    }
     (void)printf("    client %s, %s%s%s%s%s\n", text_of(row, "client"),
                  format_bytes(number_of(row, "bytes")).text,
                  text_of(row, "trace_id")[0] ? ", trace " : "", text_of(row, "trace_id"),
-                 text_of(row, "error")[0] ? ", failed: " : "", text_of(row, "error"));
+                 text_of(row, "error")[0] ? ", failed: " : "", PRINTABLE(text_of(row, "error")));
     /* The label, such as the text of a query, comes from a client and may have control bytes. */
     if (text_of(row, "label")[0]) {
         (void)printf("    label ");

@@ -495,7 +495,7 @@ int args_fail(const struct args_command *command, const struct pyr_error *error)
     const char *hint = error->code == PYR_ERR_NOT_LEADER ? " Run pyralog why for details" : "";
     (void)fflush(stdout);
     (void)fprintf(stderr, "%.*s: %s%s%s%s\n", program_bytes(command), command->words,
-                  blank ? blank + 1 : "", blank ? ": " : "", error->message, hint);
+                  blank ? blank + 1 : "", blank ? ": " : "", PRINTABLE(error->message), hint);
     return err_exit_status(error->code);
 }
 

@@ -84,8 +84,7 @@ static void put_table(const struct wire_settings *settings)
                      format_bytes(settings->table_memory_bytes).text);
     }
     if (settings->table_indexes.count > 0) {
-        (void)printf("  indexes       %.*s\n", (int)settings->table_indexes.count,
-                     (const char *)settings->table_indexes.data);
+        (void)printf("  indexes       %s\n", format_printable(settings->table_indexes).text);
     }
 }
 

@@ -84,8 +84,8 @@ static void groups_print(const struct pyr_groups *groups, bool is_json)
         if (is_json) {
             group_put_entry(stdout, index > 0, group, -1);
         } else {
-            (void)printf("%-40s %-12s %8" PRIu32 "\n", group->name, group_state_name(group->state),
-                         group->member_count);
+            (void)printf("%-40s %-12s %8" PRIu32 "\n", PRINTABLE(group->name),
+                         group_state_name(group->state), group->member_count);
         }
     }
     (void)printf("%s", is_json ? "]}\n" : "");
@@ -125,14 +125,15 @@ static void row_print(const struct pyr_group *group, const struct pyr_group_part
 
 static void group_print(const char *name, const struct pyr_group *group)
 {
-    (void)printf("group %s: %s, members: %zu\n", name, group_state_name(group->state),
+    (void)printf("group %s: %s, members: %zu\n", PRINTABLE(name), group_state_name(group->state),
                  group->member_count);
     if (group->member_count > 0) {
         (void)printf("\n%6s  %-40s %s\n", "MEMBER", "ID", "CLIENT");
     }
     for (size_t index = 0; index < group->member_count; index++) {
         const struct pyr_group_member *member = &group->members[index];
-        (void)printf("%6zu  %-40s %s\n", index + 1, member->id, member->client);
+        (void)printf("%6zu  %-40s %s\n", index + 1, PRINTABLE(member->id),
+                     PRINTABLE(member->client));
     }
     (void)printf("\n%-32s %13s %13s %11s %7s\n", "PARTITION", "COMMITTED", "END OFFSET", "LAG",
                  "MEMBER");

@@ -67,12 +67,16 @@ static struct formatted format_scalar(const struct pyr_sql_value *value, enum fo
 static size_t put_text(struct bytes text, bool is_printed)
 {
     size_t width = 0;
+    bool is_control = false;
 
     for (size_t index = 0; index < text.count; index++) {
         uint8_t byte = text.data[index];
-        width += iscntrl(byte) ? strlen("\\x00") : (byte & 0xc0) != 0x80;
+        is_control = (byte & 0xc0) == 0x80
+                         ? is_control
+                         : strbuf_is_control((struct bytes){text.data + index, text.count - index});
+        width += is_control ? strlen("\\x00") : (byte & 0xc0) != 0x80;
         if (is_printed) {
-            (void)printf(iscntrl(byte) ? "\\x%02x" : "%c", byte);
+            (void)printf(is_control ? "\\x%02x" : "%c", byte);
         }
     }
     return width;
@@ -322,7 +326,7 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
             err = run_statement(shell, buffer, reterr);
         }
         if (err != PYR_OK && shell->is_interactive) {
-            (void)fprintf(stderr, "error: %s\n", reterr->message);
+            (void)fprintf(stderr, "error: %s\n", PRINTABLE(reterr->message));
             err = PYR_OK;
         }
     }
