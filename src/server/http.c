@@ -15,6 +15,7 @@
 #include "base/list.h"
 #include "base/strbuf.h"
 #include "client/consumer/fetcher.h"
+#include "io/memory.h"
 #include "node/service/access_ops.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
@@ -297,6 +298,9 @@ static bool body_charge(struct exchange *exchange, size_t bytes)
 
 static void body_clear(struct body *body)
 {
+    if (body->count > BODY_BYTES_MAX) { /* malloc would keep this much for each thread. */
+        io_discard_pages((struct bytes_mut){(uint8_t *)body->data, body->count});
+    }
     free(body->data);
     memory_release(body->exchange, POOL_BODIES, charged_bytes(body->count));
     *body = (struct body){.exchange = body->exchange};

@@ -402,14 +402,15 @@ class HttpApi(unittest.TestCase):
         head = f"POST /api/v1/topics HTTP/1.1\r\nHost: localhost\r\n{JSON}\r\nContent-Length: {4 << 20}\r\n\r\n"
         for _ in range(8):
             self.send(head.encode() + b" " * ((4 << 20) - 1))
+        value = "xy\xe9\u20ac\U0001f600" * 20_000  # The node escapes a long string in pieces.
         for _ in range(3):
-            self.api("POST", "/topics/uploads/records", {"value": "x" * 500_000})
-            self.api("GET", "/topics/uploads/partitions/0/records")
+            self.api("POST", "/topics/uploads/records", {"value": value})
+            self.assertTrue(self.api("GET", "/topics/uploads/partitions/0/records")["records"][0]["value"] == value)
 
     def test_compressed_batch(self):
-        """http: concurrent reads and tails of a batch that expands to 60 MB take turns with the memory"""
+        """http: concurrent reads and tails of a batch that expands to 30 MB take turns with the memory"""
         self.create("zeros")
-        records = [(b"k", b"a" * 5000)] * 12_000
+        records = [(b"k", b"a" * 5000)] * 6000
         batch = wire.seal(gzip.compress(wire.encode_records(records)), len(records), int(time.time() * 1000), attributes=1)
         with wire.Client(str(self.cluster.nodes[1].client), SECONDS_MAX) as client:
             row = harness.wait_for("a leader", lambda: (row := client.partition("zeros", 0))["leader"] and row)
@@ -428,7 +429,7 @@ class HttpApi(unittest.TestCase):
                         return
                 self.assertLess(time.monotonic(), deadline)
         before, deadline = peak_mib(), time.monotonic() + 3 * SECONDS_MAX
-        paths = ["/topics/zeros/partitions/0/records?limit=1"] * 10 + ["/topics/zeros/tail?offset=0"] * 4
+        paths = ["/topics/zeros/partitions/0/records?limit=1"] * 16 + ["/topics/zeros/tail?offset=0"] * 4
         with ThreadPoolExecutor(len(paths)) as pool:
             list(pool.map(read, paths))
         if not has_sanitizer():

@@ -6,6 +6,7 @@
 
 #include "client/consumer/epoch_history.h"
 #include "client/internal.h"
+#include "io/memory.h"
 #include "record/compress.h"
 
 struct client_reader {
@@ -175,6 +176,12 @@ static bool budget_charge(struct client_reader *reader, int64_t bytes)
 
 static void decompressed_free(struct client_reader *reader)
 {
+    const struct reader_budget *budget = reader->options.budget;
+    size_t bytes = (size_t)reader->charged_bytes;
+    if (budget && budget->charge && reader->decompressed && bytes > MIB) {
+        /* malloc would keep up to 32 MiB for each thread, which no budget counts. */
+        io_discard_pages((struct bytes_mut){reader->decompressed, bytes});
+    }
     io_free(reader->client->io, reader->decompressed);
     reader->decompressed = NULL;
     (void)budget_charge(reader, -reader->charged_bytes);
