@@ -25,7 +25,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A shard of node {{ $labels.instance }} has failed or does not respond"
-          description: "http://{{ $labels.instance }}/health gives the reason. A disk that hangs can block a shard, which then reports no other metrics."
+          description: "http://{{ $labels.instance }}/health gives the reason. A blocked shard reports no other metrics."
 
       - alert: PyralogRequestsFailing
         expr: sum by (job, instance) (pyralog_request_problems) > 0

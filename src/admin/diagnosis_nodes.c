@@ -523,26 +523,24 @@ static void report_problem(const struct view_node *node,
                    node->row->node.value);
 }
 
-/* Add one finding for each activity that keeps failing on @node. */
-static void report_problems(const struct diagnosis *diagnosis,
+/* Report @problem, with all others on @node that concern its activity, unless one comes earlier. */
+static void report_activity(const struct diagnosis *diagnosis,
                             const struct view_node *node,
+                            const struct view_problem *problem,
                             struct findings *findings)
 {
-    for (uint32_t index = 0; index < node->problem_count; index++) {
-        const struct view_problem *problem = &node->problems[index];
-        bool is_first = problem_matters(diagnosis, node, problem);
-        uint32_t other_count = 0;
-        for (uint32_t number = 0; is_first && number < node->problem_count; number++) {
-            const struct view_problem *other = &node->problems[number];
-            if (strcmp(other->activity, problem->activity) == 0 &&
-                problem_matters(diagnosis, node, other)) {
-                is_first = number >= index;
-                other_count += other->partition != problem->partition;
-            }
+    bool is_first = problem_matters(diagnosis, node, problem);
+    uint32_t other_count = 0;
+    for (uint32_t index = 0; is_first && index < node->problem_count; index++) {
+        const struct view_problem *other = &node->problems[index];
+        if (strcmp(other->activity, problem->activity) == 0 &&
+            problem_matters(diagnosis, node, other)) {
+            is_first = other >= problem;
+            other_count += other->partition != problem->partition;
         }
-        if (is_first) {
-            report_problem(node, problem, other_count, findings);
-        }
+    }
+    if (is_first) {
+        report_problem(node, problem, other_count, findings);
     }
 }
 
@@ -567,7 +565,9 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
         report_full_cache(node, findings);
         report_clock_skew(view, node, findings);
         report_slow_links(view, node, findings);
-        report_problems(diagnosis, node, findings);
+        for (uint32_t number = 0; number < node->problem_count; number++) {
+            report_activity(diagnosis, node, &node->problems[number], findings);
+        }
         /* Report replication lag only if no network or disk problem already explains it. */
         if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < HANG_MS) {
             report_lag(diagnosis, node, findings);

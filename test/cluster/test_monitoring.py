@@ -24,20 +24,19 @@ FULL_DISK = {"DiskSpaceLow", "DiskFillingUp", "DiskFull"}
 ONE_NODE_DOWN = {"NodeDown", "PeerUnreachable", "PartitionsUnderReplicated", "PartitionsOffline", "ReplicationLag"}
 TWO_NODES_DOWN = {"NodeNotReady", "NoController"}
 SLOW_DISK = {"SlowFsync", "SlowWrites"}
-HUNG_SHARD = {"NodeUnhealthy"}
+HUNG_DISK = {"WalStalled", "RequestsFailing"}
 REJECTED_WRITES = {"WriteErrors"}
 CRASH_LOOP = {"NodeRestarting"}
 
 # The other alerts get an hour of recorded samples, in promtool's notation.
 SAMPLES = {
-    "RequestsFailing": {"pyralog_request_problems": "1+0x60"},
+    "NodeUnhealthy": {"pyralog_healthy": "0+0x60"},
     "BackgroundWorkFailing": {"pyralog_background_problems": "1+0x60"},
     "ReplicaFailed": {"pyralog_failed_replicas": "1+0x60"},
     "FrequentElections": {"pyralog_elections_won_total": "0+2x60", "pyralog_replicas": "10+0x60"},
     "CompactionFailing": {"pyralog_compaction_errors_total": "0+0x50 1+0x10"},
     "DataCorruption": {"pyralog_scrub_corruptions_total": "0+0x50 1+0x10", "pyralog_repairs_total": "0+0x60"},
     "CertificateExpiring": {"pyralog_tls_certificate_expiry_seconds": "86400-60x60", "pyralog_tls_enabled": "1+0x60"},
-    "WalStalled": {"pyralog_wal_waiting_seconds": "0+60x60"},
 }
 
 
@@ -51,7 +50,7 @@ class Rules(unittest.TestCase):
         self.promtool("check", "config", FILES / "prometheus.yml")
         rules = (FILES / "alert-rules.yml").read_text() + (FILES / "recording-rules.yml").read_text()
         self.assertEqual(set(re.findall(r"- alert: Pyralog(\w+)", rules)),
-                         LAGGING_GROUP | FULL_DISK | ONE_NODE_DOWN | TWO_NODES_DOWN | SLOW_DISK | HUNG_SHARD | REJECTED_WRITES
+                         LAGGING_GROUP | FULL_DISK | ONE_NODE_DOWN | TWO_NODES_DOWN | SLOW_DISK | HUNG_DISK | REJECTED_WRITES
                          | CRASH_LOOP | set(SAMPLES))
         guide = (harness.ROOT / "docs" / "guides" / "monitoring.md").read_text()
         self.assertEqual([name for name in re.findall(r"- (?:alert|record): (\w+)", rules) if f"| `{name}` |" not in guide], [])
@@ -241,10 +240,10 @@ class OneNode(Monitored):
         self.provoke(CRASH_LOOP, crash)
 
     def test_3_slow_disk(self):
-        """monitoring: a slow disk raises the latency alerts, and a hung one that for a blocked shard"""
+        """monitoring: a slow disk raises the latency alerts, and a hung one those for stalled writes"""
         delay = self.node.directory / "delay"
         self.addCleanup(delay.unlink)
         delay.write_text("1100 1")
         self.provoke(SLOW_DISK, lambda: self.produce("orders", "x\n"))
         delay.write_text("45000 1")
-        self.provoke(HUNG_SHARD, lambda: self.produce("orders", "x\n", "--timeout=1s"))
+        self.provoke(HUNG_DISK, lambda: self.produce("orders", "x\n", "--timeout=1s"))
