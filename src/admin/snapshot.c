@@ -278,7 +278,7 @@ enum pyr_err view_get_metadata(struct client *client,
     }
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &row, .topic_count = name ? 1 : 0}};
-    enum pyr_err err = client_call_sync(client, ret_call, &message, NULL, reterr);
+    enum pyr_err err = client_call_list(client, ret_call, &message, reterr);
     if (err != PYR_OK || !name) {
         return err;
     }

@@ -215,6 +215,7 @@ struct client_call {
         response;
     struct transport_buffer *response_frame;
     void *response_rows;
+    struct client_call *pages; /* The calls that `response` was joined from, newest first. */
 
     /* Private to the client. */
     struct transport_buffer *frame;
@@ -282,6 +283,13 @@ MUST_CHECK enum pyr_err client_call_sync(struct client *client,
                                          struct client_call *call,
                                          struct wire_message *message,
                                          struct transport_buffer *frame,
+                                         struct pyr_error *reterr);
+
+/** Like client_call_sync, but if a list of all topics or offsets does not
+ * fit in one response, fetch it in pages and join them. */
+MUST_CHECK enum pyr_err client_call_list(struct client *client,
+                                         struct client_call *call,
+                                         struct wire_message *message,
                                          struct pyr_error *reterr);
 
 /** Send the idempotent @message to the controller, wait for the result, and discard the

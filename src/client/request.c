@@ -542,6 +542,10 @@ enum pyr_err client_call_start(struct client *client,
         (message->kind == WIRE_PARTITION_MOVE && message->as.partition_move.bytes_per_s > 0)) {
         message->version = WIRE_VERSION_CLUSTER_OPS;
     }
+    if ((message->kind == WIRE_METADATA && message->as.metadata.page_count_max > 0) ||
+        (message->kind == WIRE_OFFSETS_FETCH && message->as.offsets.page_count_max > 0)) {
+        message->version = WIRE_VERSION_PAGES;
+    }
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;
@@ -579,6 +583,12 @@ void client_call_release(struct client *client, struct client_call *call)
 {
     ASSERT(call->state == CALL_ENDED);
 
+    while (call->pages) {
+        struct client_call *page = call->pages;
+        call->pages = page->pages;
+        io_free(client->io, page->response_rows);
+        io_free(client->io, page);
+    }
     transport_buffer_release(call->response_frame);
     io_free(client->io, call->response_rows);
     call->response_frame = NULL;

@@ -13,6 +13,7 @@
  */
 #include <string.h>
 
+#include "base/time_units.h"
 #include "client/internal.h"
 
 /* While searching for a leader, the maximum retry delay grows by 1/SEARCH_PARTS of the call's
@@ -29,6 +30,7 @@ struct status {
      * this opaque value in the retried PRODUCE request, to confirm that no earlier batch is
      * pending. */
     int64_t resume_position;
+    bool is_offset_commit;
     bool is_table_write;
     bool is_final; /* The leader has decided the outcome of every attempt of this table write. */
 };
@@ -160,6 +162,11 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:
         return true;
+    case PYR_ERR_NOT_FOUND: /* The group's coordinator may not have heard of a new topic yet. */
+        if (status->is_offset_commit) {
+            return io_now_mono_ns(client->io) - call->started_ns < NS_PER_S;
+        }
+        return call->prefers_replica && call->tries == 0;
     case PYR_ERR_FAILED: /* The leader's disk has failed, and another replica will take over. */
         if (call->target != CLIENT_LEADER) {
             return false;
@@ -268,6 +275,13 @@ static bool has_rows(uint32_t kind)
            kind == WIRE_NODE_ADD_RESPONSE;
 }
 
+/* Return whether responses of @kind are decoded from a copy. Callers keep a list while they send
+ * further requests, and a connection is not read while its frames fill the receive window. */
+static bool is_copied(uint32_t kind)
+{
+    return has_rows(kind) && kind != WIRE_TABLE_READ_RESPONSE && kind != WIRE_TABLE_SCAN_RESPONSE;
+}
+
 /* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays. */
 static enum pyr_err response_decode(struct client *client,
                                     const struct transport_buffer *frame,
@@ -282,9 +296,13 @@ static enum pyr_err response_decode(struct client *client,
 
     if (err == PYR_OK && has_rows(header.kind)) {
         space.bytes = (size_t)header.field_bytes * WIRE_ARENA_FACTOR;
-        space.data = io_alloc_raw(client->io, space.bytes + 1, _Alignof(max_align_t));
+        size_t copy_bytes = is_copied(header.kind) ? data.count : 0;
+        space.data = io_alloc_raw(client->io, space.bytes + copy_bytes + 1, _Alignof(max_align_t));
         if (!space.data) {
             return PYR_ERR_NO_MEMORY;
+        }
+        if (copy_bytes > 0) {
+            data.data = memcpy(space.data + space.bytes, data.data, copy_bytes);
         }
     }
     err = err == PYR_OK ? wire_decode(data, &space, response, NULL) : err;
@@ -307,7 +325,12 @@ void calls_on_response(struct client *client,
         transport_buffer_release(frame);
         return;
     }
+    if (is_copied(response.kind)) {
+        transport_buffer_release(frame);
+        frame = NULL;
+    }
     struct status status = response_status(&response);
+    status.is_offset_commit = response.kind == WIRE_OFFSETS_COMMIT_RESPONSE;
     status.has_no_metadata = response.kind == WIRE_METADATA_RESPONSE && status.err == PYR_ERR_BUSY;
     if (response.kind == WIRE_PRODUCE_RESPONSE) {
         status.resume_position = response.as.produce_response.resume_position;

@@ -52,7 +52,10 @@ static struct group *group_find(const struct coordinator *coordinator, struct by
     return slot.group;
 }
 
-struct group *group_create(struct coordinator *coordinator, struct bytes name, uint64_t now_ns)
+struct group *group_create(struct coordinator *coordinator,
+                           struct bytes name,
+                           uint32_t owner,
+                           uint64_t now_ns)
 {
     struct group *group =
         io_alloc(coordinator->io, sizeof *group + name.count, _Alignof(struct group));
@@ -67,13 +70,14 @@ struct group *group_create(struct coordinator *coordinator, struct bytes name, u
         return NULL;
     }
     group->coordinator = coordinator;
+    group->owner = owner;
     group->deadline_ns = UINT64_MAX;
     group->name_bytes = name.count;
     memcpy(group->name, name.data, name.count);
     list_init(&group->members);
     list_init(&group->reserved_ids);
     list_push_back(&coordinator->groups, &group->node);
-    coordinator->bytes += sizeof *group + name.count;
+    group_shares_count(&coordinator->shares, group->owner, sizeof *group + name.count, 0);
     group_schedule(group, now_ns);
     return group;
 }
@@ -97,7 +101,7 @@ void group_destroy(struct group *group)
     }
     list_remove(&group->node);
     (void)kv_map_delete(&coordinator->names, group_name(group));
-    coordinator->bytes -= sizeof *group + group->name_bytes;
+    group_shares_count(&coordinator->shares, group->owner, 0, sizeof *group + group->name_bytes);
     io_free(coordinator->io, group);
 }
 
@@ -112,7 +116,7 @@ void coordinator_clear(struct coordinator *coordinator)
     LIST_FOREACH (node, &coordinator->groups) {
         group_destroy(container_of(node, struct group, node));
     }
-    ASSERT(coordinator->bytes == 0);
+    ASSERT(coordinator->shares.bytes == 0);
     ASSERT(list_is_empty(&coordinator->unsaved));
     coordinator->due_ns = UINT64_MAX;
 }
@@ -354,7 +358,8 @@ bool coordinator_join(struct coordinator *coordinator,
     }
     bool is_restarted = wait->result == GROUP_FENCED;
     member = is_restarted ? instance_find(group, caller->instance) : member;
-    group = group ? group : group_create(coordinator, caller->group, caller->now_ns);
+    group =
+        group ? group : group_create(coordinator, caller->group, request->owner, caller->now_ns);
     wait->result = group ? group_admits(group, request, member) : GROUP_FULL;
     if (wait->result != GROUP_OK) {
         return true;
@@ -616,6 +621,7 @@ struct group_view group_get_description(const struct group *group)
                                .protocol = {group->protocol, group->protocol_bytes},
                                .leader = group->leader ? group->leader->id : (struct bytes){0},
                                .member_count = group->member_count,
+                               .owner = group->owner,
                                .is_saving = group->is_saving};
 }
 
@@ -657,4 +663,9 @@ uint32_t coordinator_group_count(const struct coordinator *coordinator)
 {
     ASSERT(coordinator->names.count <= UINT32_MAX);
     return (uint32_t)coordinator->names.count;
+}
+
+uint32_t coordinator_owner_bytes(const struct coordinator *coordinator, uint32_t owner)
+{
+    return coordinator->shares.owner_bytes[owner % GROUP_OWNERS_MAX];
 }

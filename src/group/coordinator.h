@@ -108,6 +108,7 @@ struct group_join_request {
     bool only_reserves_id;
     struct bytes client; /* The client's name and host, for display. */
     struct bytes host;
+    uint32_t owner; /* Of the group, if this request creates it; see share.h. */
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
@@ -215,6 +216,7 @@ void coordinator_saved(struct coordinator *coordinator, struct group *group, uin
 MUST_CHECK enum pyr_err coordinator_load(struct coordinator *coordinator,
                                          struct bytes name,
                                          struct bytes record,
+                                         uint32_t owner,
                                          uint64_t now_ns,
                                          struct pyr_error *reterr);
 
@@ -228,6 +230,7 @@ struct group_view {
     struct bytes protocol; /* The protocol chosen for this generation. */
     struct bytes leader;   /* The member id of the group leader. */
     uint32_t member_count;
+    uint32_t owner;
     bool is_saving; /* The group's record is being written. */
 };
 
@@ -271,5 +274,8 @@ void group_find_subscribed(const struct group *group, struct group_topic *topics
 
 /** Return the number of loaded groups. */
 uint32_t coordinator_group_count(const struct coordinator *coordinator);
+
+/** Return the memory that the loaded groups of @owner use. */
+uint32_t coordinator_owner_bytes(const struct coordinator *coordinator, uint32_t owner);
 
 #endif /* GROUP_COORDINATOR_H */

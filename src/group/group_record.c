@@ -216,6 +216,7 @@ static enum pyr_err body_get(struct group *group,
 enum pyr_err coordinator_load(struct coordinator *coordinator,
                               struct bytes name,
                               struct bytes record,
+                              uint32_t owner,
                               uint64_t now_ns,
                               struct pyr_error *reterr)
 {
@@ -228,7 +229,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     if (err != PYR_OK) {
         return err;
     }
-    struct group *group = group_create(coordinator, name, now_ns);
+    struct group *group = group_create(coordinator, name, owner, now_ns);
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while loading a group");
     }

@@ -9,6 +9,7 @@
 #include "base/list.h"
 #include "base/time_units.h"
 #include "group/coordinator.h"
+#include "group/share.h"
 #include "kv/skiplist.h"
 
 struct group_member {
@@ -52,6 +53,7 @@ struct group {
     bool is_saving;
     enum group_state state;
     int32_t generation;
+    uint32_t owner; /* See share.h. */
     struct list members;
     uint32_t member_count;
     struct list reserved_ids;
@@ -74,7 +76,7 @@ struct coordinator {
     struct kv_map names; /* Maps a group name to its struct group. */
     struct list groups;
     struct list unsaved;
-    uint64_t bytes; /* Memory used by all groups, including their structs. */
+    struct group_shares shares; /* Memory used by all groups, including their structs. */
     size_t record_bytes_max;
     uint64_t due_ns; /* No timeout expires before this time. */
     /* A pending request has completed since coordinator_has_completions was last called. */
@@ -85,7 +87,10 @@ struct coordinator {
 
 /** Create the empty group @name, or return NULL if out of memory. If it is still empty at the next
  * coordinator_step, it is freed. */
-struct group *group_create(struct coordinator *coordinator, struct bytes name, uint64_t now_ns);
+struct group *group_create(struct coordinator *coordinator,
+                           struct bytes name,
+                           uint32_t owner,
+                           uint64_t now_ns);
 
 /** Free @group and its members. */
 void group_destroy(struct group *group);

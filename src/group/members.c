@@ -237,11 +237,12 @@ void group_find_subscribed(const struct group *group, struct group_topic *topics
 bool group_has_space(const struct group *group, size_t added, size_t freed)
 {
     ASSERT(group->bytes >= freed);
-    ASSERT(group->coordinator->bytes >= group->bytes);
+    ASSERT(group->coordinator->shares.bytes >= group->bytes);
     size_t bytes = group->bytes - freed + added;
     size_t record_bytes = bytes + group_record_overhead_bytes(group->member_count + 1);
     return bytes <= GROUP_BYTES_MAX && record_bytes <= group->coordinator->record_bytes_max &&
-           group->coordinator->bytes - freed + added <= OFFSETS_BYTES_MAX;
+           (added <= freed ||
+            group_shares_allow(&group->coordinator->shares, group->owner, added - freed));
 }
 
 /* Update the memory accounting of the group and the coordinator. */
@@ -250,7 +251,7 @@ static void count_bytes(struct group_member *member, size_t added, size_t remove
     struct group *group = member->group;
     ASSERT(group->bytes + added >= removed);
     group->bytes = group->bytes + added - removed;
-    group->coordinator->bytes = group->coordinator->bytes + added - removed;
+    group_shares_count(&group->coordinator->shares, group->owner, added, removed);
 }
 
 size_t group_member_join_bytes(const struct group_member *member)
@@ -322,7 +323,7 @@ struct group_member *group_member_add(struct group *group, const struct group_jo
     }
     list_push_back(&group->members, &member->node);
     group->member_count++;
-    group->coordinator->bytes += sizeof *member;
+    group_shares_count(&group->coordinator->shares, group->owner, sizeof *member, 0);
     return member;
 }
 
@@ -336,7 +337,7 @@ void group_member_remove(struct group_member *member, enum group_result result)
     count_bytes(member, 0, group_member_join_bytes(member) + member->assignment.count);
     list_remove(&member->node);
     group->member_count--;
-    group->coordinator->bytes -= sizeof *member;
+    group_shares_count(&group->coordinator->shares, group->owner, 0, sizeof *member);
     if (group->leader == member) {
         group->leader = NULL;
     }
@@ -370,7 +371,7 @@ bool group_reserve_id(struct group *group, const struct group_join_request *requ
     memcpy(reserved->id, caller->member.data, caller->member.count);
     list_push_back(&group->reserved_ids, &reserved->node);
     group->reserved_count++;
-    group->coordinator->bytes += bytes;
+    group_shares_count(&group->coordinator->shares, group->owner, bytes, 0);
     group_schedule(group, reserved->deadline_ns);
     return true;
 }
@@ -394,6 +395,7 @@ void group_release_id(struct group *group, struct reserved_id *reserved)
     ASSERT(group->reserved_count > 0);
     list_remove(&reserved->node);
     group->reserved_count--;
-    group->coordinator->bytes -= sizeof *reserved + reserved->id_bytes;
+    group_shares_count(&group->coordinator->shares, group->owner, 0,
+                       sizeof *reserved + reserved->id_bytes);
     io_free(group->coordinator->io, reserved);
 }

@@ -6,7 +6,7 @@
  *
  *     rows      1, group, 0, topic id, partition   ->  version, offset, leader epoch, metadata
  *               2, group                           ->  membership record (group_record.c)
- *     groups    group                              ->  row count, time of the last write
+ *     groups    group                              ->  struct group_summary
  *     idle      time of the last write, group      ->  -
  *
  * A group's last-write time never decreases. The leader uses that time only to find idle groups,
@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "group/group_record.h"
+#include "group/share.h"
 #include "kv/local_table.h"
 #include "kv/replay.h"
 #include "record/partitioner.h"
@@ -32,7 +33,9 @@ enum {
     ROW_KEY_BYTES_MAX = 1 + GROUP_NAME_BYTES_MAX + ROW_TAIL_BYTES,
     ROW_EPOCH_POSITION = 1 + 8,
     ROW_VALUE_BYTES_MIN = ROW_EPOCH_POSITION + 4,
-    GROUP_VALUE_BYTES = 4 + 8,
+    ROW_OVERHEAD_BYTES = 40,
+    /* The record of an empty group is at most this large. The coordinator limits the rest. */
+    MEMBERS_COUNTED_BYTES_MAX = 544,
     IDLE_TIME_BYTES = 8,
 };
 
@@ -41,11 +44,15 @@ enum {
  * covers commits in flight and membership records. */
 #define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
 
+/* The record header that names the owner of a group. */
+#define OWNER_HEADER "owner"
+
 struct offsets {
     struct io *io;
     struct kv_local_table rows;
     struct kv_map groups;
     struct kv_map idle;
+    struct group_shares shares;
     int64_t offset_end;
     bool has_failed;
 };
@@ -60,7 +67,9 @@ struct row_key {
 /* A group's entry in `groups`. */
 struct group_summary {
     uint32_t rows;
-    int64_t time_ms;
+    uint32_t owner;
+    uint64_t bytes;
+    int64_t time_ms; /* Of the last write. */
 };
 
 static struct bytes key_bytes(const struct row_key *key)
@@ -188,17 +197,24 @@ void offsets_destroy(struct offsets *offsets)
     }
 }
 
-/* Return how many entries are stored for @group and when the newest was written. Both are 0 if the
- * group does not exist. */
+/* Return the summary of @group, which is all zeros if the group does not exist. */
 static struct group_summary find_group(const struct offsets *offsets, struct bytes group)
 {
     struct kv_view view;
-    if (!kv_map_get(&offsets->groups, group, &view)) {
-        return (struct group_summary){0};
+    struct group_summary summary = {0};
+    if (kv_map_get(&offsets->groups, group, &view)) {
+        memcpy(&summary, view.value.data, sizeof summary);
     }
-    ASSERT(view.value.count == GROUP_VALUE_BYTES);
-    return (struct group_summary){.rows = get_le32(view.value.data),
-                                  .time_ms = (int64_t)get_le64(view.value.data + 4)};
+    return summary;
+}
+
+/* Return how much a record counts against its group's share. */
+static size_t counted_bytes(struct bytes key, size_t value_bytes)
+{
+    if (key.data[0] == MEMBERS_KIND && value_bytes > MEMBERS_COUNTED_BYTES_MAX) {
+        value_bytes = MEMBERS_COUNTED_BYTES_MAX;
+    }
+    return ROW_OVERHEAD_BYTES + key.count + value_bytes;
 }
 
 /* Update the `groups` and `idle` indexes for a change of @group from @before to @after. */
@@ -209,6 +225,8 @@ static enum pyr_err set_group(struct offsets *offsets,
                               struct pyr_error *reterr)
 {
     ASSERT(before.rows > 0 || after.rows > 0);
+    group_shares_count(&offsets->shares, before.owner, 0, before.bytes);
+    group_shares_count(&offsets->shares, after.owner, after.bytes, 0);
     if (before.rows > 0 && (after.rows == 0 || after.time_ms != before.time_ms)) {
         struct row_key idle = make_idle_key(group, before.time_ms);
         bool was_there = kv_map_delete(&offsets->idle, key_bytes(&idle));
@@ -227,10 +245,8 @@ static enum pyr_err set_group(struct offsets *offsets,
             return err;
         }
     }
-    uint8_t value[GROUP_VALUE_BYTES];
-    put_le32(value, after.rows);
-    put_le64(value + 4, (uint64_t)after.time_ms);
-    return kv_map_put(&offsets->groups, group, (struct bytes){value, sizeof value}, 0, reterr);
+    return kv_map_put(&offsets->groups, group,
+                      (struct bytes){(const uint8_t *)&after, sizeof after}, 0, reterr);
 }
 
 /* Apply an offset record or a membership record. */
@@ -245,7 +261,9 @@ static enum pyr_err apply(struct offsets *offsets,
     const struct kv_change change = {.key = record->key,
                                      .value = record->value,
                                      .is_deletion = record_is_null(record->value)};
-    bool is_found = kv_local_table_get(&offsets->rows, record->key) != NULL;
+    const struct kv_entry *older = kv_local_table_get(&offsets->rows, record->key);
+    bool is_found = older != NULL;
+    after.bytes -= is_found ? counted_bytes(record->key, older->value_bytes) : 0;
     enum pyr_err err = kv_local_table_apply(&offsets->rows, &change, record->offset, reterr);
     if (err != PYR_OK || (change.is_deletion && !is_found)) {
         return err;
@@ -254,7 +272,13 @@ static enum pyr_err apply(struct offsets *offsets,
         after.rows--;
         return set_group(offsets, group, before, after, reterr);
     }
+    struct record_header owner;
+    if (record_header_find(record, bytes_of_text(OWNER_HEADER), &owner) &&
+        owner.value.count == sizeof after.owner) {
+        after.owner = get_le32(owner.value.data);
+    }
     after.rows += !is_found;
+    after.bytes += counted_bytes(record->key, record->value.count);
     after.time_ms = record->timestamp > before.time_ms ? record->timestamp : before.time_ms;
     return set_group(offsets, group, before, after, reterr);
 }
@@ -290,6 +314,7 @@ void offsets_reset(struct offsets *offsets, int64_t offset)
     kv_local_table_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
     kv_map_clear(&offsets->idle);
+    offsets->shares = (struct group_shares){0};
     offsets->offset_end = offset;
     offsets->has_failed = false;
 }
@@ -347,8 +372,46 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct grou
     return true;
 }
 
+enum pyr_err offsets_check_space(const struct offsets *offsets,
+                                 const struct group_commit *commit,
+                                 size_t added_bytes,
+                                 struct pyr_error *reterr)
+{
+    const struct group_shares *shares = &offsets->shares;
+    uint64_t group_bytes = find_group(offsets, commit->group).bytes + added_bytes;
+
+    if (shares->bytes + added_bytes + group_bytes <= OFFSETS_BYTES_MAX && /* GRP-7 */
+        group_shares_allow(shares, commit->owner, added_bytes + commit->pending_bytes)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "the group or its user has used up its share of a partition of " OFFSETS_TOPIC
+                   " (the group needs %" PRIu64 " bytes, the user has %" PRIu32
+                   ", and all users have %" PRIu64 " of %" PRIu64
+                   "); delete unused groups, or commit less metadata",
+                   group_bytes, shares->owner_bytes[commit->owner % GROUP_OWNERS_MAX],
+                   shares->bytes, OFFSETS_BYTES_MAX);
+}
+
+/* Add @record, the last of its batch, with a header that names the group's @owner. Compaction keeps
+ * the group's latest record, so the others need no header. */
+static enum pyr_err add_with_owner(struct builder *builder,
+                                   struct record record,
+                                   uint32_t owner,
+                                   struct pyr_error *reterr)
+{
+    uint8_t value[sizeof owner];
+    put_le32(value, owner);
+    const struct record_header header = {bytes_of_text(OWNER_HEADER), {value, sizeof value}};
+
+    record.headers = &header;
+    record.header_count = owner != 0;
+    return builder_add(builder, &record, reterr);
+}
+
 static enum pyr_err check_commit(const struct offsets *offsets,
                                  const struct group_commit *commit,
+                                 size_t *ret_added_bytes,
                                  struct pyr_error *reterr)
 {
     enum pyr_err err = offsets_group_check(commit->group, reterr);
@@ -356,7 +419,7 @@ static enum pyr_err check_commit(const struct offsets *offsets,
         return err;
     }
     uint32_t new_rows = 0;
-    bool grows = false;
+    size_t added_bytes = 0;
     for (size_t index = 0; index < commit->row_count; index++) {
         struct group_offset row = commit->rows[index];
         if (row.partition < 0 || row.offset < -1 ||
@@ -368,18 +431,22 @@ static enum pyr_err check_commit(const struct offsets *offsets,
         }
         bool is_found = offsets_find(offsets, commit->group, &row);
         new_rows += !is_found;
-        grows = grows || !is_found || commit->rows[index].metadata.count > row.metadata.count;
+        size_t metadata_bytes = commit->rows[index].metadata.count;
+        if (!is_found) {
+            struct row_key key = make_key(commit->group, &row);
+            added_bytes += counted_bytes(key_bytes(&key), ROW_VALUE_BYTES_MIN + metadata_bytes);
+        } else if (metadata_bytes > row.metadata.count) {
+            added_bytes += metadata_bytes - row.metadata.count;
+        }
     }
-    if (find_group(offsets, commit->group).rows + new_rows > OFFSETS_GROUP_ROWS_MAX) {
+    if (commit->row_count > OFFSETS_GROUP_ROWS_MAX ||
+        find_group(offsets, commit->group).rows + new_rows > OFFSETS_GROUP_ROWS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "a group can commit offsets for at most %d partitions",
                        OFFSETS_GROUP_ROWS_MAX);
     }
-    if (offsets_is_full(offsets) && grows) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "the consumer offsets table is full; delete unused groups");
-    }
-    return PYR_OK;
+    *ret_added_bytes = added_bytes;
+    return added_bytes > 0 ? offsets_check_space(offsets, commit, added_bytes, reterr) : PYR_OK;
 }
 
 enum pyr_err offsets_commit(const struct offsets *offsets,
@@ -388,7 +455,8 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
                             struct offsets_batch *ret_batch,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = check_commit(offsets, commit, reterr);
+    size_t added_bytes = 0;
+    enum pyr_err err = check_commit(offsets, commit, &added_bytes, reterr);
     struct builder builder;
     builder_init(&builder, memory);
     uint8_t value[ROW_VALUE_BYTES_MIN + OFFSETS_METADATA_BYTES_MAX];
@@ -404,10 +472,12 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
         struct record record = {.timestamp = commit->now_ms,
                                 .key = key_bytes(&key),
                                 .value = {value, ROW_VALUE_BYTES_MIN + row->metadata.count}};
-        err = builder_add(&builder, &record, reterr);
+        err = index + 1 < commit->row_count
+                  ? builder_add(&builder, &record, reterr)
+                  : add_with_owner(&builder, record, commit->owner, reterr);
     }
     if (err == PYR_OK) {
-        *ret_batch = (struct offsets_batch){.expected_end = -1};
+        *ret_batch = (struct offsets_batch){.expected_end = -1, .added_bytes = added_bytes};
         if (commit->row_count > 0) {
             ret_batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
         }
@@ -480,42 +550,28 @@ bool offsets_has_group(const struct offsets *offsets, struct bytes group)
     return find_group(offsets, group).rows > 0;
 }
 
-bool offsets_is_full(const struct offsets *offsets)
+uint32_t offsets_owner(const struct offsets *offsets, struct bytes group)
 {
-    return offsets->rows.bytes > OFFSETS_BYTES_MAX;
+    return find_group(offsets, group).owner;
 }
 
-/* Build a batch in @memory that stores @value as the membership record of @group. */
-static enum pyr_err members_batch(struct bytes group,
-                                  struct bytes value,
-                                  int64_t now_ms,
-                                  struct bytes_mut memory,
-                                  struct offsets_batch *batch,
-                                  struct pyr_error *reterr)
-{
-    struct builder builder;
-    builder_init(&builder, memory);
-    struct row_key key = make_members_key(group);
-    struct record record = {.timestamp = now_ms, .key = key_bytes(&key), .value = value};
-    enum pyr_err err = builder_add(&builder, &record, reterr);
-    if (err == PYR_OK) {
-        batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
-    }
-    return err;
-}
-
-enum pyr_err offsets_store_members(struct bytes group,
+enum pyr_err offsets_store_members(const struct group_commit *commit,
                                    struct bytes record,
-                                   int64_t now_ms,
                                    struct bytes_mut memory,
                                    struct offsets_batch *ret_batch,
                                    struct pyr_error *reterr)
 {
-    struct offsets_batch batch = {.expected_end = -1};
-    ASSERT(is_group_name(group));
-    enum pyr_err err = members_batch(group, record, now_ms, memory, &batch, reterr);
+    ASSERT(is_group_name(commit->group));
+    struct builder builder;
+    builder_init(&builder, memory);
+    struct row_key key = make_members_key(commit->group);
+    const struct record stored = {.timestamp = commit->now_ms,
+                                  .key = key_bytes(&key),
+                                  .value = record};
+    enum pyr_err err = add_with_owner(&builder, stored, commit->owner, reterr);
     if (err == PYR_OK) {
-        *ret_batch = batch;
+        *ret_batch = (struct offsets_batch){.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE),
+                                            .expected_end = -1};
     }
     return err;
 }
@@ -553,8 +609,12 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
     return PYR_OK;
 }
 
-static bool has_members(struct bytes record)
+bool offsets_has_members(const struct offsets *offsets, struct bytes group)
 {
+    struct bytes record;
+    if (!offsets_members(offsets, group, &record)) {
+        return false;
+    }
     struct group_record_head head = {0};
     enum pyr_err err = group_record_head(record, &head, NULL);
     ASSERT(err == PYR_OK); /* Decoding cannot fail: the record was validated when it was applied. */
@@ -578,17 +638,20 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
     struct bytes group = {.data = oldest.key.data + IDLE_TIME_BYTES,
                           .count = oldest.key.count - IDLE_TIME_BYTES};
     struct bytes members = {0};
-    if (!offsets_members(offsets, group, &members) || !has_members(members)) {
+    if (!offsets_members(offsets, group, &members) || !offsets_has_members(offsets, group)) {
         enum pyr_err err = offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr);
         ret_batch->group = err == PYR_OK ? group : ret_batch->group;
         return err;
     }
     /* The group has members but has not committed recently. Rewrite its membership record to
      * postpone its expiry. */
-    struct offsets_batch batch = {.expected_end = offsets->offset_end, .group = group};
-    enum pyr_err err = members_batch(group, members, now_ms, memory, &batch, reterr);
+    const struct group_commit rewrite = {.group = group,
+                                         .now_ms = now_ms,
+                                         .owner = offsets_owner(offsets, group)};
+    enum pyr_err err = offsets_store_members(&rewrite, members, memory, ret_batch, reterr);
     if (err == PYR_OK) {
-        *ret_batch = batch;
+        ret_batch->expected_end = offsets->offset_end;
+        ret_batch->group = group;
     }
     return err;
 }

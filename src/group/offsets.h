@@ -20,8 +20,8 @@
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
  *          committed nothing within the retention time.
  *
- * Threads: only the partition's thread. Reads no clock.   Memory: above OFFSETS_BYTES_MAX, new
- * commits that would grow the state are rejected. Writes in flight may take it to four times that.
+ * Threads: only the partition's thread. Reads no clock.   Memory: groups share OFFSETS_BYTES_MAX
+ * (share.h). Membership records and writes in flight may take it to four times that.
  * Reference: docs/reference/formats/offsets.md.
  */
 #ifndef GROUP_OFFSETS_H
@@ -52,6 +52,7 @@ struct group_offset {
 struct offsets_batch {
     struct bytes_mut batch; /* Empty if there is nothing to append. */
     int64_t expected_end;   /* Append only if the log ends at this offset; -1 for no condition. */
+    size_t added_bytes;     /* How much a commit grows the state. */
     /* The consumer group that `batch` deletes, or whose idle timer it restarts. Set by
      * offsets_expire, and valid until the next offsets_apply. */
     struct bytes group;
@@ -110,14 +111,16 @@ struct group_commit {
     size_t row_count;
     /* The current time, by the clock that the `__offsets` log uses for retention. */
     int64_t now_ms;
+    uint32_t owner;         /* The group's owner from now on; see share.h. */
+    uint32_t pending_bytes; /* Space that the owner may need for groups that are not stored yet. */
 };
 
 /**
  * Build, in @memory, the record batch that stores the consumer group offsets in @commit.
  *
  * PYR_ERR_INVALID: the group name or a partition's entry is invalid. PYR_ERR_TOO_LARGE: the group
- * would exceed OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: this
- * partition of `__offsets` is full.
+ * would exceed OFFSETS_GROUP_ROWS_MAX partitions, or @memory is too small. PYR_ERR_BUSY: see
+ * offsets_check_space.
  */
 MUST_CHECK enum pyr_err offsets_commit(const struct offsets *offsets,
                                        const struct group_commit *commit,
@@ -162,8 +165,18 @@ MUST_CHECK enum pyr_err offsets_group_check(struct bytes group, struct pyr_error
 /** Return whether @group has offsets or a membership record. */
 bool offsets_has_group(const struct offsets *offsets, struct bytes group);
 
-/** Return whether the table is too full to accept more partitions or members. */
-bool offsets_is_full(const struct offsets *offsets);
+/** Check that the group of @commit may grow by @added_bytes. Fails with PYR_ERR_BUSY if it would
+ * use more than half of the space that the other groups leave, or its owner more than its share. */
+MUST_CHECK enum pyr_err offsets_check_space(const struct offsets *offsets,
+                                            const struct group_commit *commit,
+                                            size_t added_bytes,
+                                            struct pyr_error *reterr);
+
+/** Return whether the membership record of @group lists any members. */
+bool offsets_has_members(const struct offsets *offsets, struct bytes group);
+
+/** Return the owner of @group, or 0 if it has none. */
+uint32_t offsets_owner(const struct offsets *offsets, struct bytes group);
 
 /** Advance @group to the next group name in order. Start with an empty name. Returns false at the
  * end. The name is valid until the next offsets_apply. */
@@ -173,11 +186,10 @@ bool offsets_group_next(const struct offsets *offsets, struct bytes *group);
  * the next offsets_apply. */
 bool offsets_members(const struct offsets *offsets, struct bytes group, struct bytes *ret_record);
 
-/** Build the batch that stores @record as the membership record of @group. PYR_ERR_TOO_LARGE:
- * @memory is too small. */
-MUST_CHECK enum pyr_err offsets_store_members(struct bytes group,
+/** Build the batch that stores @record as the membership record of @commit->group.
+ * PYR_ERR_TOO_LARGE: @memory is too small. */
+MUST_CHECK enum pyr_err offsets_store_members(const struct group_commit *commit,
                                               struct bytes record,
-                                              int64_t now_ms,
                                               struct bytes_mut memory,
                                               struct offsets_batch *ret_batch,
                                               struct pyr_error *reterr);

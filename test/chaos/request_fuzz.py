@@ -54,6 +54,8 @@ RANGES = {"u8": (0, 255), "u32": (0, 2**32 - 1), "u64": (0, 2**64 - 1), "i32": (
           "node": (-2**31, 2**31 - 1), "error": (0, 2**32 - 1), "flag": (0, 1)}
 BOUNDARIES = sorted({sign * 2**bits + step for sign in (1, -1) for step in (-2, -1, 0, 1)
                      for bits in (0, 1, 2, 3, 10, 12, 15, 16, 24, 31, 32, 44, 62, 63, 64)})
+GROUP_PARTITIONS = (13, 11, 3)  # The partitions of `__offsets` for group-0 to group-2, and for SIMPLE_GROUPS.
+SIMPLE_GROUPS = ("simple-12", "simple-1", "simple-0")
 ODD_TEXTS = ["", "\0", ".", "..", "../x", "%s%n", "__offsets", "__metadata", "__offsets-0", "\udcff\udcfe", "a\nb", '"\\', "-1", "4095"]
 
 Pending = collections.namedtuple("Pending", "kind fields values sent wait_s")
@@ -125,7 +127,7 @@ class Generator:
         self.topic = self.topics[rng.choice(tables if kind.name.startswith("TABLE") and tables and rng.random() < 0.9 else names)]
         self.partition = rng.choice(self.topic["partitions"])
         if kind.name.startswith(("GROUP", "OFFSETS")) and rng.random() < 0.95:
-            self.partition = self.topics["__offsets"]["partitions"][self.group]
+            self.partition = self.topics["__offsets"]["partitions"][GROUP_PARTITIONS[self.group]]
         fields = self.body(kind.body, kind.name)
         if PARTITIONS_MAX < fields.get("partition_count", 0) <= TOPIC_PARTITIONS_MAX:
             fields["partition_count"] = PARTITIONS_MAX
@@ -195,7 +197,7 @@ class Generator:
         if self.member:
             choices.update(member=[self.member["member"]], instance=[self.member["instance"]])
         elif kind == "OFFSETS_COMMIT":
-            choices.update(member=[""], group=[f"simple-{self.group}"])
+            choices.update(member=[""], group=[SIMPLE_GROUPS[self.group]])
         choices = choices.get(field.name, [None])
         value = rng.choice(choices)
         if value is not None and isinstance(value, str) == (field.type == "text"):
@@ -415,8 +417,8 @@ class Fuzzer:
                     raise Failure(f"{name}-{partition['number']} lacks the acknowledged records at offsets {lost[:10]}")
         for partition in self.generator.topics["table-0"]["partitions"]:
             self.call("TABLE_SCAN", query={"log": partition["log"], "level": 1, "timeout_ms": 1000}, rows_max=1)
-        for partition in self.generator.topics["__offsets"]["partitions"][:3]:
-            self.call("GROUP_LIST", log=partition["log"])
+        for number in GROUP_PARTITIONS:
+            self.call("GROUP_LIST", log=self.generator.topics["__offsets"]["partitions"][number]["log"])
 
     def restart(self):
         """Restart all nodes, which replays everything that the requests have stored."""

@@ -109,7 +109,7 @@ class Compaction(unittest.TestCase):
     def test_offsets_topic(self):
         """compaction: `__offsets` stays small under many commits, and keeps the offsets that are not rewritten"""
         def rows(first, count, metadata):
-            return [{"topic": bytes(16), "partition": number, "offset": 7, "metadata": metadata} for number in range(first, first + count)]
+            return [{"topic": topic, "partition": number, "offset": 7, "metadata": metadata} for number in range(first, first + count)]
 
         def largest_bytes():
             try:
@@ -125,15 +125,16 @@ class Compaction(unittest.TestCase):
                 return not client.response().fields["error"]
 
         clients.create_topic(self.cluster, "__offsets", 0)
-        self.call("__offsets", 0, "OFFSETS_COMMIT", group="billing", offsets=rows(0, 1, "old"))
+        topic = clients.find_partition(self.cluster, "__offsets", 0)["log"][:12] + bytes(4)  # A log id starts with the topic id.
+        self.call("__offsets", 0, "OFFSETS_COMMIT", group="billing-12", offsets=rows(0, 1, "old"))
         log = clients.find_partition(self.cluster, "__offsets", 0)["log"]
-        frame = wire.encode("OFFSETS_COMMIT", {"log": log, "group": "billing", "offsets": rows(1, 256, "x" * 4096)})
+        frame = wire.encode("OFFSETS_COMMIT", {"log": log, "group": "billing-12", "offsets": rows(1, 8, "x" * 4096) * 32})
         for _ in range(COMMITS):
             harness.wait_for("a commit succeeds", commit, SECONDS_MAX)
 
         harness.wait_for("`__offsets` is compacted", lambda: largest_bytes() < OFFSETS_BYTES_MAX, SECONDS_MAX)
         self.cluster.stop()
         self.cluster.start()
-        found = self.call("__offsets", 0, "OFFSETS_FETCH", group="billing")["offsets"]
+        found = self.call("__offsets", 0, "OFFSETS_FETCH", group="billing-12")["offsets"]
         self.assertEqual([(row["partition"], len(row["metadata"])) for row in found],
-                         [(number, 4096 if number else 3) for number in range(257)])
+                         [(number, 4096 if number else 3) for number in range(9)])

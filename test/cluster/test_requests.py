@@ -78,11 +78,23 @@ class Requests(unittest.TestCase):
     def test_large_response(self):
         """requests: a response that does not fit in a frame is replaced by an error"""
         self.client.call("TOPIC_CREATE", name="__offsets", timeout_ms=60000)
-        group = {"log": self.client.partition("__offsets", 0)["log"], "group": "g"}
-        harness.wait_for("a coordinator", lambda: not self.client.ask("OFFSETS_COMMIT", offsets=[{"metadata": "x" * 4096}], **group)[0]["error"])
-        response, _ = self.client.ask("OFFSETS_FETCH", offsets=[{}] * 7000, **group)
+        group = {"log": self.client.partition("__offsets", 0)["log"], "group": "billing-12"}
+        row = {"topic": group["log"][:12] + bytes(4)}  # A log id starts with the topic id.
+        harness.wait_for("a coordinator", lambda:
+                         not self.client.ask("OFFSETS_COMMIT", offsets=[{**row, "metadata": "x" * 4096}], **group)[0]["error"])
+        response, _ = self.client.ask("OFFSETS_FETCH", offsets=[row] * 7000, **group)
         self.assertEqual(error_of(response), "PYR_ERR_TOO_LARGE")
         self.assertIn("request fewer", response["message"])
+
+    def test_topic_pages(self):
+        """requests: the pages of the topic list add up to the whole list"""
+        for name in ("page", "page-2", "pages"):
+            self.create(name)
+        names = []
+        while page := self.client.ask("METADATA", topics=[{"name": name} for name in names[-1:]], page_count_max=2)[0]["topics"]:
+            self.assertLessEqual(len(page), 2)
+            names += [topic["name"] for topic in page]
+        self.assertEqual(names, [topic["name"] for topic in self.client.ask("METADATA")[0]["topics"]])
 
     def test_many_replicas(self):
         """requests: a reassignment to more nodes than a partition can have gets an error"""

@@ -49,7 +49,8 @@ enum pyr_err client_access_alter(struct client *client,
     }
     /* Ask for the nodes first, because the change may revoke this client's own credential. */
     struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
-    struct wire_message message = {.kind = WIRE_METADATA, .as.metadata = {&no_topic, 1}};
+    struct wire_message message = {.kind = WIRE_METADATA,
+                                   .as.metadata = {.topics = &no_topic, .topic_count = 1}};
     struct client_call nodes = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
     err = err ? err : client_call_sync(client, &nodes, &message, NULL, reterr);
     int64_t end = 0;

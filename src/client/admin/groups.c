@@ -52,7 +52,7 @@ static enum pyr_err coordinator_call(struct client *client,
                                      .partition = coordinator->partition,
                                      .is_idempotent = true};
 
-    enum pyr_err err = client_call_sync(client, ret_call, message, NULL, reterr);
+    enum pyr_err err = client_call_list(client, ret_call, message, reterr);
     if (err == PYR_ERR_CONDITION && group_status_of(&ret_call->response) == WIRE_VERDICT_NO_GROUP) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no group '%s'", name);
     }
@@ -666,12 +666,12 @@ static enum pyr_err topics_fetch(struct client *client,
         (struct client_call){.target = CLIENT_CONTROLLER,
                              .is_idempotent = true,
                              .deadline_ns = client_deadline_ns(client, CLIENT_DESCRIBE_MS_MAX)};
-    enum pyr_err err = client_call_sync(client, ret_call, &message, NULL, reterr);
+    enum pyr_err err = client_call_list(client, ret_call, &message, reterr);
     if (err == PYR_ERR_BUSY || err == PYR_ERR_TIMEOUT) {
         ASSERT(ret_call->response.kind != WIRE_METADATA_RESPONSE);
         client_call_release(client, ret_call);
         *ret_call = (struct client_call){.target = CLIENT_ANY, .is_idempotent = true};
-        err = client_call_sync(client, ret_call, &message, NULL, reterr);
+        err = client_call_list(client, ret_call, &message, reterr);
     }
     return err;
 }

@@ -145,7 +145,7 @@ enum pyr_err api_fetch_metadata(struct pyr_client *client,
                                    .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
     /* The controller has the newest metadata. */
     *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    enum pyr_err err = client_call_sync(client->client, ret_call, &message, NULL, reterr);
+    enum pyr_err err = client_call_list(client->client, ret_call, &message, reterr);
     if (err != PYR_OK || !topic) {
         return err;
     }

@@ -37,14 +37,11 @@ static struct wire_message message_of(const struct client_group *group,
                                                 .generation = who.generation}};
 }
 
-enum pyr_err group_fetch_offsets(struct client_group *group,
-                                 struct client_assignment *assignments,
-                                 uint32_t count,
-                                 struct pyr_error *reterr)
+static enum pyr_err fetch_page(struct client_group *group,
+                               struct client_assignment *assignments,
+                               uint32_t count,
+                               struct pyr_error *reterr)
 {
-    if (count == 0) {
-        return PYR_OK;
-    }
     struct client_call call;
     struct wire_group_offset *rows =
         io_alloc(group->io, count * sizeof *rows, _Alignof(struct wire_group_offset));
@@ -67,6 +64,21 @@ enum pyr_err group_fetch_offsets(struct client_group *group,
     }
     client_call_release(group->client, &call);
     io_free(group->io, rows);
+    return err;
+}
+
+enum pyr_err group_fetch_offsets(struct client_group *group,
+                                 struct client_assignment *assignments,
+                                 uint32_t count,
+                                 struct pyr_error *reterr)
+{
+    enum { PAGE_MAX = 2048 }; /* This many offsets fit in a response, whatever their metadata. */
+
+    enum pyr_err err = PYR_OK;
+    for (uint32_t first = 0; first < count && err == PYR_OK; first += PAGE_MAX) {
+        err = fetch_page(group, &assignments[first],
+                         count - first < PAGE_MAX ? count - first : PAGE_MAX, reterr);
+    }
     return err;
 }
 

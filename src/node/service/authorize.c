@@ -182,7 +182,7 @@ static enum status op_check(const struct op *op, struct acl_action action, struc
 }
 
 /* Check the permission for each topic in the offsets of @group. An unknown topic has no name that
- * an ACL could match, and its offsets tell nothing about any record. */
+ * an ACL could match, but its offsets tell nothing about any record, and cannot be committed. */
 static enum status check_offsets(const struct group_op *group, struct pyr_error *reterr)
 {
     const struct op *op = &group->op;

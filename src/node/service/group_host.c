@@ -17,6 +17,13 @@ static void apply_offsets(void *ctx, struct bytes batches)
     if (groups->has_failed) { /* An earlier read of this step has failed. */
         return;
     }
+    struct broker_shard *broker = groups->hosted->broker;
+    bool is_cached = groups->applier.internal_count < 0;
+    if (is_cached && groups->applied_turn == broker->turns && backlog_slice_is_over(broker)) {
+        hosted_wake(groups->hosted);
+        return;
+    }
+    groups->applied_turn = broker->turns;
     struct pyr_error error;
     if (offsets_apply(groups->offsets, batches, &error) != PYR_OK) {
         groups->has_failed = true;
@@ -136,6 +143,9 @@ static void stop_coordinating(struct groups *groups, const struct pyr_error *err
     groups->epoch = 0;
     groups->since_ns = 0;
     groups->pause_ns = 0;
+    groups->growth_end = 0;
+    groups->is_loaded = false;
+    groups->load_cursor_bytes = 0;
     queue_fail_all(hosted->broker, &groups->waiting, error, hosted_leader(hosted));
 }
 
@@ -163,24 +173,34 @@ static bool is_caught_up(const struct groups *groups, uint64_t since_ns)
     return is_new && offsets_end(groups->offsets) >= replica_consensus(hosted->replica)->committed;
 }
 
-/* Start the coordinator in @epoch and load the groups that have members. */
+/* Load groups into a new coordinator for one time slice. Return whether all are loaded. */
+static bool load_groups(struct groups *groups)
+{
+    enum { GROUPS_PER_CHECK = 64 };
+
+    struct bytes name = {groups->load_cursor, groups->load_cursor_bytes};
+
+    for (uint32_t count = 1; offsets_group_next(groups->offsets, &name); count++) {
+        if (offsets_has_members(groups->offsets, name)) {
+            group_load(groups, name, offsets_owner(groups->offsets, name));
+        }
+        if (count % GROUPS_PER_CHECK == 0 && backlog_slice_is_over(groups->hosted->broker)) {
+            memcpy(groups->load_cursor, name.data, name.count);
+            groups->load_cursor_bytes = name.count;
+            return false;
+        }
+    }
+    return true;
+}
+
 static void start_coordinating(struct groups *groups, int32_t epoch)
 {
     struct broker_shard *broker = groups->hosted->broker;
-    struct bytes name = {0};
-    struct bytes record;
-    struct pyr_error error;
     ASSERT(coordinator_group_count(groups->coordinator) == 0);
 
     coordinator_limit_records(groups->coordinator,
                               shard_batch_bytes_max(broker_storage_shard(broker)) -
                                   GROUP_NAME_BYTES_MAX - OFFSETS_BATCH_HEAD_BYTES);
-    while (offsets_group_next(groups->offsets, &name)) {
-        if (offsets_members(groups->offsets, name, &record) &&
-            coordinator_load(groups->coordinator, name, record, broker->now_ns, &error) != PYR_OK) {
-            broker_log(broker, "group_lost", "%s", error.message);
-        }
-    }
     groups->epoch = epoch;
     groups->expiry_ns = broker->now_ns + GROUP_EXPIRY_CHECK_NS;
 }
@@ -209,7 +229,10 @@ static bool poll_leadership(struct groups *groups)
             start_coordinating(groups, epoch);
         }
     }
-    return groups->epoch != 0;
+    if (groups->epoch != 0 && !groups->is_loaded) {
+        groups->is_loaded = load_groups(groups);
+    }
+    return groups->is_loaded;
 }
 
 /* -- Writing -- */
@@ -228,9 +251,12 @@ static bool group_write(struct groups *groups, const struct group *group, struct
     group_record_put(group, memory);
     struct offsets_batch batch;
     struct pyr_error error;
-    enum pyr_err err = offsets_store_members(
-        group_name(group), (struct bytes){memory, bytes}, partition_now_ms(hosted->partition),
-        (struct bytes_mut){memory + bytes, space}, &batch, &error);
+    const struct group_commit commit = {.group = group_name(group),
+                                        .now_ms = partition_now_ms(hosted->partition),
+                                        .owner = group_get_description(group).owner};
+    enum pyr_err err =
+        offsets_store_members(&commit, (struct bytes){memory, bytes},
+                              (struct bytes_mut){memory + bytes, space}, &batch, &error);
     ASSERT(err == PYR_OK); /* Cannot fail: the buffer was sized for the record. */
     err = hosted_append(groups->hosted, batch.batch, batch.expected_end, &save->response, &error);
     io_free(io, memory);

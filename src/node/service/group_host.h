@@ -48,6 +48,13 @@ struct groups {
     uint32_t save_count;
     /* A group whose state could not be appended to `__offsets`; the append must be retried. */
     struct group *unsaved;
+    uint64_t applied_turn; /* The last event loop iteration that applied batches. */
+    /* The commits before this offset grow the state by at most `growth_bytes` once applied. */
+    int64_t growth_end;
+    size_t growth_bytes;
+    bool is_loaded; /* The coordinator has all groups. Otherwise it has those up to the cursor. */
+    size_t load_cursor_bytes;
+    uint8_t load_cursor[GROUP_NAME_BYTES_MAX];
     /* The progress of the current pass that measures consumer lag; see node/collect_stats.c. */
     bool is_lag_measured;
     size_t lag_cursor_bytes;
@@ -78,6 +85,9 @@ void group_cancel(struct hosted_partition *hosted, struct op *op);
 void groups_wake(struct broker_shard *broker);
 
 /* -- groups.c -- */
+
+/** Load the group @name, which then counts against @owner, if it has a membership record. */
+void group_load(struct groups *groups, struct bytes name, uint32_t owner);
 
 /** Queue the group operation @op on @hosted. */
 void group_enqueue(struct hosted_partition *hosted, struct op *op);

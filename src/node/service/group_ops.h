@@ -55,6 +55,10 @@ struct group_op {
      * all of the group's offsets. */
     const struct group_offset *offsets;
     uint32_t offset_count;
+    /* A fetch of all offsets returns at most this many, unless it is 0. It
+     * starts after the topic and partition of `after`, unless that is NULL. */
+    uint32_t page_count_max;
+    const struct group_offset *after;
 
     /* Set by OP_OFFSETS_COMMIT, even if the commit is rejected: true if the group already
      * existed. */
@@ -87,6 +91,7 @@ struct group_op {
     bool has_more;
 
     /* Private to the service. */
+    const struct group_offset *skipped; /* A partition of a commit that does not exist, or NULL. */
     struct group_wait wait;
     struct replica_response response; /* Tracks the append of this request's records. */
 };

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/checksum.h"
 #include "group/group_record.h"
 #include "node/service/group_host.h"
 #include "node/service/metadata_view.h"
@@ -83,6 +84,16 @@ void group_respond(struct groups *groups, struct group_op *op)
 {
     bool is_ok = op->wait.result == GROUP_OK;
 
+    if (is_ok && op->skipped) {
+        struct pyr_error error;
+        (void)err_set(&error, PYR_ERR_NOT_FOUND,
+                      "the offset for partition %" PRId32
+                      " was not committed, because the coordinator knows no such topic or "
+                      "partition; the offsets of existing partitions were committed",
+                      op->skipped->partition);
+        op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
+        return;
+    }
     if (is_ok && op->op.kind == OP_GROUP_JOIN) {
         const struct group *group = coordinator_find(groups->coordinator, op->group);
         copy_view(op, group);
@@ -104,6 +115,32 @@ void group_respond(struct groups *groups, struct group_op *op)
 
 /* -- Offsets -- */
 
+/* Return a commit without offsets, for the group and the client of @op. */
+static struct group_commit commit_of(const struct groups *groups, const struct group_op *op)
+{
+    const struct session *session = op->op.session;
+    uint32_t owner =
+        checksum_crc32c(0, session->user ? bytes_of_text(session->user) : session_host(session));
+
+    return (struct group_commit){.group = op->group,
+                                 .now_ms = partition_now_ms(groups->hosted->partition),
+                                 .owner = owner,
+                                 .pending_bytes =
+                                     coordinator_owner_bytes(groups->coordinator, owner)};
+}
+
+/* Shares are checked against the applied log, so limit the growth that is in flight (GRP-7). */
+static bool may_grow_now(struct groups *groups, size_t bytes)
+{
+    enum { GROWTH_BYTES_MAX = 256 << 10 };
+
+    if (offsets_end(groups->offsets) >= groups->growth_end) {
+        groups->growth_bytes = 0;
+    }
+    return bytes == 0 || groups->growth_bytes == 0 ||
+           groups->growth_bytes + bytes <= GROWTH_BYTES_MAX;
+}
+
 /* Append @batch and complete @op once the batch commits. Return false if the log is busy and the
  * caller must retry. */
 static bool append_for(struct groups *groups,
@@ -117,8 +154,15 @@ static bool append_for(struct groups *groups,
         group_respond(groups, op);
         return true;
     }
+    if (!may_grow_now(groups, batch->added_bytes)) {
+        return false;
+    }
     enum pyr_err err =
         hosted_append(groups->hosted, batch->batch, batch->expected_end, &op->response, &error);
+    if (err == PYR_OK && batch->added_bytes > 0) {
+        groups->growth_bytes += batch->added_bytes;
+        groups->growth_end = op->response.proposal.offset_end;
+    }
     if (err == PYR_OK) {
         queue_push(&groups->committing, &op->op);
     } else if (err != PYR_ERR_BUSY) {
@@ -152,7 +196,9 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
         view_is_ready(view) && view->is_current
             ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row, _Alignof(struct group_offset))
             : NULL;
-    struct group_commit stale = {name, rows, 0, partition_now_ms(groups->hosted->partition)};
+    struct group_commit stale = {.group = name,
+                                 .rows = rows,
+                                 .now_ms = partition_now_ms(groups->hosted->partition)};
 
     while (rows && stale.row_count < DROPPED_ROWS_MAX &&
            offsets_next(groups->offsets, name, &row)) {
@@ -185,8 +231,9 @@ static bool write_offsets(struct groups *groups,
                           uint32_t count)
 {
     struct broker_shard *broker = groups->hosted->broker;
-    const struct group_commit commit = {op->group, rows, count,
-                                        partition_now_ms(groups->hosted->partition)};
+    struct group_commit commit = commit_of(groups, op);
+    commit.rows = rows;
+    commit.row_count = count;
     struct bytes_mut memory = {.count = batch_bytes(&commit)};
     struct offsets_batch batch = {0};
     struct pyr_error error;
@@ -203,10 +250,11 @@ static bool write_offsets(struct groups *groups,
     bool is_handled = true;
     if (err == PYR_OK) {
         is_handled = append_for(groups, op, &batch);
-    } else if (err == PYR_ERR_BUSY) {
-        op_complete(broker, &op->op, STATUS_OFFSETS_FULL);
-    } else if (err == PYR_ERR_TOO_LARGE && drop_deleted_topics(groups, op->group)) {
+    } else if ((err == PYR_ERR_TOO_LARGE || err == PYR_ERR_BUSY) &&
+               drop_deleted_topics(groups, op->group)) {
         is_handled = false;
+    } else if (err == PYR_ERR_BUSY) {
+        op_fail_as(broker, &op->op, STATUS_OFFSETS_FULL, error.message);
     } else {
         op_fail(broker, &op->op, &error, (struct node_id){0});
     }
@@ -290,15 +338,17 @@ static bool next_visible_offset(const struct groups *groups,
 /* Complete @op with the requested offsets (GRP-6). */
 static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
 {
-    struct group_offset row = {.partition = -1};
+    const struct group_offset start =
+        op->after ? *op->after : (struct group_offset){.partition = -1};
+    struct group_offset row = start;
     uint32_t count = op->offset_count;
 
-    while (op->offset_count == 0 && count < WIRE_OFFSETS_MAX &&
+    while (op->offset_count == 0 && (op->page_count_max == 0 || count < op->page_count_max) &&
            next_visible_offset(groups, op, &row)) {
         count++;
     }
     struct group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
-    row = (struct group_offset){.partition = -1};
+    row = start;
     for (uint32_t index = 0; rows && index < count; index++) {
         if (op->offset_count == 0 && !next_visible_offset(groups, op, &row)) {
             count = index; /* An ACL has changed since they were counted. */
@@ -438,14 +488,13 @@ static bool group_delete(struct groups *groups, struct group_op *op)
 
 /* -- Dispatch; a handler returns false to retry the operation later -- */
 
-/* Load group @name into the coordinator if `__offsets` holds a membership record for it. */
-static void load_group(struct groups *groups, struct bytes name)
+void group_load(struct groups *groups, struct bytes name, uint32_t owner)
 {
     struct bytes record;
     struct pyr_error error;
 
     if (offsets_members(groups->offsets, name, &record) &&
-        coordinator_load(groups->coordinator, name, record, groups->hosted->broker->now_ns,
+        coordinator_load(groups->coordinator, name, record, owner, groups->hosted->broker->now_ns,
                          &error) != PYR_OK) {
         broker_log(groups->hosted->broker, "group_lost", "%s", error.message);
     }
@@ -498,7 +547,9 @@ static bool handle_join(struct groups *groups, struct group_op *op)
     if (op->is_new && op->member.count == 0) {
         generate_member_id(op, &groups->hosted->broker->prng);
     }
+    const struct group_commit commit = commit_of(groups, op);
     const struct group_join_request joining = {
+        .owner = commit.owner,
         .caller = caller_of(groups, op),
         .is_new = op->is_new,
         .only_reserves_id = op->only_reserves_id,
@@ -510,11 +561,12 @@ static bool handle_join(struct groups *groups, struct group_op *op)
         .protocols = op->protocols,
         .protocol_count = op->protocol_count};
 
-    if (op->is_new && offsets_is_full(groups->offsets)) {
+    if (op->is_new && !offsets_has_group(groups->offsets, op->group) &&
+        offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
         op->wait.result = GROUP_FULL;
         return true;
     }
-    load_group(groups, op->group); /* GRP-3 */
+    group_load(groups, op->group, commit.owner); /* GRP-3 */
     return coordinator_join(groups->coordinator, &joining, &op->wait);
 }
 
@@ -543,6 +595,48 @@ static bool handle_member_op(struct groups *groups, struct group_op *op)
     return is_handled;
 }
 
+/* Commit the offsets of @op whose partitions exist. The ACLs are checked again, because a topic may
+ * have been unknown when the request was authorized. */
+static bool commit_existing(struct groups *groups, struct group_op *op)
+{
+    struct broker_shard *broker = groups->hosted->broker;
+    const struct metadata_view *view = service_metadata(broker);
+    const struct view_topic *allowed = NULL;
+    struct group_offset *rows = io_alloc_raw(broker->io, (op->offset_count + 1) * sizeof *rows,
+                                             _Alignof(struct group_offset));
+    uint32_t count = 0;
+    bool is_handled = true;
+
+    op->skipped = NULL;
+    for (uint32_t index = 0; rows && index < op->offset_count; index++) {
+        const struct group_offset *row = &op->offsets[index];
+        const struct view_topic *topic = view_topic_by_id(view, &row->topic);
+        if (view_partition(topic, row->partition) &&
+            (topic == allowed ||
+             session_may(op->op.session, broker,
+                         (struct acl_action){ACL_READ, ACL_TOPIC, topic->name}))) {
+            allowed = topic;
+            rows[count++] = *row;
+        } else if (row->partition < 0) {
+            rows[count++] = *row; /* This makes the whole commit invalid. */
+        } else {
+            op->skipped = row;
+        }
+    }
+    if (!rows) {
+        op_complete(broker, &op->op, STATUS_NO_MEMORY);
+    } else if (op->skipped && (!view_is_ready(view) || !view->is_current ||
+                               view->applied_end < view->received_end)) {
+        op_fail_as(broker, &op->op, STATUS_BUSY,
+                   "the coordinator does not know a partition of the commit, but it has not caught "
+                   "up with the controller; retry");
+    } else {
+        is_handled = write_offsets(groups, op, rows, count);
+    }
+    io_free(broker->io, rows);
+    return is_handled;
+}
+
 static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
 {
     const struct group_caller caller = caller_of(groups, op);
@@ -556,7 +650,27 @@ static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
         group_respond(groups, op);
         return true;
     }
-    return write_offsets(groups, op, op->offsets, op->offset_count);
+    return commit_existing(groups, op);
+}
+
+/* Check the name of the group of @op. Clients could neither find nor delete a group that was
+ * created in the wrong partition. */
+static enum pyr_err check_group(const struct group_op *op, struct pyr_error *reterr)
+{
+    enum pyr_err err = offsets_group_check(op->group, reterr);
+    if (err != PYR_OK || (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN)) {
+        return err;
+    }
+    int32_t wanted = offsets_partition(op->group, OFFSETS_PARTITIONS);
+    int32_t number = 0;
+    (void)cluster_log_topic(&op->op.log, &number);
+    if (number != wanted) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the group belongs to partition %" PRId32 " of " OFFSETS_TOPIC
+                       ", not %" PRId32,
+                       wanted, number);
+    }
+    return PYR_OK;
 }
 
 bool group_process(struct groups *groups, struct group_op *op)
@@ -567,7 +681,7 @@ bool group_process(struct groups *groups, struct group_op *op)
         groups_list(groups, op);
         return true;
     }
-    if (offsets_group_check(op->group, &error) != PYR_OK) {
+    if (check_group(op, &error) != PYR_OK) {
         op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return true;
     }

@@ -156,6 +156,15 @@ static void offsets_in(struct group_op *group, enum op_kind kind, const struct w
     group->generation = args->generation;
     group->offsets = rows;
     group->offset_count = args->offset_count;
+    /* One offset too many fails the response, instead of shortening the list. */
+    group->page_count_max = WIRE_OFFSETS_MAX + 1;
+    if (kind == OP_OFFSETS_FETCH && args->page_count_max > 0) {
+        group->after = args->offset_count > 0 ? rows : NULL;
+        group->offset_count = 0;
+        if (args->page_count_max < group->page_count_max) {
+            group->page_count_max = args->page_count_max;
+        }
+    }
     for (uint32_t index = 0; rows && index < args->offset_count; index++) {
         const struct wire_group_offset *row = &args->offsets[index];
         rows[index] = (struct group_offset){.partition = (int32_t)row->partition,

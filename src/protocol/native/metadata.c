@@ -2,6 +2,7 @@
 /* Builds the response to a METADATA request from this node's copy of the cluster metadata. */
 #include <string.h>
 
+#include "kv/entry.h"
 #include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
 
@@ -137,12 +138,14 @@ static void response_fill(struct region *rows,
                                           .is_leaving = node->is_decommissioning,
                                           .held = view->replica_counts[index]};
     }
-    for (uint32_t index = 0; topics && index < count; index++) {
+    for (uint32_t index = 0;
+         topics && index < count && response->topic_count < args->page_count_max; index++) {
         struct wire_topic *row = &topics[response->topic_count];
         const struct view_topic *topic = NULL;
         if (args->topic_count > 0) {
             topic = find_topic(&request->op.op, broker, args->topics[index].name, row);
-        } else if (session_sees_topic(request->op.op.session, broker, view->topics[index]->name)) {
+        } else if (kv_compare(view->topics[index]->name, request->after) > 0 &&
+                   session_sees_topic(request->op.op.session, broker, view->topics[index]->name)) {
             topic = view->topics[index];
         }
         if (topic) {
@@ -227,7 +230,13 @@ void native_metadata_in(struct native_metadata *metadata,
      * only shard 0 can check that lease. */
     op->shard_key = has_missing ? 0 : broker_index(broker);
     metadata->op.read = read_metadata;
-    metadata->args = (struct wire_metadata){names, args->topic_count};
+    metadata->args = (struct wire_metadata){.topics = names,
+                                            .topic_count = args->topic_count,
+                                            .page_count_max = UINT32_MAX};
+    if (args->page_count_max > 0) {
+        metadata->args = (struct wire_metadata){.page_count_max = args->page_count_max};
+        metadata->after = args->topic_count > 0 ? args->topics[0].name : (struct bytes){0};
+    }
     for (uint32_t index = 0; names && index < args->topic_count; index++) {
         names[index] = args->topics[index];
     }

@@ -24,6 +24,7 @@ enum {
 /* OP_METADATA and its arguments. */
 struct native_metadata {
     struct metadata_op op;
+    struct bytes after; /* A list of all topics starts after this name. */
     struct wire_metadata args;
 };
 

@@ -8,7 +8,7 @@
 #include "protocol/native/request.h"
 
 ASSERT_STATIC(PYR_ERROR_MESSAGE_MAX <= WIRE_MESSAGE_BYTES_MAX, "every error fits in a response");
-ASSERT_STATIC(WIRE_OFFSETS_MAX * sizeof(struct wire_group_offset) <= BROKER_ROWS_BYTES &&
+ASSERT_STATIC((WIRE_OFFSETS_MAX + 1) * sizeof(struct wire_group_offset) <= BROKER_ROWS_BYTES &&
                   WIRE_GROUPS_MAX * sizeof(struct wire_group_row) <= BROKER_ROWS_BYTES &&
                   GROUP_MEMBERS_MAX * sizeof(struct wire_group_member) <= BROKER_ROWS_BYTES,
               "the arrays of a response fit the buffer");
@@ -144,7 +144,7 @@ static const struct wire_group_member *members_out(const struct group_op *group)
 static const struct wire_group_offset *offsets_out(const struct group_op *group)
 {
     struct wire_group_offset *rows = (void *)group->op.origin->rows;
-    ASSERT(group->committed_count <= WIRE_OFFSETS_MAX);
+    ASSERT(group->committed_count <= WIRE_OFFSETS_MAX + 1);
 
     for (uint32_t index = 0; index < group->committed_count; index++) {
         const struct group_offset *row = &group->committed[index];

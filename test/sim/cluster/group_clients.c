@@ -7,14 +7,13 @@
 #include "base/assert.h"
 #include "group/offsets.h"
 #include "lib/case.h"
+#include "node/service/group_host.h"
 #include "partition/datadir/datadir.h"
 
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
 
 enum { TRIES = 60, SESSION_MS = 6000, REBALANCE_MS = 5000, WAIT_MS = 300 };
-
-static const struct topic_id topic = {{7}};
 
 /* -- Requests -- */
 
@@ -77,6 +76,7 @@ static bool log_find(struct readers *readers)
     char name[32];
     (void)snprintf(name, sizeof name, OFFSETS_TOPIC "-%d", (int)number);
     readers->log = found->partitions[number].log;
+    readers->topic = found->topic;
     readers->shard = dir_shard_key(name);
     return true;
 }
@@ -224,7 +224,7 @@ int64_t readers_offset(struct readers *readers, uint32_t partition)
 {
     struct wire_group_offset row = {.partition = partition};
     struct wire_message response;
-    memcpy(row.topic.value, topic.value, TOPIC_ID_BYTES);
+    row.topic = readers->topic;
     struct wire_message request = {.kind = WIRE_OFFSETS_FETCH,
                                    .as.offsets = {.group = bytes_of_text(readers->group),
                                                   .offsets = &row,
@@ -249,7 +249,7 @@ static enum wire_verdict commit(struct readers *readers,
 {
     struct wire_group_offset row = {.partition = partition, .offset = offset};
     struct wire_message response;
-    memcpy(row.topic.value, topic.value, TOPIC_ID_BYTES);
+    row.topic = readers->topic;
     struct wire_message request = {.kind = WIRE_OFFSETS_COMMIT,
                                    .as.offsets = {.group = bytes_of_text(readers->group),
                                                   .offsets = &row,
@@ -343,5 +343,32 @@ void reader_leave(struct readers *readers, uint32_t number)
     if (reader->state != READER_OUT) {
         (void)readers_ask(readers, &request, &response);
         reader->state = READER_OUT;
+    }
+}
+
+void readers_store(struct readers *readers,
+                   int32_t number,
+                   const struct group_offset *rows,
+                   size_t count)
+{
+    static uint8_t memory[MIB];
+    uint32_t shard = readers->shard % cluster_sim_shard_count(readers->cluster, number);
+    struct hosted_partition *hosted =
+        hosted_find(cluster_sim_broker(readers->cluster, number, shard), &readers->log);
+    const struct group_commit wanted = {.group = bytes_of_text(readers->group),
+                                        .rows = rows,
+                                        .row_count = count,
+                                        .now_ms = partition_now_ms(hosted->partition)};
+    struct offsets_batch batch;
+    struct replica_response response;
+    CHECK_INT(offsets_commit(hosted->groups->offsets, &wanted,
+                             (struct bytes_mut){memory, sizeof memory}, &batch, NULL),
+              PYR_OK);
+    CHECK_INT(hosted_append(hosted, batch.batch, -1, &response, NULL), PYR_OK);
+    cluster_sim_step_shard(readers->cluster, number, shard);
+    for (int round = 0; offsets_end(hosted->groups->offsets) < response.proposal.offset_end;
+         round++) {
+        CHECK(round < 1000);
+        cluster_sim_run(readers->cluster, 2 * MS);
     }
 }

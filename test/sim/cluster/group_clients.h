@@ -13,6 +13,7 @@
 #ifndef SIM_CLUSTER_GROUP_CLIENTS_H
 #define SIM_CLUSTER_GROUP_CLIENTS_H
 
+#include "group/offsets.h"
 #include "sim/cluster/cluster.h"
 
 enum { READERS_MAX = 6, READER_PARTITIONS = 8, GENERATIONS_MAX = 4096 };
@@ -43,8 +44,7 @@ struct readers {
     uint32_t shard;
     int32_t coordinator; /* Presumed coordinator node. */
     struct reader all[READERS_MAX];
-    size_t metadata_bytes; /* Metadata bytes in commits by non-members. */
-    uint32_t places;       /* Partitions per posted commit; 0: one. */
+    struct wire_uuid topic; /* What the members read: `__offsets`, which always exists. */
 
     /* The checker's state. */
     int32_t generation_max;
@@ -80,5 +80,12 @@ int64_t readers_offset(struct readers *readers, uint32_t partition);
 bool readers_ask(struct readers *readers,
                  struct wire_message *request,
                  struct wire_message *ret_response);
+
+/** Append the @count offsets in @rows to the group's log on its coordinator, node @number, even if
+ * their partitions do not exist. */
+void readers_store(struct readers *readers,
+                   int32_t number,
+                   const struct group_offset *rows,
+                   size_t count);
 
 #endif /* SIM_CLUSTER_GROUP_CLIENTS_H */

@@ -18,6 +18,7 @@ enum { NODES = 3, STEPS = 3000, ROWS = 4 };
 struct fuzzer {
     struct prng prng;
     struct log_id log;
+    struct wire_uuid topic;
     uint64_t requests;
     uint64_t responses;
     int32_t generation; /* The last generation seen. */
@@ -47,7 +48,8 @@ static uint32_t below(struct fuzzer *non_member, uint32_t count)
 /* Return one of a few names, or occasionally an invalid one. */
 static struct bytes any_name(struct fuzzer *non_member)
 {
-    static const uint8_t names[] = {'a', 'b', 'c', 'd', 0};
+    /* As groups, these belong to the same partition as "orders-app". */
+    static const uint8_t names[] = {'a', 'I', 'N', 'U', 0};
     uint32_t drawn = below(non_member, 80);
     return drawn == 0 ? (struct bytes){0} : (struct bytes){&names[drawn == 1 ? 4 : drawn % 4], 1};
 }
@@ -113,7 +115,8 @@ static struct wire_message any_offsets(struct fuzzer *non_member)
     for (uint32_t index = 0; index < count; index++) {
         /* Includes UINT32_MAX. */
         non_member->offsets[index] =
-            (struct wire_group_offset){.partition = below(non_member, 5) - 1,
+            (struct wire_group_offset){.topic = non_member->topic,
+                                       .partition = below(non_member, 5) - 1,
                                        .offset = (int64_t)below(non_member, 9) - 1,
                                        .metadata = any_name(non_member)};
     }
@@ -174,6 +177,7 @@ static void run_seed(uint64_t seed)
     cluster_sim_run(cluster, 10 * S);
     readers_begin(&readers, cluster, NODES, "orders-app");
     non_member.log = readers.log;
+    non_member.topic = readers.topic;
     for (uint32_t step = 0; step < STEPS; step++) {
         struct wire_message request = any_request(&non_member);
         if (below(&non_member, 300) == 0) {

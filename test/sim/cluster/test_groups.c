@@ -18,6 +18,7 @@
 #define MS UINT64_C(1000000)
 #define S  (1000 * MS)
 
+#define BUSY_GROUP   "busy-9" /* In the same partition as "orders-app". */
 #define HALF_HOUR_MS 1800000
 
 /* Step the first @count members until all have their assignments. */
@@ -164,11 +165,9 @@ static void ignore_response(void *ctx, const struct wire_message *response)
 /* Send an offset commit for the memberless group @name, without waiting. */
 static void commit_post(struct readers *readers, const char *name, uint64_t number)
 {
-    static const uint8_t metadata[OFFSETS_METADATA_BYTES_MAX];
-    uint32_t place = readers->places > 0 ? (uint32_t)(number % readers->places) : 0;
-    struct wire_group_offset row = {.partition = 1 + place,
-                                    .offset = (int64_t)number,
-                                    .metadata = {metadata, readers->metadata_bytes}};
+    struct wire_group_offset row = {.topic = readers->topic,
+                                    .partition = 1,
+                                    .offset = (int64_t)number};
     struct wire_message request = {.kind = WIRE_OFFSETS_COMMIT,
                                    .shard = readers->shard,
                                    .correlation = CLUSTER_SIM_POSTED + number,
@@ -209,12 +208,12 @@ TEST(groups, expire_beside_busy_ones)
         for (int32_t node = 0; node < 3; node++) {
             sim_step_wall(sim_of(cluster_sim_broker(cluster, node, 0)->io), HALF_HOUR_MS);
         }
-        commit_post(&readers, "busy", number);
+        commit_post(&readers, BUSY_GROUP, number);
         cluster_sim_run(cluster, MS);
     }
 
     for (uint64_t number = 1; number < 80000; number++) {
-        commit_post(&readers, "busy", number);
+        commit_post(&readers, BUSY_GROUP, number);
         cluster_sim_run(cluster, MS * 3 / 20);
     }
 
@@ -235,7 +234,7 @@ TEST(groups, are_deleted_beside_busy_ones)
         .as.group_request = {.log = readers.log, .group = bytes_of_text(readers.group)}};
 
     for (uint64_t number = 1; number < 10000; number++) {
-        commit_post(&readers, "busy", number);
+        commit_post(&readers, BUSY_GROUP, number);
         cluster_sim_run(cluster, MS / 10);
         if (number == 100) {
             cluster_sim_post(cluster, readers.coordinator, &request);
@@ -303,11 +302,12 @@ TEST(groups, reload_with_backoff_after_read_errors)
     cluster_sim_start(cluster, 0);
     cluster_sim_run(cluster, 10 * S);
     readers_begin(&readers, cluster, 1, "orders-app");
-    readers.metadata_bytes = OFFSETS_METADATA_BYTES_MAX;
-    readers.places = 2000; /* Distinct keys, so that compaction keeps them. */
-    for (uint64_t number = 1; number < 8000; number++) {
-        commit_post(&readers, "orders-app", number);
-        cluster_sim_run(cluster, 2 * MS);
+    for (int32_t number = 1; number < 8000; number++) {
+        static const uint8_t text[OFFSETS_METADATA_BYTES_MAX];
+        /* Distinct keys, so that compaction keeps them. */
+        const struct group_offset row = {.partition = number % 2000,
+                                         .metadata = {text, sizeof text}};
+        readers_store(&readers, 0, &row, 1);
     }
     cluster_sim_run(cluster, 60 * S); /* Now most of the data is only in segments. */
 
@@ -463,4 +463,43 @@ TEST(groups, assign_and_commit_under_random_faults)
         print_message("# seed %llu\n", (unsigned long long)seed);
         run_seed(seed);
     }
+}
+
+static struct wire_offsets_response ask_offsets(struct readers *readers,
+                                                enum wire_kind kind,
+                                                struct wire_offsets args)
+{
+    struct wire_message request = {.kind = kind, .version = WIRE_VERSION, .as.offsets = args};
+    struct wire_message response;
+    request.as.offsets.log = readers->log;
+    request.as.offsets.group = bytes_of_text(readers->group);
+    CHECK(readers_ask(readers, &request, &response));
+    return response.as.offsets_response;
+}
+
+TEST(groups, store_only_offsets_of_existing_partitions_and_list_them_in_pages)
+{
+    static struct readers readers;
+    struct cluster_sim *cluster = cluster_with_group(&readers, 9);
+    const struct wire_group_offset rows[] = {
+        {.topic = readers.topic, .partition = 0},
+        {.topic = readers.topic, .partition = 9},
+        {.topic = readers.topic, .partition = OFFSETS_PARTITIONS},
+        {.topic = {{7}}}};
+    const struct wire_offsets commit = {.offsets = rows, .offset_count = 4};
+    CHECK_INT(ask_offsets(&readers, WIRE_OFFSETS_COMMIT, commit).error, PYR_ERR_NOT_FOUND);
+    CHECK_INT(ask_offsets(&readers, WIRE_OFFSETS_FETCH, (struct wire_offsets){0}).offset_count, 2);
+
+    struct wire_offsets page = {.page_count_max = 1};
+    for (uint32_t index = 0; index < 2; index++) {
+        struct wire_offsets_response found = ask_offsets(&readers, WIRE_OFFSETS_FETCH, page);
+        CHECK(found.offset_count == 1 && found.offsets[0].partition == rows[index].partition);
+        page.offsets = &rows[index];
+        page.offset_count = 1;
+    }
+    CHECK_INT(ask_offsets(&readers, WIRE_OFFSETS_FETCH, page).offset_count, 0);
+
+    readers.group = "billing"; /* It belongs to another partition. */
+    CHECK_INT(ask_offsets(&readers, WIRE_OFFSETS_COMMIT, commit).error, PYR_ERR_INVALID);
+    cluster_sim_destroy(cluster);
 }

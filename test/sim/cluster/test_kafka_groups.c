@@ -339,18 +339,11 @@ TEST(kafka_groups, do_not_deny_an_offset_in_a_topic_that_the_coordinator_does_no
 
     cluster_sim_cut(fixture.cluster, controller, behind, true);
     CHECK_INT(ask_create(fixture.cluster, NODES, "new", 2), PYR_OK);
-    struct wire_group_offset row = {.offset = 7};
-    memcpy(row.topic.value,
-           view_topic_by_name(view_of(controller), ask_text("new"))->topic.id.value,
-           TOPIC_ID_BYTES);
-    request = (struct wire_message){.kind = WIRE_OFFSETS_COMMIT,
-                                    .shard = readers.shard,
-                                    .as.offsets = {.log = readers.log,
-                                                   .group = ask_text(GROUP),
-                                                   .offsets = &row,
-                                                   .offset_count = 1}};
-    CHECK(cluster_sim_request(fixture.cluster, behind, &request, NS_PER_S, &response));
-    CHECK_INT(response.as.offsets_response.error, PYR_OK);
+    /* An earlier coordinator could have accepted this commit. */
+    const struct group_offset row = {
+        .topic = view_topic_by_name(view_of(controller), ask_text("new"))->topic.id,
+        .offset = 7};
+    readers_store(&readers, behind, &row, 1);
     CHECK(view_of(behind)->is_current && !view_topic_by_name(view_of(behind), ask_text("new")));
 
     struct kafka_topic_partitions topic = {ask_text("new"), (const int32_t[]){0}, 1};
@@ -370,22 +363,15 @@ TEST(kafka_groups, drop_the_offsets_of_deleted_topics_at_the_limit)
     enum { PARTITIONS = 1024 };
 
     static struct readers readers;
-    static struct wire_group_offset rows[PARTITIONS];
+    static struct group_offset rows[PARTITIONS];
     struct member *member = start(0);
-    struct wire_message response;
     readers_begin(&readers, fixture.cluster, NODES, GROUP);
     for (uint32_t topic = 1; topic <= OFFSETS_GROUP_ROWS_MAX / PARTITIONS; topic++) {
         for (uint32_t index = 0; index < PARTITIONS; index++) {
             rows[index] =
-                (struct wire_group_offset){.topic = {{(uint8_t)topic}}, .partition = index};
+                (struct group_offset){.topic = {{(uint8_t)topic}}, .partition = (int32_t)index};
         }
-        struct wire_message request = {.kind = WIRE_OFFSETS_COMMIT,
-                                       .as.offsets = {.log = readers.log,
-                                                      .group = ask_text(GROUP),
-                                                      .offsets = rows,
-                                                      .offset_count = PARTITIONS}};
-        CHECK(readers_ask(&readers, &request, &response));
-        CHECK_INT(response.as.offsets_response.error, PYR_OK);
+        readers_store(&readers, fixture.coordinator, rows, PARTITIONS);
     }
 
     CHECK_INT(commit_offset(member, 7), KAFKA_NONE);

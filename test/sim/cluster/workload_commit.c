@@ -34,13 +34,13 @@ static void committer_send(struct fuzz *fuzz, struct fuzz_committer *committer)
 {
     static const uint8_t padding[VALUE_BYTES_MAX];
     struct wire_topic_name name = {bytes_of_text(OFFSETS_TOPIC)};
-    struct wire_group_offset row = {.topic = {{7}},
-                                    .partition = committer->partition,
+    struct wire_group_offset row = {.partition = committer->partition,
                                     .offset = committer->offset,
                                     .metadata = {padding, fuzz->options->value_bytes}};
     struct wire_message request = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &name, .topic_count = 1}};
     bool commits = committer->task == COMMITTER_COMMITS;
+    memcpy(row.topic.value, committer->log.value, LOG_ID_TOPIC_BYTES); /* A topic that exists. */
     if (committer->task == COMMITTER_CREATES) {
         request = (struct wire_message){
             .kind = WIRE_TOPIC_CREATE,

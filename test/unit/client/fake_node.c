@@ -171,6 +171,34 @@ static void produce_response(struct fake *fake,
     send_response(fake, to, &response);
 }
 
+/* List the topics "a" to "c", or offsets for the partitions 0 to 2, one in each page. */
+static void page_response(struct fake *fake,
+                          struct connection_id to,
+                          const struct wire_message *request)
+{
+    const struct wire_metadata *topics = &request->as.metadata;
+    const struct wire_offsets *offsets = &request->as.offsets;
+    struct wire_message response = {.kind = request->kind + 1,
+                                    .version = request->version,
+                                    .correlation = request->correlation};
+    uint8_t name = 'a';
+    const struct wire_topic topic = {.name = {&name, 1}};
+    struct wire_group_offset offset = {.metadata = bytes_of_text("text")};
+
+    if ((request->kind == WIRE_METADATA ? topics->page_count_max : offsets->page_count_max) == 0) {
+        response.as.outcome.error = PYR_ERR_TOO_LARGE;
+    } else if (request->kind == WIRE_METADATA) {
+        name = topics->topic_count > 0 ? (uint8_t)(topics->topics[0].name.data[0] + 1) : name;
+        response.as.metadata_response.topics = &topic;
+        response.as.metadata_response.topic_count = name <= 'c';
+    } else {
+        offset.partition = offsets->offset_count > 0 ? offsets->offsets[0].partition + 1 : 0;
+        response.as.offsets_response.offsets = &offset;
+        response.as.offsets_response.offset_count = offset.partition <= 2;
+    }
+    send_response(fake, to, &response);
+}
+
 static void fetch_response(struct fake *fake,
                            struct connection_id to,
                            const struct wire_message *request)
@@ -265,6 +293,9 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
             .kind = WIRE_CLIENT_HELLO_RESPONSE,
             .as.client_hello_response = {.node = {fake->node}, .version = WIRE_VERSION}};
         send_response(fake, from->connection, &response);
+    } else if (request.kind == WIRE_OFFSETS_FETCH ||
+               (request.kind == WIRE_METADATA && cluster->has_long_lists)) {
+        page_response(fake, from->connection, &request);
     } else if (request.kind == WIRE_METADATA) {
         metadata_response(fake, from->connection, &request);
     } else if (request.kind == WIRE_PRODUCER_ID) {

@@ -64,6 +64,7 @@ struct fake_cluster {
     uint32_t outcome_next;
     uint32_t append_count;         /* Append requests received. */
     bool is_deleted;               /* Metadata reports that the topic does not exist. */
+    bool has_long_lists;           /* Topics can only be listed in pages. */
     bool has_no_controller;        /* Metadata names no controller. */
     bool has_one_replica;          /* Metadata lists only node 1 as a replica. */
     uint32_t ignored_append_count; /* Append requests that a frozen node ignored. */

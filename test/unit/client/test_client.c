@@ -2,7 +2,7 @@
 /*
  * Tests the client core against fake nodes: routing, retries, ordering and fetching.
  *
- * Covers client/client.c, client/request.c, client/response.c, client/route.c,
+ * Covers client/client.c, client/request.c, client/response.c, client/route.c, client/pages.c,
  * client/connections.c, client/metadata.c, client/producer/partition_producer.c,
  * client/consumer/fetcher.c and client/admin/list_offsets.c.
  */
@@ -802,5 +802,33 @@ TEST(reader, rejects_unexpected_base_offset)
 
     client_reader_close(reader);
     client_producer_close(producer);
+    fixture_close(&fixture);
+}
+
+TEST(client, joins_the_pages_of_a_list_that_exceeds_one_response)
+{
+    struct fixture fixture = fixture_open();
+    struct client_call offsets = {.target = CLIENT_LEADER, .partition = fixture.partition};
+    struct client_call topics = {.target = CLIENT_ANY};
+    CHECK_INT(client_call_list(fixture.client, &offsets,
+                               &(struct wire_message){.kind = WIRE_OFFSETS_FETCH}, NULL),
+              PYR_OK);
+    (void)pthread_mutex_lock(&fixture.cluster->lock);
+    fixture.cluster->has_long_lists = true;
+    (void)pthread_mutex_unlock(&fixture.cluster->lock);
+    CHECK_INT(client_call_list(fixture.client, &topics,
+                               &(struct wire_message){.kind = WIRE_METADATA}, NULL),
+              PYR_OK);
+
+    CHECK(!offsets.pages->response_frame); /* It would count against the receive window. */
+    CHECK_INT(offsets.response.as.offsets_response.offset_count, 3);
+    CHECK_INT(topics.response.as.metadata_response.topic_count, 3);
+    for (uint32_t index = 0; index < 3; index++) {
+        const struct wire_group_offset *row = &offsets.response.as.offsets_response.offsets[index];
+        CHECK(row->partition == index && bytes_equal(row->metadata, bytes_of_text("text")));
+        CHECK_INT(topics.response.as.metadata_response.topics[index].name.data[0], 'a' + index);
+    }
+    client_call_release(fixture.client, &offsets);
+    client_call_release(fixture.client, &topics);
     fixture_close(&fixture);
 }

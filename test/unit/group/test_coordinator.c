@@ -211,7 +211,7 @@ static void reload_group(struct fixture *fixture)
 {
     if (fixture->record_bytes > 0) {
         struct bytes record = {fixture->record, fixture->record_bytes};
-        CHECK_INT(coordinator_load(fixture->coordinator, GROUP, record, fixture->now_ns, NULL),
+        CHECK_INT(coordinator_load(fixture->coordinator, GROUP, record, 0, fixture->now_ns, NULL),
                   PYR_OK);
     }
 }
@@ -683,13 +683,13 @@ TEST(coordinator, lets_a_member_rejoin_near_the_limit)
     fixture_destroy(&fixture);
 }
 
-/* The total limit applies even when each group is within its own limit. */
+/* The limit of the groups' owner applies even when each group is within its own limit. */
 TEST(coordinator, limits_total_assignment_bytes)
 {
     static struct fixture fixture;
     static const uint8_t text[GROUP_BYTES_MAX];
 
-    enum { FIT = OFFSETS_BYTES_MAX / (GROUP_BYTES_MAX / 2) };
+    enum { FIT = OFFSETS_BYTES_MAX / 4 * 3 / (GROUP_BYTES_MAX / 2) };
 
     fixture_init(&fixture);
 
@@ -728,6 +728,17 @@ TEST(coordinator, limits_members_without_metadata)
     }
 
     CHECK_INT(result, GROUP_FULL);
+
+    const struct group_join_request other = {
+        .caller = {.group = GROUP, .member = bytes_of_text("m"), .now_ns = fixture.now_ns},
+        .owner = 1,
+        .is_new = true,
+        .session_ms = SESSION_MS,
+        .type = bytes_of_text("t"),
+        .protocols = &protocol,
+        .protocol_count = 1};
+    CHECK(coordinator_join(fixture.coordinator, &other, &waits[count]));
+    CHECK_INT(waits[count].result, GROUP_PENDING); /* GRP-7 */
     fixture_destroy(&fixture);
 }
 
@@ -756,7 +767,8 @@ TEST(group_record, survives_bit_flips_and_truncation)
         struct bytes record = {fixture.record, fixture.record_bytes};
         coordinator_clear(fixture.coordinator);
         fixture.record[bit / 8] ^= (uint8_t)(1U << bit % 8);
-        if (coordinator_load(fixture.coordinator, GROUP, record, fixture.now_ns, NULL) == PYR_OK) {
+        if (coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, NULL) ==
+            PYR_OK) {
             const struct group *group = coordinator_find(fixture.coordinator, GROUP);
             CHECK_INT(group_record_bytes(group), record.count);
             group_record_put(group, again);
@@ -769,7 +781,7 @@ TEST(group_record, survives_bit_flips_and_truncation)
     coordinator_clear(fixture.coordinator);
     for (size_t count = 0; count < fixture.record_bytes; count++) {
         struct bytes record = {fixture.record, count};
-        CHECK_INT(coordinator_load(fixture.coordinator, GROUP, record, fixture.now_ns, NULL),
+        CHECK_INT(coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, NULL),
                   PYR_ERR_CORRUPT);
     }
     CHECK_INT(coordinator_group_count(fixture.coordinator), 0);
@@ -788,7 +800,7 @@ TEST(group_record, of_version_1_has_no_hosts)
     fixture_init(&fixture);
 
     CHECK_INT(coordinator_load(fixture.coordinator, GROUP,
-                               (struct bytes){(const uint8_t *)record, sizeof record - 1},
+                               (struct bytes){(const uint8_t *)record, sizeof record - 1}, 0,
                                fixture.now_ns, NULL),
               PYR_OK);
     const struct group *group = coordinator_find(fixture.coordinator, GROUP);
@@ -808,7 +820,7 @@ TEST(group_record, is_loaded_whole_or_not_at_all)
     for (uint64_t nth = 1; err != PYR_OK; nth++) {
         coordinator_clear(fixture.coordinator);
         io_testing_fail_allocation(fixture.io, nth);
-        err = coordinator_load(fixture.coordinator, GROUP, record, fixture.now_ns, NULL);
+        err = coordinator_load(fixture.coordinator, GROUP, record, 0, fixture.now_ns, NULL);
         io_testing_fail_allocation(fixture.io, 0);
         CHECK(err == PYR_OK || err == PYR_ERR_NO_MEMORY);
         CHECK_INT(coordinator_group_count(fixture.coordinator), err == PYR_OK);

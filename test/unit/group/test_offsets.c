@@ -261,7 +261,7 @@ static enum pyr_err commit_many(struct fixture *fixture,
     return err;
 }
 
-/* A full table accepts updates, but neither new partitions nor larger metadata. Running out of
+/* A full group accepts updates, but neither new partitions nor larger metadata. Running out of
  * space would break all groups. */
 TEST(offsets_commit, rejects_growth_when_full)
 {
@@ -272,10 +272,15 @@ TEST(offsets_commit, rejects_growth_when_full)
     fixture_init(&fixture);
     CHECK_INT(commit_many(&fixture, 0, 100, less), PYR_OK);
     int32_t first = 100;
-    while (!offsets_is_full(fixture.offsets)) {
-        CHECK_INT(commit_many(&fixture, first, 100, metadata), PYR_OK);
+    while (commit_many(&fixture, first, 100, metadata) == PYR_OK) {
         first += 100;
     }
+    CHECK(first > 7000 && first < 8200);
+    while (commit_many(&fixture, first, 1, less) == PYR_OK) {
+        first++;
+    }
+    const struct group_commit other = {.group = bytes_of_text("other")};
+    CHECK_INT(offsets_check_space(fixture.offsets, &other, 8 * MIB, NULL), PYR_OK); /* GRP-7 */
 
     CHECK_INT(commit_many(&fixture, first, 1, less), PYR_ERR_BUSY);
     CHECK_INT(commit_many(&fixture, 0, 100, metadata), PYR_ERR_BUSY);
@@ -433,9 +438,10 @@ static void store_members(struct fixture *fixture, const char *group, uint32_t m
     uint8_t record[GROUP_RECORD_HEAD_BYTES + 8] = {1, members > 0 ? 3 : 0, 1, 0, 0,
                                                    0, (uint8_t)members};
     struct offsets_batch batch;
-    CHECK_INT(offsets_store_members(
-                  bytes_of_text(group), (struct bytes){record, sizeof record}, fixture->now_ms,
-                  (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL),
+    const struct group_commit wanted = {.group = bytes_of_text(group), .now_ms = fixture->now_ms};
+    CHECK_INT(offsets_store_members(&wanted, (struct bytes){record, sizeof record},
+                                    (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX},
+                                    &batch, NULL),
               PYR_OK);
     CHECK(append(fixture, &batch));
 }
