@@ -340,7 +340,7 @@ bool replica_state_build(struct replica *replica)
         return true;
     }
     shard_report_job(partition->shard, partition, "loading the producer state",
-                     err == PYR_OK ? NULL : pyr_err_text(err));
+                     err == PYR_OK ? NULL : err_text(err));
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
         replica->state_failures += replica->state_failures < STATE_RETRY_DOUBLINGS;
