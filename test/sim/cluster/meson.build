@@ -55,7 +55,7 @@ if dep_cmocka.found()
   test('access', executable('test_access', 'kafka_client.c', 'test_access.c', '../../unit/protocol/generate.c',
     dependencies: [cluster_sim_dep, kafka_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('service', executable('test_service', 'client.c', 'test_service.c', dependencies: [cluster_sim_dep, case_dep]),
+  test('service', executable('test_service', 'client.c', 'test_service.c', 'test_background.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('table_host', executable('test_table_host', 'client.c', 'test_table_host.c', 'test_table_sharing.c', dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tests work that a serving shard leaves to jobs. The simulator aborts if a shard blocks instead.
+ */
+#include "base/time_units.h"
+#include "lib/case.h"
+#include "node/internal.h"
+#include "partition/shard/internal.h"
+#include "sim/cluster/client.h"
+#include "sim/cluster/internal.h"
+
+/* Start one node with one shard, and a topic that holds the record "a". */
+static struct cluster_sim *start_with_topic(uint64_t seed, struct log_id *ret_log)
+{
+    struct cluster_sim *cluster = cluster_sim_bootstrap(1, seed);
+    int32_t leader = 0;
+    CHECK_INT(ask_create(cluster, 1, ASK_TOPIC, 1), PYR_OK);
+    cluster_sim_run(cluster, NS_PER_S);
+    CHECK(ask_partition(cluster, 0, ASK_TOPIC, ret_log, &leader));
+    CHECK_INT(ask_produce(cluster, 0, ret_log, "a").offset, 0);
+    return cluster;
+}
+
+/* Delete or restore the topic, and restart the node @steps events after its directory began to
+ * move. */
+static void interrupt_move(struct cluster_sim *cluster,
+                           enum wire_kind kind,
+                           int steps,
+                           bool is_crash)
+{
+    struct shard *shard = cluster_sim_broker(cluster, 0, 0)->shard;
+    cluster_sim_slow_disk(cluster, 0, 50 * NS_PER_MS);
+    CHECK_INT(ask_delete_or_restore(cluster, 1, kind, ASK_TOPIC, (uint8_t)kind), PYR_OK);
+    uint64_t end_ns = cluster_sim_now_ns(cluster) + 10 * NS_PER_S;
+    while (!shard->moves) {
+        CHECK(cluster_sim_step(cluster, end_ns));
+    }
+    shard_checkpoint_request(shard);
+    for (int step = 0; step < steps; step++) {
+        (void)cluster_sim_step(cluster, end_ns);
+    }
+    (is_crash ? cluster_sim_crash : cluster_sim_stop)(cluster, 0);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+}
+
+TEST(background, deletion_and_restore_survive_a_checkpoint_and_a_restart)
+{
+    for (int round = 0; round < 24; round++) {
+        struct log_id log;
+        char text[64] = "";
+        struct cluster_sim *cluster = start_with_topic((uint64_t)round + 1, &log);
+
+        interrupt_move(cluster, WIRE_TOPIC_DELETE, round / 2, round % 2 == 0);
+        CHECK(!logs_find(cluster_sim_broker(cluster, 0, 0)->shard, &log));
+        interrupt_move(cluster, WIRE_TOPIC_RESTORE, round / 2, round % 2 == 0);
+
+        CHECK_INT(ask_produce(cluster, 0, &log, "b").offset, 1);
+        ask_read(cluster, 0, &log, text);
+        CHECK(strcmp(text, "ab") == 0);
+        cluster_sim_destroy(cluster);
+    }
+}
+
+TEST(background, compresses_a_large_batch)
+{
+    static uint8_t value[200 * KIB];
+    static uint8_t memory[sizeof value + KIB];
+    struct log_id log;
+    struct builder builder;
+    struct wire_message response;
+    struct cluster_sim *cluster = start_with_topic(1, &log);
+    struct broker_shard *broker = cluster_sim_broker(cluster, 0, 0);
+    struct partition *partition = hosted_find(broker, &log)->partition;
+    partition->options.compression = BATCH_CODEC_GZIP;
+    builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
+    CHECK_INT(builder_add(&builder,
+                          &(struct record){.timestamp = 1, .value = {value, sizeof value}}, NULL),
+              PYR_OK);
+    struct bytes_mut batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
+
+    struct wire_message request = {
+        .kind = WIRE_PRODUCE,
+        .shard = ASK_SHARD,
+        .payload = {batch.data, batch.count},
+        .as.produce = {.log = log, .acks = 2, .timeout_ms = 5000, .token = -1, .expected_end = -1}};
+    CHECK(cluster_sim_request(cluster, 0, &request, NS_PER_S, &response));
+    cluster_sim_run(cluster, 5 * NS_PER_S);
+
+    CHECK(!broker->compress_workspace.data); /* The shard has compressed nothing itself. */
+    CHECK_INT(partition->offset_written, partition->offset_end);
+    CHECK(segment_log_bytes(partition->segments) < BLOCK_BYTES);
+    CHECK_INT(ask_produce(cluster, 0, &log, "b").offset, 2);
+    cluster_sim_destroy(cluster);
+}
