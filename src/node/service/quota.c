@@ -26,6 +26,14 @@
 
 enum { PROBES_MAX = 8 };
 
+/* Bytes of a quota that a session has reserved. */
+struct quota_turn {
+    uint64_t start_ns;
+    uint64_t rate;
+    uint32_t bytes;     /* 0 if nothing is reserved. */
+    uint32_t shard_key; /* Identifies the partition of a read. */
+};
+
 static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
 {
     return value_ns > limit_ns ? value_ns - limit_ns : 0;
@@ -138,11 +146,19 @@ bool session_take_turn(struct session *session,
                        uint32_t shard_key)
 {
     ASSERT(type < QUOTA_REQUESTS);
-    struct quota_turn *turn = &session->turns[type];
     uint64_t rate = rate_of(session, type);
     if (rate == 0) {
         return true;
     }
+    if (!session->turns) {
+        session->turns = io_alloc(session->broker->io, QUOTA_REQUESTS * sizeof *session->turns,
+                                  _Alignof(struct quota_turn));
+    }
+    if (!session->turns) {
+        session_charge(session, type, bytes);
+        return true;
+    }
+    struct quota_turn *turn = &session->turns[type];
     if (turn->rate != rate) {
         turn->bytes = 0;
     }
@@ -163,13 +179,14 @@ bool session_take_turn(struct session *session,
 
 void session_cancel_turns(struct session *session)
 {
-    for (enum quota_type type = 0; type < QUOTA_REQUESTS; type++) {
+    for (enum quota_type type = 0; session->turns && type < QUOTA_REQUESTS; type++) {
         struct quota_turn *turn = &session->turns[type];
         if (turn->bytes > 0) {
             (void)add_usage(session, type, turn->rate, -(int64_t)turn->bytes);
-            turn->bytes = 0;
         }
     }
+    io_free(session->broker->io, session->turns);
+    session->turns = NULL;
 }
 
 uint32_t session_throttle_ms(const struct session *session)

@@ -33,6 +33,7 @@
 
 struct broker_shard;
 struct op_queue;
+struct quota_turn;
 struct scram;
 
 enum status {
@@ -94,14 +95,6 @@ enum op_kind {
     OP_KIND_COUNT
 };
 
-/* Bytes of a quota that a session has reserved; see quota.c. */
-struct quota_turn {
-    uint64_t start_ns;
-    uint64_t rate;
-    uint32_t bytes;     /* 0 if nothing is reserved. */
-    uint32_t shard_key; /* Identifies the partition of a read. */
-};
-
 /* One client connection, as the service sees it. */
 struct session {
     struct broker_shard *broker; /* The shard that owns the connection. */
@@ -120,7 +113,7 @@ struct session {
     bool is_revocable;
     uint8_t key_start[16];
     char *caller; /* The address of the HTTP client for which a node has logged in, or NULL. */
-    struct quota_turn turns[2]; /* For QUOTA_PRODUCE_BYTES and QUOTA_FETCH_BYTES. */
+    struct quota_turn *turns; /* One for each byte quota, or NULL until one applies. */
 
     enum login_state { LOGIN_NONE, LOGIN_CHALLENGED, LOGIN_DONE, LOGIN_FAILED } login;
     struct scram *exchange; /* The login in progress, or NULL. */
