@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
+#include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
@@ -298,6 +299,7 @@ void broker_step(struct broker_shard *broker)
         return;
     }
     broker->turns++;
+    cluster_clock_step(broker);
     disk_space_step(broker);
     shard_step(broker->shard);
     io_turn_end_phase("planning flushes, retention and checkpoints");

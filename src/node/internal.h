@@ -263,6 +263,7 @@ struct peer {
     uint64_t round_trip_ns; /* Round-trip time of the last timed heartbeat; 0 if there was none. */
     /* The last version of this node's list of nodes that the peer has acknowledged. */
     uint64_t node_list_version;
+    int64_t clock_offset_ms; /* Its wall clock minus our monotonic clock; 0 if unknown. */
     char client_address[ADDRESS_BYTES_MAX + 1];
     char kafka_address[ADDRESS_BYTES_MAX + 1];
     char rack[CLUSTER_NAME_BYTES_MAX + 1];
@@ -272,6 +273,13 @@ struct peer {
     uint32_t pair_count;
     uint32_t shard_stride; /* The distance between the indexes of those shards. */
     bool is_silent;        /* The peer's heartbeat timeout has expired. */
+};
+
+/* See peer/cluster_clock.h. */
+struct cluster_clock {
+    int64_t offset_ms; /* On shard 0: the agreed time minus the monotonic clock, or 0. */
+    uint64_t due_ns;
+    bool has_warned;
 };
 
 /* The state of record validation on a shard; see service/validator.h. */
@@ -366,6 +374,7 @@ struct broker_shard {
     struct fetch_memory fetch_memory;
     size_t extraction_bytes; /* Batches that jobs hold for table reads; see table_values.c. */
     struct validator validator;
+    struct cluster_clock clock;
     struct backlog backlog;
     struct tracing tracing;
     struct time_lookups lookups;

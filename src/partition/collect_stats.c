@@ -33,6 +33,7 @@ void shard_collect_stats(const struct shard *shard, struct stats_counters *count
     counters->compaction_backlog_bytes = compaction->backlog_bytes;
     counters->compaction_work_bytes = compaction->work_bytes;
     counters->compaction_removed_bytes = compaction->removed_bytes;
+    counters->retention_delayed_count = shard_retention_delayed_count(shard);
     counters->compaction_errors = compaction->errors;
     counters->scrub_bytes = scrub.bytes;
     counters->scrub_corruptions = scrub.damages;

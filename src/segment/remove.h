@@ -106,7 +106,8 @@ int64_t segment_retention_start(const struct segment_log *log,
  * clock. Returns INT64_MAX if that segment is the log's last one or has no recorded time. */
 int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
-                                 int64_t age_max_ms);
+                                 int64_t age_max_ms,
+                                 int64_t now_ms);
 
 /** Return when the active segment must roll, or INT64_MAX if it is empty or has no age limit. Set
  * *@ret_base to its base offset. The time is comparable to the timestamps that the log records for

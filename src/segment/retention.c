@@ -3,9 +3,9 @@
  * Time- and size-based retention.
  *
  * To measure the age of segments, the leader periodically writes the current time into the log,
- * ignoring large jumps of the system clock. Producer timestamps are not used. So neither a clock
- * jump nor a faulty producer can cause data to be deleted early. A segment with no recorded time is
- * treated as having the same age as the oldest segment that has one.
+ * ignoring unconfirmed jumps of the system clock. Producer timestamps can only delay expiry. So
+ * neither one bad clock nor a faulty producer can cause data to be deleted early. A segment with no
+ * recorded time is treated as having the same age as the oldest segment that has one.
  *
  * The log start offset is advanced and checkpointed first. Segments below it are then renamed to
  * *.deleted, oldest first, and unlinked.
@@ -27,6 +27,17 @@ static int64_t first_clock_ms(const struct segment_log *log)
     return INT64_MAX;
 }
 
+/* Return the time from which the age of a segment counts: normally @clock_ms, the log's clock when
+ * it was written. But that clock may have been days behind, and have caught up since. Only the
+ * records' timestamps then show that they are young. Timestamps after @now_ms are ignored, so a
+ * producer cannot keep a segment for much more than twice the retention time. */
+static int64_t written_ms(const struct segment_info *shape, int64_t clock_ms, int64_t now_ms)
+{
+    int64_t newest_ms = shape->end.timestamp_max;
+    bool was_behind = newest_ms > clock_ms && newest_ms - clock_ms > CLOCK_STEP_MS_MAX;
+    return was_behind && newest_ms - CLOCK_STEP_MS_MAX <= now_ms ? newest_ms : clock_ms;
+}
+
 int64_t segment_retention_start(const struct segment_log *log,
                                 const struct segment_retention *retention)
 {
@@ -37,8 +48,9 @@ int64_t segment_retention_start(const struct segment_log *log,
     for (size_t index = 0; index + 1 < log->count; index++) {
         const struct segment_info *shape = &log->rows[index]->info;
         clock_ms = shape->end.clock_ms > clock_ms ? shape->end.clock_ms : clock_ms;
-        bool is_old = retention->age_max_ms > 0 && retention->clock_ms > clock_ms &&
-                      retention->clock_ms - clock_ms > retention->age_max_ms;
+        int64_t since_ms = written_ms(shape, clock_ms, retention->clock_ms);
+        bool is_old = retention->age_max_ms > 0 && retention->clock_ms > since_ms &&
+                      retention->clock_ms - since_ms > retention->age_max_ms;
         bool is_above =
             retention->bytes_max > 0 && bytes - shape->end.position >= retention->bytes_max;
         if ((!is_old && !is_above) || shape->end.offset > retention->offset_limit) {
@@ -52,7 +64,8 @@ int64_t segment_retention_start(const struct segment_log *log,
 
 int64_t segment_retention_due_ms(const struct segment_log *log,
                                  int64_t offset_start,
-                                 int64_t age_max_ms)
+                                 int64_t age_max_ms,
+                                 int64_t now_ms)
 {
     ASSERT(age_max_ms > 0);
 
@@ -61,6 +74,7 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
         const struct segment_info *shape = &log->rows[index]->info;
         clock_ms = shape->end.clock_ms > clock_ms ? shape->end.clock_ms : clock_ms;
         if (shape->end.offset > offset_start) {
+            clock_ms = written_ms(shape, clock_ms, now_ms);
             return clock_ms < INT64_MAX - age_max_ms ? clock_ms + age_max_ms + 1 : INT64_MAX;
         }
     }

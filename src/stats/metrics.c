@@ -156,6 +156,8 @@ static const struct metric shard_table[] = {
      "Bytes stored after compression. The compression ratio is input bytes divided by this."},
     {"pyralog_compression_seconds_total", NULL, BOTH(compression.duration_ns),
      "Time spent compressing batches."},
+    {"pyralog_retention_delayed_partitions", NULL, BOTH(retention_delayed_count),
+ "Partitions whose retention by time ignores unconfirmed downtime or a clock jump."},
     {"pyralog_compaction_backlog_bytes", "compaction_backlog_bytes", BOTH(compaction_backlog_bytes),
      "Bytes in closed segments of compacted partitions that have not been compacted yet."},
     {"pyralog_compaction_processed_bytes_total", NULL, BOTH(compaction_work_bytes),

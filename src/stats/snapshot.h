@@ -127,6 +127,7 @@ struct stats_counters {
     uint64_t cache_bytes;
     uint64_t cache_unflushed_bytes;
     uint64_t cache_bytes_max;
+    uint64_t retention_delayed_count;
     uint64_t compaction_backlog_bytes;
     uint64_t compaction_work_bytes;
     uint64_t compaction_removed_bytes;

@@ -363,11 +363,12 @@ def forgets_deleted(cluster):
     return lambda: not list(node.data.glob("t-0*"))
 
 
-@key("storage.accept_clock_step", True, beside={**SEGMENTS, "topics.defaults.retention_ms": "24h"})
+@key("storage.accept_clock_step", True, nodes=2, beside={**SEGMENTS, "topics.defaults.retention_ms": "24h"})
 def accepts_clock_jump(cluster):
     node = begin(cluster, 10, 5)
     cluster.stop()
     preload.give(node, preload.CLOCK)
+    preload.give(cluster.nodes[2], preload.CLOCK.replace("365", "730"))  # Clocks that agree need no confirmation.
     cluster.start()
     return lambda: append(cluster) and partition(cluster)["start"] > 0
 

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
 #include "node/service/view_publisher.h"
 
@@ -219,6 +220,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     body.sequence = ++link->sent;
     link->disk_state = disk_space_state(broker, broker->node->self.node);
     body.disk_state = (uint8_t)link->disk_state;
+    body.wall_ms = io_now_wall_ms(broker->io);
     body.leaders = table->rows;
     body.leader_count = table->row_count;
     body.wants_list = link->is_alive && link->request_ns != 0 && link->request_ns <= broker->now_ns;
@@ -351,6 +353,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
         link_set_stale(broker, link);
     }
     link->received = body->sequence;
+    cluster_clock_on_peer(broker, &broker->peers[number], body->wall_ms);
     broker->node->disk->states[from.value] =
         body->disk_state < DISK_FULL ? body->disk_state : DISK_FULL;
     for (uint32_t index = 0; index < body->leader_count; index++) {

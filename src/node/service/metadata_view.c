@@ -27,6 +27,7 @@ struct view_block {
 struct view_status {
     int64_t received_end;
     int64_t applied_end;
+    int64_t clock_offset_ms;
     struct cluster_id cluster;
     struct node_id controller;
     uint32_t is_current;
@@ -544,6 +545,7 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
     }
     ret_status->received_end = manager->log ? manager->log->partition->offset_end : 0;
     ret_status->applied_end = metadata_image_end(manager->meta);
+    ret_status->clock_offset_ms = broker->clock.offset_ms;
     ret_status->controller = manager_controller(manager);
     ret_status->is_current =
         !reason && ret_status->controller.value != 0 &&
@@ -573,6 +575,7 @@ bool view_publish(struct broker_shard *broker, bool is_complete)
         next->view.controller = status.controller;
         next->view.received_end = status.received_end;
         next->view.applied_end = status.applied_end;
+        next->view.clock_offset_ms = status.clock_offset_ms;
         next->view.is_current = status.is_current;
         next->view.not_ready = status.not_ready[0] ? next->status.not_ready : NULL;
     }

@@ -30,4 +30,11 @@ void partition_purge_below(struct partition *partition, int64_t offset);
  * partition is closed. */
 void partition_drop_keyless(struct partition *partition, int64_t offset);
 
+/** Tell the logs of @shard that the cluster agrees on the time: the monotonic clock plus
+ * @offset_ms. 0 means that there is no agreement. */
+void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms);
+
+/** Return how many logs that @shard leads ignore a clock jump that would expire their records. */
+uint32_t shard_retention_delayed_count(const struct shard *shard);
+
 #endif /* CLEANUP_CLEANUP_H */

@@ -388,8 +388,8 @@ static bool compaction_is_due(struct partition *partition)
     }
     uint64_t lag_ms = partition->options.compaction.min_lag_ms;
     if (lag_ms > 0) { /* Check again when the next segment reaches the minimum lag. */
-        int64_t due_ms =
-            segment_retention_due_ms(partition->segments, end, retention_age_ms(lag_ms));
+        int64_t due_ms = segment_retention_due_ms(
+            partition->segments, end, retention_age_ms(lag_ms), clock_now_ms(partition));
         (void)has_passed(partition, 0, (uint64_t)due_ms);
     }
     return false;

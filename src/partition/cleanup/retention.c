@@ -104,7 +104,8 @@ static int64_t next_expiry_ms(const struct partition *partition)
             partition->clock_ms == 0
                 ? 0
                 : segment_retention_due_ms(partition->segments, partition->offset_start,
-                                           retention_age_ms(partition->options.retention_ms));
+                                           retention_age_ms(partition->options.retention_ms),
+                                           partition->clock_ms);
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
@@ -163,6 +164,24 @@ static void propose_log_start(struct partition *partition, int64_t start)
     }
 }
 
+void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms)
+{
+    shard->needs_check |= offset_ms != shard->agreed_offset_ms;
+    shard->agreed_offset_ms = offset_ms;
+}
+
+uint32_t shard_retention_delayed_count(const struct shard *shard)
+{
+    return shard->retention_delayed_count;
+}
+
+static bool retention_is_delayed(struct partition *partition)
+{
+    return partition->shard->agreed_offset_ms == 0 && partition->options.retention_ms > 0 &&
+           (!partition->is_replicated || replica_can_propose(partition->replica)) &&
+           io_now_wall_ms(partition->shard->io) - clock_now_ms(partition) > CLOCK_STEP_MS_MAX;
+}
+
 static void retention_apply(struct partition *partition)
 {
     const struct partition_options *options = &partition->options;
@@ -171,6 +190,10 @@ static void retention_apply(struct partition *partition)
     }
     if (partition->is_inline && inline_end_ms(partition) <= clock_now_ms(partition)) {
         inline_request_dir(partition);
+    }
+    if (retention_is_delayed(partition)) {
+        partition->shard->retention_delayed_count++;
+        partition->shard->needs_check = true;
     }
     retention_advance_clock(partition);
     flush_roll_idle(partition);
@@ -265,6 +288,7 @@ void shard_retention_step(struct shard *shard)
         uint64_t left = shard->partition_count / RETENTION_LOGS_PER_INTERVAL;
         left = left < RETENTION_SKIPS_MAX ? left : RETENTION_SKIPS_MAX;
         shard->retention_due_ns = now_ns + (1 + left) * RETENTION_CHECK_NS;
+        shard->retention_delayed_count = 0;
     }
     shard_compaction_step(shard, is_due);
     uint64_t due_ns = shard->cleaner.wake_ns;

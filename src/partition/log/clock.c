@@ -4,15 +4,16 @@
  * replicated log stores them as entries that consumers never see (record/control.h). An
  * unreplicated log writes them only to the WAL, so they take no offset.
  *
- * Retention uses only this clock, never client timestamps or the raw wall clock. The clock is the
+ * Retention measures time with this clock, and never with the raw wall clock. The clock is the
  * newest clock record and never goes backward. A clock record is written before an append if the
  * newest is over a second old. One is also written when advancing the clock would expire or roll a
  * segment, unless the log holds nothing but clock records.
  *
  * A new clock record normally holds the wall clock time. If that is over an hour away from the
  * expected time (the last record plus the monotonic time since), the expected time is used instead.
- * A badly wrong wall clock can thus delay expiry, but cannot expire data much too early. The
- * operator can accept a larger jump when opening the store.
+ * A badly wrong wall clock can thus delay expiry, but cannot expire data much too early. Downtime
+ * looks like such a jump. The clock follows it if a majority of the cluster's nodes agrees on the
+ * time (node/peer/cluster_clock.h), or if the operator accepts it when opening the store.
  *
  * A log without time-based retention or rolling needs no clock records. But a log that already has
  * one keeps writing them, because a batch's age is measured from the clock record before it.
@@ -72,6 +73,11 @@ void clock_start(struct partition *partition, bool accepts_step)
     }
 }
 
+static bool is_jump(int64_t step_ms)
+{
+    return step_ms > CLOCK_STEP_MS_MAX || step_ms < -CLOCK_STEP_MS_MAX;
+}
+
 int64_t clock_now_ms(struct partition *partition)
 {
     ASSERT(partition->clock_ms >= 0);
@@ -82,8 +88,15 @@ int64_t clock_now_ms(struct partition *partition)
     int64_t wall_ms = io_now_wall_ms(io);
     int64_t expected_ms =
         partition->clock_base_ms + (int64_t)((mono_ns - partition->clock_mono_ns) / 1000000);
-    int64_t step_ms = wall_ms - expected_ms;
-    partition->is_clock_held = step_ms > CLOCK_STEP_MS_MAX || step_ms < -CLOCK_STEP_MS_MAX;
+    /* Following the agreed time to before the newest clock record would stop the clock. */
+    int64_t agreed_ms = partition->shard->agreed_offset_ms + (int64_t)(mono_ns / 1000000);
+    if (partition->shard->agreed_offset_ms != 0 && agreed_ms > partition->clock_ms &&
+        is_jump(agreed_ms - expected_ms)) {
+        partition->clock_base_ms = agreed_ms;
+        partition->clock_mono_ns = mono_ns;
+        expected_ms = agreed_ms;
+    }
+    partition->is_clock_held = is_jump(wall_ms - expected_ms);
     if (!partition->is_clock_held || MUTANT(clock_believes_wall)) {
         partition->clock_base_ms = wall_ms;
         partition->clock_mono_ns = mono_ns;

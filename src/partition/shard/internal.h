@@ -180,6 +180,8 @@ struct shard {
     struct partition *deleted_held; /* Deleted logs that still have an open handle. */
     struct log_move *moves; /* Deletions and restores in progress; see partition/delete.c. */
 
+    int64_t agreed_offset_ms; /* See shard_set_agreed_clock(). */
+    uint32_t retention_delayed_count;
     uint64_t retention_due_ns;      /* Earliest time of the next retention and compaction check. */
     bool has_removals;              /* Some log has segments to remove. */
     struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */

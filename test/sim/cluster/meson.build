@@ -26,7 +26,7 @@ if dep_cmocka.found()
   test('groups', executable('test_groups', 'client.c', 'group_clients.c', 'test_groups.c', 'test_group_fuzz.c', 'test_long_poll.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_full_disk.c', 'test_kafka_rules.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
+  test('cluster_sim', executable('test_cluster_sim', 'client.c', 'test_cluster.c', 'test_full_disk.c', 'test_cluster_clock.c', 'test_kafka_rules.c', 'test_relaxed_ack.c', 'test_metadata.c', 'test_reassign.c',
     dependencies: [cluster_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_group_apis', executable('test_kafka_group_apis', 'client.c', 'group_clients.c', 'kafka_client.c', 'test_kafka_groups.c',

@@ -731,16 +731,16 @@ TEST(segment_retention, computes_exact_due_times)
                                           .age_max_ms = 900000,
                                           .offset_limit = INT64_MAX};
 
-    CHECK_INT(segment_retention_due_ms(log, 0, 900000), 1900001);
+    CHECK_INT(segment_retention_due_ms(log, 0, 900000, 0), 1900001);
     CHECK_INT(segment_retention_start(log, &retention), 0);
     retention.clock_ms++;
     int64_t start = segment_retention_start(log, &retention);
     CHECK(start > 0);
-    CHECK_INT(segment_retention_due_ms(log, start, 900000), 2900001);
-    CHECK_INT(segment_retention_due_ms(log, 0, INT64_MAX), INT64_MAX);
+    CHECK_INT(segment_retention_due_ms(log, start, 900000, 0), 2900001);
+    CHECK_INT(segment_retention_due_ms(log, 0, INT64_MAX, 0), INT64_MAX);
     int64_t base = segment_log_end(log).segment;
     /* The last segment never expires. */
-    CHECK_INT(segment_retention_due_ms(log, base, 900000), INT64_MAX);
+    CHECK_INT(segment_retention_due_ms(log, base, 900000, 0), INT64_MAX);
 
     int64_t found = -1;
     CHECK_INT(segment_roll_due_ms(log, &found), INT64_MAX);
