@@ -260,6 +260,27 @@ static enum pyr_err open_replica(struct hosted_partition *hosted,
     return replica_open_start(hosted->partition, &options, &hosted->opening, reterr);
 }
 
+/* Report a repair of partition.metadata. Have a new log checkpointed, which such a repair needs. */
+static void check_metadata_file(struct hosted_partition *hosted)
+{
+    struct partition *partition = hosted->partition;
+
+    if (partition->is_metadata_repaired) {
+        partition->is_metadata_repaired = false;
+        if (hosted->broker->counters) {
+            hosted->broker->counters->repairs++;
+        }
+        broker_log(
+            hosted->broker, "log_repaired",
+            "log '%s': partition.metadata was damaged, and was restored from the checkpoint; "
+            "replace the disk if this happens again",
+            partition->name);
+    }
+    if (!partition->is_inline && partition->entry_checkpointed == 0) {
+        shard_checkpoint_request(partition->shard);
+    }
+}
+
 static void register_partition(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
@@ -272,6 +293,7 @@ static void register_partition(struct hosted_partition *hosted)
     }
     broker->all = hosted;
     broker->hosted_count++;
+    check_metadata_file(hosted);
     /* In a cluster of one node, the partition cannot have moved elsewhere, so the replica need not
      * wait for current metadata (NOD-7). That stays true if a node is added afterward. */
     hosted->is_confirmed = broker->node->identity->node_count == 1;

@@ -22,6 +22,7 @@
 #include "base/mutant.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
+#include "segment/read.h"
 #include "segment/rebuild_index.h"
 #include "segment/remove.h"
 #include "segment/tail.h"
@@ -85,6 +86,32 @@ enum pyr_err segment_log_identify(struct io *io,
         return err_set(reterr, err, "'%s': %s", path, err_text(err));
     }
     return PYR_OK;
+}
+
+bool segment_log_repair_metadata(struct io *io,
+                                 const char *dir,
+                                 const struct segment_metadata *expected)
+{
+    char text[SEGMENT_METADATA_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+    struct segment_metadata found = {0};
+    const struct bytes data = {(const uint8_t *)text, segment_metadata_put(text, expected)};
+
+    enum pyr_err err = segment_log_identify(io, dir, &found, NULL);
+    bool is_damaged = segment_error_is_damage(err);
+    if (err == PYR_ERR_VERSION) { /* A newer format would not have exactly the same size. */
+        is_damaged = segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME) &&
+                     io_stat(io, path, &stat) == 0 && (size_t)stat.bytes == data.count;
+    } else if (err == PYR_OK && log_id_equal(&found.topic, &expected->topic)) {
+        /* The log id has no checksum, and the file is also valid without its last line. */
+        is_damaged = !log_id_equal(&found.log, &expected->log) ||
+                     (found.assignment_epoch == 0 && expected->assignment_epoch > 0);
+    } else if (err == PYR_OK) {
+        is_damaged = log_id_equal(&found.log, &expected->log);
+    }
+    return is_damaged &&
+           segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME, data, NULL) == PYR_OK;
 }
 
 /* -- Recovery state -- */

@@ -262,3 +262,36 @@ TEST(replica_repair, retries_until_a_peer_is_intact)
     CHECK_INT(damage_find(one), -1);
     trio_deinit();
 }
+
+/* A replica that forgot its assignment epoch would be deleted as a leftover, with its votes. */
+TEST(replica_repair, rewrites_partition_metadata)
+{
+    static const char dir[] = "/data/replica-0";
+    static const char path[] = "/data/replica-0/" SEGMENT_METADATA_FILE_NAME;
+    struct test_replica *node = &trio.nodes[0];
+    struct replica_proposal proposal;
+    char text[SEGMENT_METADATA_BYTES_MAX];
+    trio_init(2, 0);
+    CHECK_INT(trio_append(trio_await_leader(), 1, &proposal), PYR_OK);
+    trio_await_sync();
+    const struct segment_metadata metadata = {node->log->id, node->log->id, 5};
+    int64_t bytes = (int64_t)segment_metadata_put(text, &metadata);
+
+    node->log->assignment_epoch = 5; /* In the first round, the file lacks its last line. */
+    for (int64_t position = -1; position <= bytes; position++) {
+        if (position == bytes) {
+            CHECK_INT(io_remove(node->fixture.io, path), 0);
+        } else if (position >= 0) {
+            CHECK(sim_disk_flip(node->disk, path, position, 0));
+        }
+        trio_stop(0, false);
+        trio_start(0);
+        CHECK(node->log->is_metadata_repaired);
+        CHECK_INT(node->log->assignment_epoch, 5);
+        CHECK_INT(node->log->offset_end, proposal.offset_end);
+    }
+    CHECK(!segment_log_repair_metadata(node->fixture.io, dir, &metadata));
+    CHECK(!segment_log_repair_metadata(node->fixture.io, dir,
+                                       &(struct segment_metadata){{{9}}, {{9}}, 5}));
+    trio_deinit();
+}

@@ -14,6 +14,8 @@ enum {
     ROW_FLAG_RELAXED = 2,
     ROW_FLAG_RETAINING = 4,
     ROW_FLAG_INLINE = 8,
+    ROW_FLAG_ASSIGNMENT = 16, /* The upper bits of the flags hold the assignment epoch. */
+    ROW_ASSIGNMENT_SHIFT = 8,
     ROW_RETAINING_BYTES = 16,
     ROW_INLINE_BYTES = 12,
     ROW_EPOCH_BYTES = 12,
@@ -78,7 +80,12 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
         memcpy(cursor + 2, state->tail.data, state->tail.count);
     }
     cursor += 2 + state->tail.count;
-    put_le32(cursor, (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
+    uint32_t assignment = 0;
+    if (state->has_assignment_epoch &&
+        state->assignment_epoch <= UINT32_MAX >> ROW_ASSIGNMENT_SHIFT) {
+        assignment = ROW_FLAG_ASSIGNMENT | state->assignment_epoch << ROW_ASSIGNMENT_SHIFT;
+    }
+    put_le32(cursor, assignment | (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
                          (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
                          (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
                          (state->is_inline ? ROW_FLAG_INLINE : 0));
@@ -155,6 +162,8 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     if (end.count < bytes) {
         return false;
     }
+    state->has_assignment_epoch = (get_le32(end.data) & ROW_FLAG_ASSIGNMENT) != 0;
+    state->assignment_epoch = get_le32(end.data) >> ROW_ASSIGNMENT_SHIFT;
     if (state->is_inline) {
         state->assignment_epoch = get_le32(end.data + bytes - ROW_INLINE_BYTES);
         state->inline_committed = (int64_t)get_le64(end.data + bytes - sizeof(int64_t));

@@ -21,7 +21,8 @@
  *   88   4  epoch count, then for each: epoch (4), start offset (8)
  *    .   2  name size, then the name
  *    .   2  tail size, then the tail (see below)
- *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c)
+ *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c),
+ *           16 the upper 24 bits are a copy of the assignment epoch
  *    .   4  size of the cached batches (see below)
  *    .   8  offset below which tombstones may have been purged
  *    .   4  size of the log positions that peers have acknowledged (partition/replica/peer_acks.c)
@@ -89,10 +90,10 @@ struct log_state {
     bool is_replicated;
     bool is_inline;           /* The log has no directory; see partition/shard/inline_log.h. */
     int64_t inline_committed; /* The commit offset of an inline log. */
-    uint32_t
-        /* Distinguishes successive replicas of a log on one node. This field is read only for a new
-         * or inline log; any other log keeps the value in its partition.metadata file. */
-        assignment_epoch;
+    /* Distinguishes successive replicas of a log on one node. A log with a directory keeps it in
+     * partition.metadata; if `has_assignment_epoch` is set, this copy can repair that file. */
+    uint32_t assignment_epoch;
+    bool has_assignment_epoch;
     /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
      * Borrowed. */
     struct bytes peer_acks;

@@ -334,6 +334,35 @@ static enum pyr_err inline_recover(struct log_load *load)
     return err;
 }
 
+/* Repair a replica's partition.metadata from the checkpoint. Return whether it was damaged. */
+static bool metadata_repair(const struct log_load *load)
+{
+    const struct log_state *state = &load->state;
+    struct io *io = load->shard->io;
+    struct segment_metadata metadata;
+    char dir[PATH_BYTES_MAX];
+
+    dir_path(load->shard->dir, state->name, dir);
+    if (!state->has_assignment_epoch ||
+        (state->is_inline && segment_log_identify(io, dir, &metadata, NULL) == PYR_ERR_NOT_FOUND)) {
+        return false;
+    }
+    metadata = (struct segment_metadata){state->id, state->id, state->assignment_epoch};
+    return segment_log_repair_metadata(io, dir, &metadata);
+}
+
+static void partition_set_ends(struct partition *partition)
+{
+    int64_t offset_end = segment_log_end(partition->segments).offset;
+    partition->offset_written = offset_end;
+    partition->offset_synced = segment_log_synced(partition->segments).offset;
+    partition->offset_end = offset_end;
+    partition->offset_durable = offset_end;
+    partition->offset_committed = offset_end;
+    partition->epoch_last = segment_log_end(partition->segments).epoch;
+    partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
+}
+
 void log_load_run(struct log_load *load)
 {
     ASSERT(!load->partition); /* PAR-7 */
@@ -342,6 +371,7 @@ void log_load_run(struct log_load *load)
         return;
     }
     bool has_install_file = false;
+    bool is_repaired = metadata_repair(load);
     load->err =
         load->state.is_inline && !MUTANT(inline_dir_ignored) ? inline_recover(load) : PYR_OK;
     if (load->err == PYR_OK && !load->state.is_inline) {
@@ -357,6 +387,7 @@ void log_load_run(struct log_load *load)
         load->err = err_set(&load->error, PYR_ERR_NO_MEMORY, "log '%s'", state->name);
         return;
     }
+    partition->is_metadata_repaired = is_repaired;
     partition->has_install_file = has_install_file;
     partition->is_compaction_paused = has_install_file;
     load->err = partition_tail_restore(partition, state, &load->error);
@@ -388,14 +419,7 @@ void log_load_run(struct log_load *load)
         io_free(io, partition);
         return;
     }
-    int64_t offset_end = segment_log_end(partition->segments).offset;
-    partition->offset_written = offset_end;
-    partition->offset_synced = segment_log_synced(partition->segments).offset;
-    partition->offset_end = offset_end;
-    partition->offset_durable = offset_end;
-    partition->offset_committed = offset_end;
-    partition->epoch_last = segment_log_end(partition->segments).epoch;
-    partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
+    partition_set_ends(partition);
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->quarantined = load->found.quarantine_total;

@@ -259,6 +259,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .is_replicated = partition->is_replicated,
         .is_inline = partition->is_inline,
         .assignment_epoch = partition->assignment_epoch,
+        .has_assignment_epoch = partition->is_replicated,
         .inline_committed = partition->offset_committed < partition->checkpoint_target
                                 ? partition->offset_committed
                                 : partition->checkpoint_target,

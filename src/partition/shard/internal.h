@@ -292,9 +292,6 @@ void shard_check_done(struct shard *shard, uint64_t due_ns);
 /** Schedule a retention and compaction check if the shard has been active since the last one. */
 void shard_idle_step(struct shard *shard);
 
-/** Ask for a checkpoint at the next step. */
-void shard_checkpoint_request(struct shard *shard);
-
 /** Return the offset below which tombstones may be purged once the next checkpoint is durable. */
 int64_t checkpoint_purge_offset(const struct partition *partition);
 

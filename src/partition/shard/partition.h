@@ -163,7 +163,8 @@ struct partition {
     uint64_t entry_seen;
     /* During recovery: number of this log's last WAL entry that the checkpoint covers. */
     uint64_t entry_checkpointed;
-    uint64_t position_end; /* WAL position after this log's last append since startup. */
+    bool is_metadata_repaired; /* Opening the log rewrote a damaged partition.metadata. */
+    uint64_t position_end;     /* WAL position after this log's last append since startup. */
 
     /* WAL position after the last entry that bypassed the WAL or truncated such batches, while that
      * entry is not durable; otherwise 0 (PAR-13). */

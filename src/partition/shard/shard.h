@@ -190,4 +190,7 @@ MUST_CHECK enum pyr_err partition_commit_to(struct partition *partition,
                                             int64_t offset,
                                             struct pyr_error *reterr);
 
+/** Ask for a checkpoint at the next step. */
+void shard_checkpoint_request(struct shard *shard);
+
 #endif /* SHARD_SHARD_H */
