@@ -107,6 +107,20 @@ TEST(replica_repair, restores_corrupt_bytes)
     trio_deinit();
 }
 
+TEST(replica_repair, source_reports_its_own_damage)
+{
+    (void)begin();
+    damage(0);
+    damage(1);
+
+    partition_report_damage(trio.nodes[0].log, damage_find(0));
+
+    await_repair(0);
+    await_repair(1);
+    trio_check_equal();
+    trio_deinit();
+}
+
 /* The last range of an idle log has no digest entry after it, but must still be repairable. */
 TEST(replica_repair, repairs_up_to_the_last_block)
 {

@@ -88,10 +88,12 @@ int64_t clock_now_ms(struct partition *partition)
     int64_t wall_ms = io_now_wall_ms(io);
     int64_t expected_ms =
         partition->clock_base_ms + (int64_t)((mono_ns - partition->clock_mono_ns) / 1000000);
-    /* Following the agreed time to before the newest clock record would stop the clock. */
+    /* Following the agreed time to before the newest clock record would stop the clock. Logs
+     * without a retention time ignore it, so that a jump expires no group offsets or deleted
+     * topics. */
     int64_t agreed_ms = partition->shard->agreed_offset_ms + (int64_t)(mono_ns / 1000000);
-    if (partition->shard->agreed_offset_ms != 0 && agreed_ms > partition->clock_ms &&
-        is_jump(agreed_ms - expected_ms)) {
+    if (partition->options.retention_ms > 0 && partition->shard->agreed_offset_ms != 0 &&
+        agreed_ms > partition->clock_ms && is_jump(agreed_ms - expected_ms)) {
         partition->clock_base_ms = agreed_ms;
         partition->clock_mono_ns = mono_ns;
         expected_ms = agreed_ms;
