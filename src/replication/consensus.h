@@ -196,8 +196,7 @@ struct consensus_event {
     uint64_t grace_ns;
     /* For CONSENSUS_EVENT_TRANSFER_LEADERSHIP: the reason is a full disk. */
     bool is_disk_full;
-    bool
-        postpones_election; /* For CONSENSUS_EVENT_TIME: restart the timer instead of campaigning. */
+    bool postpones_election; /* TIME: restart the timer instead of campaigning. */
     /* For CONSENSUS_EVENT_MESSAGE: the sender. Must stay valid until consensus_step() returns. */
     const struct consensus_envelope *from;
     const struct consensus_message *message;

@@ -99,7 +99,7 @@ class Disk:
         directory.mkdir()
         with open(self.image, "wb") as file:
             file.truncate(size_bytes)
-        for words in (["mkfs.ext4", "-q", "-F", self.image], ["mount", "-o", "loop", self.image, directory]):
+        for words in (["mkfs.ext4", "-q", "-F", self.image], ["mount", "-o", "loop,discard", self.image, directory]):
             subprocess.run(words, check=True, capture_output=True)
 
     def fill(self):

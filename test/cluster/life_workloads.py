@@ -1,0 +1,183 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The workloads of test_ordinary_life.py. None retries, beyond what the client libraries do with their default settings."""
+import collections
+import contextlib
+import json
+import os
+import random
+import shutil
+import struct
+import threading
+import time
+import traceback
+
+import harness
+import rdkafka
+
+
+def expect(found, wanted, what):
+    if found != wanted:
+        raise AssertionError(f"{what}: found {str(found)[:500]}, expected {str(wanted)[:500]}")
+
+
+def command(cluster, line, lines=""):
+    """Run the pyralog command @line, which must succeed, and return its output."""
+    done = cluster.type(*line.split(), lines=lines)
+    expect(done.returncode, 0, f"pyralog {line}\n{done.stdout}{done.stderr}\nexit status")
+    return done.stdout
+
+
+def flush(producer):
+    reports = producer.flush()
+    expect({report.error for report in reports}, {None}, "delivery errors")
+    return reports
+
+
+class Workload(threading.Thread):
+    """Calls step() every @interval_s until it is stopped or a step fails."""
+
+    def __init__(self, cluster, name, interval_s):
+        super().__init__(name=name)
+        self.cluster, self.interval_s, self.stopping, self.clients = cluster, interval_s, threading.Event(), contextlib.ExitStack()
+        self.failure, self.steps, self.slowest_s = None, 0, 0
+
+    def run(self):
+        with self.clients:
+            try:
+                while not self.stopping.is_set():
+                    started = time.monotonic()
+                    self.step()
+                    self.steps, self.slowest_s = self.steps + 1, max(self.slowest_s, time.monotonic() - started)
+                    self.stopping.wait(started + self.interval_s - time.monotonic())
+            except Exception:
+                self.failure = traceback.format_exc()
+
+    def stop(self):
+        self.stopping.set()
+        self.join()
+
+    def verify(self):
+        """Check the final state, after the workload has stopped."""
+
+
+class Stream(Workload):
+    """A Kafka producer, and a group of two consumers, on a topic with retention. Each record holds the offset that it must get."""
+    RECORD_BYTES = 16 << 10
+
+    def __init__(self, cluster, topic, options, bytes_per_s, settings):
+        super().__init__(cluster, topic, 0.25)
+        command(cluster, f"topic create {topic} {options}")
+        self.records_per_s, self.sent_at = bytes_per_s / self.RECORD_BYTES, 0
+        self.sent, self.received = collections.Counter(), collections.Counter()
+        self.producer = self.clients.enter_context(rdkafka.Producer(cluster.kafka_bootstrap, settings))
+        group = {"group.id": topic, "enable.auto.commit": True, "auto.commit.interval.ms": 500}
+        self.consumers = [self.clients.enter_context(rdkafka.Consumer(cluster.kafka_bootstrap, group)) for _ in range(2)]
+        for consumer in self.consumers:
+            consumer.subscribe(topic)
+        harness.wait_for("both consumers have partitions", lambda: self.consume() and all(one.assignment() for one in self.consumers))
+        self.partitions = [partition for one in self.consumers for _, partition in one.assignment()]
+
+    def consume(self):
+        """Check the records that have arrived, and return whether none is outstanding."""
+        for consumer in self.consumers:
+            while record := consumer.poll(0):
+                if record.error == "_TRANSPORT" and not all(node.is_running() for node in self.cluster.nodes.values()):
+                    continue
+                expect(record.error, None, f"consumer error ({record.value[:200]})")
+                offset = self.received[record.partition]
+                expect((record.offset, *struct.unpack_from("q", record.value)), (offset, offset), f"partition {record.partition}")
+                self.received[record.partition] += 1
+        return self.received == self.sent
+
+    def step(self):
+        # Keep the rate on a slow machine, but never send so much at once that retention could overtake the consumers.
+        seconds, self.sent_at = min(time.monotonic() - self.sent_at, 3), time.monotonic()
+        for partition in random.choices(self.partitions, k=int(seconds * self.records_per_s)):
+            self.producer.produce(self.name, struct.pack("q", self.sent[partition]) + os.urandom(self.RECORD_BYTES), partition=partition)
+            self.sent[partition] += 1
+        flush(self.producer)
+        harness.wait_for("the group has received all records", self.consume)
+
+    def verify(self):
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": self.name}) as consumer:
+            for partition, count in self.sent.items():
+                start, end = consumer.watermarks(self.name, partition)
+                expect((start > 0, end), (True, count), f"whether retention has run on {self.name}-{partition}, and its end")
+                expect(*consumer.committed((self.name, partition)).values(), count, "the committed offset")
+
+
+class Compaction(Workload):
+    """Overwrites and deletes the keys of a compacted topic."""
+    RECORDS_PER_STEP = 50
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "states", 0.25)
+        command(cluster, "topic create states --partitions=3 --compact --segment-size=1MiB --tombstone-retention=10s")
+        self.producer = self.clients.enter_context(rdkafka.Producer(cluster.kafka_bootstrap, {"enable.idempotence": True}))
+        self.values = {}
+
+    def step(self):
+        for _ in range(self.RECORDS_PER_STEP):
+            key = str(random.randrange(500))
+            self.values[key] = os.urandom(1024).hex() if random.random() < 0.9 else ""
+            self.producer.produce("states", self.values[key].encode() or None, key=key.encode())
+        flush(self.producer)
+
+    def verify(self):
+        lines = rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", "states", "-f", "%k=%s\n").split()
+        found = dict(line.split("=") for line in lines)
+        expect([key for key, value in self.values.items() if found.get(key, "") != value], [], "keys with a wrong value")
+        expect(len(lines) < self.steps * self.RECORDS_PER_STEP, True, "whether compaction has run")
+
+
+class Table(Workload):
+    """Rewrites the rows of an indexed table, reads them by index, and increments a counter."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "users", 1)
+        command(cluster, "kv create users --partitions=3 --indexes=step:number --segment-size=1MiB")
+
+    def step(self):
+        keys = sorted(f"user{number}" for number in random.sample(range(2000), 200))
+        command(self.cluster, "kv import users --key-field=id",
+                "".join(json.dumps({"id": key, "step": self.steps, "text": os.urandom(250).hex()}) + "\n" for key in keys))
+        expect(sorted(command(self.cluster, f"kv scan users --keys-only --index=step --first={self.steps}").split()), keys, "the new rows")
+        expect(int(command(self.cluster, "kv incr users visits")), self.steps + 1, "the counter")
+
+
+class TopicChurn(Workload):
+    """Creates, writes, reads and deletes topics and tables, and reuses their names."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "topic churn", 3)
+
+    def step(self):
+        topic, lines = f"scratch{self.steps % 3}", [f"{number}:{self.steps}\n" for number in range(10, 50)]
+        command(self.cluster, f"topic create {topic} --partitions=4 {'--table --partitioner=crc32' if self.steps % 2 else ''}")
+        rdkafka.kcat(self.cluster.kafka_bootstrap, "-P", "-t", topic, "-K:", "-X", "enable.idempotence=true", lines="".join(lines))
+        expect(sorted(rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", topic, "-K:").splitlines(True)), lines, topic)
+        command(self.cluster, f"topic delete {topic}")
+
+
+class Backup(Workload):
+    """Backs up the whole cluster, while retention, compaction and topic deletion change it."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "backup", 17)
+
+    def step(self):
+        directory = self.cluster.directory / "backup"
+        command(self.cluster, f"backup create {directory}")
+        shutil.rmtree(directory)
+
+
+class Monitor(Workload):
+    """Checks that nothing raises a false alarm."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "monitor", 1)
+
+    def step(self):
+        command(self.cluster, "why")
+        command(self.cluster, "cluster status")
+        expect([node.number for node in self.cluster.nodes.values() if not node.is_ready()], [], "nodes that are not ready")

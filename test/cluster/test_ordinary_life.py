@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The soak test of ordinary life: all features run together on three nodes with default settings and small disks.
+
+No fault is injected, so no client may see an error or a duplicate, no leader may change, the cluster must stay healthy, and memory,
+file descriptors and disk use must stay flat. A rolling restart under the same load follows, and then the disks fill up.
+
+The first phase takes a minute, or 20 minutes with `tools/test.sh --long`. PYRALOG_SOAK_SECONDS overrides that. A new feature adds
+a workload to life_workloads.py.
+"""
+import collections
+import os
+import re
+import shutil
+import statistics
+import subprocess
+import time
+import unittest
+
+import harness
+import life_workloads as workloads
+import rdkafka
+
+MIB = 1 << 20
+SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if os.environ.get("PYRALOG_TEST_LENGTH") == "long" else 60))
+DISK_BYTES = 1024 * MIB
+# How much the median of each resource may grow from the third quarter of the run to the last.
+GROWTH_MAX = {"memory (MiB)": 24, "descriptors": 40, "disk (MiB)": 96}
+# A leader change that follows a transfer was requested. The old leader logs by whom.
+REQUESTED = re.compile("transferred the leadership|returns to the preferred leader")
+
+
+def resources(node):
+    """Return what @node uses now. Memory excludes the write cache, which fills up to its limit."""
+    status = node.status()
+    return {"memory (MiB)": (status["memory_bytes"] - sum(shard["cache_bytes"] for shard in status["shards"])) // MIB,
+            "descriptors": len(os.listdir(f"/proc/{node.process.pid}/fd")),
+            "disk (MiB)": shutil.disk_usage(node.data).used // MIB}
+
+
+class OrdinaryLife(unittest.TestCase):
+    def setUp(self):
+        try:
+            self.cluster = self.enterContext(harness.Cluster(3, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False))
+        except (OSError, subprocess.CalledProcessError) as error:
+            self.skipTest(f"cannot mount a small disk: {error}")
+        self.cluster.start()
+        self.running = []
+
+    def start(self, workload):
+        self.addCleanup(workload.stop)
+        self.running.append(workload)
+        workload.start()
+        return workload
+
+    def finish(self, *finished):
+        for workload in finished:
+            workload.stop()
+            self.check_workloads()
+            workload.verify()
+            self.running.remove(workload)
+            print(f"# {workload.name}: {workload.steps} steps, the slowest in {workload.slowest_s:.2f} s")
+
+    def check_workloads(self):
+        for workload in self.running:
+            if workload.failure:
+                self.fail(f"{workload.name}: {workload.failure}{self.cluster.log_tail()}")
+
+    def wait_until_healthy(self):
+        try:
+            harness.wait_for("the cluster is healthy", lambda: self.cluster.type("why").returncode == 0)
+        except harness.ClusterError:
+            self.fail(self.cluster.type("why").stdout)
+
+    def run_without_faults(self):
+        samples, end = collections.defaultdict(list), time.monotonic() + SECONDS
+        while time.monotonic() < end:
+            self.check_workloads()
+            for node in self.cluster.nodes.values():
+                for name, value in resources(node).items():
+                    samples[name, node.number].append(value)
+            time.sleep(1)
+        for node in self.cluster.nodes.values():
+            changes = re.findall(r".* leader_(?:elected|stepped_down) .*", node.log.read_text())
+            self.assertEqual([line for line in changes if not REQUESTED.search(line)], [])
+        medians = {key: [statistics.median_low(values[len(values) * part // 4:len(values) * (part + 1) // 4]) for part in range(4)]
+                   for key, values in sorted(samples.items())}
+        for (name, number), quarters in medians.items():
+            print(f"# {name} of node {number}, by quarter: {quarters}")
+        self.assertEqual([key for key, quarters in medians.items() if quarters[3] - quarters[2] > GROWTH_MAX[key[0]]], [])
+
+    def restart_each_node(self):
+        for number in self.cluster.nodes:
+            harness.wait_for(f"node {number} is safe to stop", lambda: self.cluster.type("cluster", "check", str(number)).returncode == 0)
+            self.cluster.stop(number)
+            time.sleep(1)
+            self.cluster.launch(number)
+            self.cluster.wait_ready(number)
+            self.check_workloads()
+        self.wait_until_healthy()
+
+    def fill_the_disks(self):
+        cluster = self.cluster
+        workloads.command(cluster, "topic create flood --partitions=3")
+        with rdkafka.Producer(cluster.kafka_bootstrap, {"retries": 0}) as producer:
+            def is_refused():
+                for _ in range(16):
+                    producer.produce("flood", bytes(MIB // 2))
+                return any(report.error for report in producer.flush())
+            harness.wait_for("a produce is refused", is_refused)
+            harness.wait_for("the cluster is unhealthy", lambda: is_refused() and cluster.type("why").returncode != 0)
+        self.assertIn("disk", cluster.type("why").stdout)
+        self.assertTrue(all(node.is_ready() for node in cluster.nodes.values()))
+        with rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "during the flood"}) as consumer:
+            consumer.subscribe("flood")
+            consumer.take(10)
+            consumer.commit()
+        workloads.command(cluster, "kv get --counter users visits")
+        workloads.command(cluster, "topic alter flood --retention=1d")
+        workloads.command(cluster, "topic delete flood")
+        rdkafka.kcat(cluster.kafka_bootstrap, "-P", "-t", "clicks", lines="writes resume\n")
+        self.wait_until_healthy()
+
+    def test_life(self):
+        """ordinary life: all features together, then a rolling restart, then full disks"""
+        cluster = self.cluster
+        for _ in os.sched_getaffinity(0):
+            self.addCleanup(self.enterContext(subprocess.Popen(["timeout", str(SECONDS + 600), "sha256sum", "/dev/zero"])).terminate)
+        plain = self.start(workloads.Stream(cluster, "clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}))
+        self.start(workloads.Stream(cluster, "orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB,
+                                    {"enable.idempotence": True, "compression.type": "lz4"}))
+        for kind in (workloads.Compaction, workloads.Table, workloads.TopicChurn, workloads.Backup):
+            self.start(kind(cluster))
+        monitor = self.start(workloads.Monitor(cluster))
+
+        self.run_without_faults()
+        # A restart is rightly reported, and a producer without idempotence may repeat a batch, as with Kafka.
+        self.finish(monitor, plain)
+        self.restart_each_node()
+        self.finish(*self.running)
+        self.fill_the_disks()
+        cluster.stop()
