@@ -524,6 +524,8 @@ static void check_scenarios(struct fixture *fixture)
     check_transactions(fixture);
     check_watches(fixture);
     check_pins(fixture);
+    /* The tombstone of this expired key must not appear between the writes of later checks. */
+    OK(pyr_kv_delete(fixture->kv, "{p}4a", 5, &fixture->error));
     check_transaction_snapshots(fixture);
     check_views(fixture);
     struct pyr_kv_stat stat;
