@@ -162,11 +162,6 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:
         return true;
-    case PYR_ERR_NOT_FOUND: /* The group's coordinator may not have heard of a new topic yet. */
-        if (status->is_offset_commit) {
-            return io_now_mono_ns(client->io) - call->started_ns < NS_PER_S;
-        }
-        return call->prefers_replica && call->tries == 0;
     case PYR_ERR_FAILED: /* The leader's disk has failed, and another replica will take over. */
         if (call->target != CLIENT_LEADER) {
             return false;
@@ -228,7 +223,10 @@ static bool call_apply_status(struct client *client,
     /* In these two cases, a table write can continue only with a different request. */
     bool needs_new_request =
         status->is_final || (status->is_table_write && status->resume_position > 0);
-    if (!needs_new_request && can_retry(client, call, status)) {
+    /* A group's coordinator may not have heard of a new topic yet. */
+    bool is_early_commit = status->is_offset_commit && status->err == PYR_ERR_NOT_FOUND &&
+                           io_now_mono_ns(client->io) - call->started_ns < NS_PER_S;
+    if (is_early_commit || (!needs_new_request && can_retry(client, call, status))) {
         call_retry(client, call);
         return false;
     }
