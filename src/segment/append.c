@@ -342,6 +342,10 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
         if (last && last->state == SEGMENT_STATE_OPEN) {
             segment_state_set(last, SEGMENT_STATE_FULL);
         }
+        if (last && last->handle) {
+            io_close(log->io, last->handle->direct);
+            last->handle->direct = NULL;
+        }
         segment_bypass_clear(log);
         segment_log_push(log, job->new_segment);
         log->dir_dirty = true;

@@ -27,6 +27,9 @@ static const char *member_missing(const struct replica *replica)
     if (replica->install || replica->repair_sources) {
         return "a copy of segments in progress";
     }
+    if (replica->build || replica->write) {
+        return "a rebuild of its state, or a file write";
+    }
     if (replica->quorum_reads || replica->has_reserved) {
         return "a waiting request or reservation";
     }
