@@ -30,8 +30,9 @@ enum { PROBES_MAX = 8 };
 struct quota_turn {
     uint64_t start_ns;
     uint64_t rate;
-    uint32_t bytes;     /* 0 if nothing is reserved. */
-    uint32_t shard_key; /* Identifies the partition of a read. */
+    uint32_t bytes;         /* 0 if nothing is reserved. */
+    uint32_t shard_key;     /* Identifies the partition of a read. */
+    uint64_t kept_until_ns; /* 0 until the client has asked again after `start_ns`. */
 };
 
 static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
@@ -134,10 +135,17 @@ void session_charge(struct session *session, enum quota_type type, uint64_t amou
     }
 }
 
-static bool is_due(const struct session *session, const struct quota_turn *turn, uint32_t shard_key)
+/* Return whether @turn has come, and may be used for @shard_key. */
+static bool turn_poll(const struct session *session, struct quota_turn *turn, uint32_t shard_key)
 {
-    uint64_t kept_ns = shard_key == turn->shard_key ? 0 : TURN_KEPT_NS;
-    return io_now_mono_ns(session->broker->io) >= turn->start_ns + kept_ns;
+    uint64_t now_ns = io_now_mono_ns(session->broker->io);
+    if (now_ns < turn->start_ns) {
+        return false;
+    }
+    if (turn->kept_until_ns == 0) {
+        turn->kept_until_ns = now_ns + TURN_KEPT_NS;
+    }
+    return shard_key == turn->shard_key || now_ns >= turn->kept_until_ns;
 }
 
 bool session_take_turn(struct session *session,
@@ -163,11 +171,13 @@ bool session_take_turn(struct session *session,
         turn->bytes = 0;
     }
     /* A read that has grown far beyond its reservation must wait for the rest. */
-    if (turn->bytes == 0 || (is_due(session, turn, shard_key) && bytes / 2 > turn->bytes)) {
-        *turn = (struct quota_turn){add_usage(session, type, rate, bytes - turn->bytes), rate,
-                                    bytes, shard_key};
+    if (turn->bytes == 0 || (turn_poll(session, turn, shard_key) && bytes / 2 > turn->bytes)) {
+        *turn = (struct quota_turn){.start_ns = add_usage(session, type, rate, bytes - turn->bytes),
+                                    .rate = rate,
+                                    .bytes = bytes,
+                                    .shard_key = shard_key};
     }
-    if (!is_due(session, turn, shard_key)) {
+    if (!turn_poll(session, turn, shard_key)) {
         pause_until(session, turn->start_ns);
         return false;
     }
