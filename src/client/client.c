@@ -260,6 +260,13 @@ void client_abort(struct client *client)
     client_unlock(client);
 }
 
+void client_fail_on_full_disk(struct client *client)
+{
+    client_lock(client);
+    client->fails_on_full_disk = true;
+    client_unlock(client);
+}
+
 void client_close(struct client *client)
 {
     if (!client) {

@@ -95,6 +95,9 @@ void client_learn_node(struct client *client, const struct wire_node *node);
  * them return and @client can be closed. */
 void client_abort(struct client *client);
 
+/** Make the calls of @client fail at once on a full disk, instead of waiting for space. */
+void client_fail_on_full_disk(struct client *client);
+
 /** Return PYR_ERR_IO if the addresses point at the wrong port: no handshake has ever completed, and
  * every address that accepts connections has closed one during the handshake. Does not wait. */
 MUST_CHECK enum pyr_err client_check_addresses(struct client *client, struct pyr_error *reterr);

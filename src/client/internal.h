@@ -104,6 +104,7 @@ struct client {
     pthread_t housekeeper;
     bool has_work;
     bool is_aborted; /* See client_abort. */
+    bool fails_on_full_disk;
     bool is_closing;
     bool is_used;     /* A request was sent since the client's background thread last slept. */
     uint64_t wake_ns; /* When the background thread will next wake up. */

@@ -220,6 +220,10 @@ static bool call_apply_status(struct client *client,
     }
     (void)err_set(&call->error, status->err, "%.*s", (int)status->message.count,
                   (const char *)status->message.data);
+    if (status->err == PYR_ERR_DISK_FULL && client->fails_on_full_disk) {
+        /* Let the call expire, because an earlier attempt may have taken effect. */
+        call->deadline_ns = io_now_mono_ns(client->io);
+    }
     /* In these two cases, a table write can continue only with a different request. */
     bool needs_new_request =
         status->is_final || (status->is_table_write && status->resume_position > 0);

@@ -182,7 +182,7 @@ static void update_state(struct broker_shard *broker)
         broker_log(broker, "disk_full",
                    "the disk is full: this node refuses produces until %" PRId64
                    " MiB are free (now %" PRId64 " MiB); " ADVICE,
-                   resume_bytes(space) / MIB, disk_space_free_bytes(space) / MIB);
+                   (resume_bytes(space) + MIB - 1) / MIB, disk_space_free_bytes(space) / MIB);
     } else if (was_full) {
         broker_log(broker, "disk_recovered",
                    "%" PRId64 " MiB of disk space are free; this node accepts produces again",
@@ -298,7 +298,7 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
                        "log '%s': the disk of node %" PRId32 " is full (%" PRId64
                        " MiB free, %" PRId64 " MiB needed); " ADVICE,
                        hosted->partition->name, self.value, disk_space_free_bytes(space) / MIB,
-                       resume_bytes(space) / MIB);
+                       (resume_bytes(space) + MIB - 1) / MIB);
     }
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
         struct node_id node = consensus->set.members[number].node;

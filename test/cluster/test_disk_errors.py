@@ -40,7 +40,8 @@ class DiskErrors(unittest.TestCase):
         harness.wait_for("a finding", lambda: "has been full" in cluster.type("why").stdout)
         with self.assertRaises(urllib.error.HTTPError) as refusal:
             urllib.request.urlopen(urllib.request.Request(f"http://{cluster.nodes[1].http}/api/v1/topics/orders/records",
-                                                          b'{"records": [{"value": "x"}]}', {"Content-Type": "application/json"}))
+                                                          b'{"records": [{"value": "x"}]}', {"Content-Type": "application/json"}),
+                                   timeout=14)  # A write that waited for space would take 15 s.
         self.assertEqual(refusal.exception.code, 507)
         self.assertIn("is full", cluster.type("kv", "put", "--timeout=1s", "users", "key", "value").stderr)
 

@@ -38,7 +38,12 @@ enum pyr_err http_api_open_client(const struct http_api *api,
     options.timeout_ms = TIMEOUT_MS;
     /* Without a login, the client would have the permissions of the node's certificate. */
     ASSERT(!api->needs_login || login->password || login->token);
-    return api_client_open(api->client_address, &options, login, api->tls, ret_client, reterr);
+    enum pyr_err err =
+        api_client_open(api->client_address, &options, login, api->tls, ret_client, reterr);
+    if (err == PYR_OK) { /* Waiting writes would take the request slots that reads need. */
+        client_fail_on_full_disk((*ret_client)->client);
+    }
+    return err;
 }
 
 enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr)
