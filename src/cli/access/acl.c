@@ -12,7 +12,6 @@
 #include "cli/common/connect.h"
 
 #define BIT(operation) (1U << (operation))
-#define TEXT(bytes)    (format_printable(bytes).text)
 
 enum { TOPICS, GROUPS, CLUSTER, TYPE_COUNT }; /* The order of enum acl_resource. */
 
@@ -184,6 +183,12 @@ static bool is_listed(const struct acl_options *options, const struct wire_acces
     return acl->kind == ACCESS_ACL && has_user && (has_resource || resources == 0);
 }
 
+static void print_column(struct bytes text, int width, char end)
+{
+    const struct printable column = format_printable(text);
+    (void)printf("%-*s%c", width, column.text, end);
+}
+
 static void print_acls(struct selection selection, const char *verb)
 {
     if (!verb) {
@@ -196,13 +201,15 @@ static void print_acls(struct selection selection, const char *verb)
         struct strbuf text = strbuf_of(data, sizeof data);
         if (verb) {
             access_format(acl, &text);
-            (void)printf("%s: %s\n", verb, PRINTABLE(data));
+            (void)printf("%s: ", verb);
+            print_column(bytes_of_text(data), 0, '\n');
         } else {
-            (void)printf("%-20s %-10s %-16s %-8s %-7s %-24s %s\n", TEXT(acl->user),
-                         acl->permission == ACL_ALLOW ? "allow" : "deny",
+            print_column(acl->user, 20, ' ');
+            (void)printf("%-10s %-16s %-8s %-7s ", acl->permission == ACL_ALLOW ? "allow" : "deny",
                          acl_operation_names[acl->operation], acl_resource_names[acl->type],
-                         acl->pattern == ACL_LITERAL ? "literal" : "prefix", TEXT(acl->name),
-                         TEXT(acl->host));
+                         acl->pattern == ACL_LITERAL ? "literal" : "prefix");
+            print_column(acl->name, 24, ' ');
+            print_column(acl->host, 0, '\n');
         }
     }
 }

@@ -326,7 +326,8 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
             err = run_statement(shell, buffer, reterr);
         }
         if (err != PYR_OK && shell->is_interactive) {
-            (void)fprintf(stderr, "error: %s\n", PRINTABLE(reterr->message));
+            const struct printable message = format_printable(bytes_of_text(reterr->message));
+            (void)fprintf(stderr, "error: %s\n", message.text);
             err = PYR_OK;
         }
     }
