@@ -46,6 +46,19 @@ void checkpoint_header_encode(uint8_t *data, uint32_t count)
     put_le32(data + 8, count);
 }
 
+static uint32_t row_flags(const struct log_state *state)
+{
+    uint32_t assignment = 0;
+    if (state->has_assignment_epoch &&
+        state->assignment_epoch <= UINT32_MAX >> ROW_ASSIGNMENT_SHIFT) {
+        assignment = ROW_FLAG_ASSIGNMENT | state->assignment_epoch << ROW_ASSIGNMENT_SHIFT;
+    }
+    return assignment | (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
+           (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
+           (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
+           (state->is_inline ? ROW_FLAG_INLINE : 0);
+}
+
 size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
 {
     size_t bytes = checkpoint_entry_bytes(state);
@@ -80,15 +93,7 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
         memcpy(cursor + 2, state->tail.data, state->tail.count);
     }
     cursor += 2 + state->tail.count;
-    uint32_t assignment = 0;
-    if (state->has_assignment_epoch &&
-        state->assignment_epoch <= UINT32_MAX >> ROW_ASSIGNMENT_SHIFT) {
-        assignment = ROW_FLAG_ASSIGNMENT | state->assignment_epoch << ROW_ASSIGNMENT_SHIFT;
-    }
-    put_le32(cursor, assignment | (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
-                         (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
-                         (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
-                         (state->is_inline ? ROW_FLAG_INLINE : 0));
+    put_le32(cursor, row_flags(state));
     put_le32(cursor + 4, (uint32_t)state->cached_bytes);
     put_le64(cursor + 8, (uint64_t)state->purged_to);
     put_le32(cursor + 16, (uint32_t)state->peer_acks.count);
