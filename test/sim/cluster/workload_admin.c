@@ -302,8 +302,10 @@ static bool may_be_gone(const struct fuzz *fuzz, const struct fuzz_admin *admin)
                        fuzz->options->grace_ns;
     /* The log's clock may jump too. */
     bool may_jump = fuzz->result->faults[FUZZ_FAULT_clock_jump] > 0;
+    /* The controller purges deleted topics early when a node is low on disk space. */
+    bool was_full = fuzz->result->faults[FUZZ_FAULT_full_disk] > 0;
     return admin->question.request->action == CLUSTER_ACTION_RESTORE && deleted &&
-           (is_late || may_jump);
+           (is_late || may_jump || was_full);
 }
 
 /* Record that the pending request of @admin was applied to @topic. */
