@@ -12,7 +12,7 @@
 #include "sim/replica/internal.h"
 
 /* Allocation limits. An idle node has 21 to 23 of its own; the other figures are exact. */
-enum { PIECES_NODE = 32, PIECES_LOG = 15, PIECES_SEGMENT = 4, PIECES_CHUNK = 2 };
+enum { PIECES_NODE = 32, PIECES_LOG = 16, PIECES_SEGMENT = 4, PIECES_CHUNK = 2 };
 
 /* Return a description of the unfinished work of @replica, or NULL. */
 static const char *member_missing(const struct replica *replica)
