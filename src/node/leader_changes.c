@@ -40,7 +40,7 @@ static const char *election_reason(struct hosted_partition *hosted, struct node_
     const struct peer *peer = broker_find_peer(hosted->broker, previous);
 
     if (node_id_equal(previous, hosted->self.node)) {
-        return "is this node, and had restarted or stepped down";
+        return "was reelected after it restarted or stepped down";
     }
     if (replica_consensus(hosted->replica)->transfer_epoch != EPOCH_NONE) {
         return "transferred the leadership";

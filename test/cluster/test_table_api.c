@@ -525,7 +525,8 @@ static void check_scenarios(struct fixture *fixture)
     check_watches(fixture);
     check_pins(fixture);
     /* The tombstone of this expired key must not appear between the writes of later checks. */
-    OK(pyr_kv_delete(fixture->kv, "{p}4a", 5, &fixture->error));
+    put(fixture, "{p}4a", "kept");
+    put(fixture, "{p}4a", NULL);
     check_transaction_snapshots(fixture);
     check_views(fixture);
     struct pyr_kv_stat stat;
