@@ -30,7 +30,8 @@ static void add_tables(struct memory_plan *plan, uint64_t configured, uint64_t m
         plan->table_bytes =
             align_down(fitting < memory_bytes / 4 ? fitting : memory_bytes / 4, MIB);
     }
-    pool_add(plan, "tables", plan->table_bytes / 4 * 5);
+    plan->table_pool_bytes = plan->table_bytes / 4 * 5;
+    pool_add(plan, "tables", plan->table_pool_bytes);
 }
 
 struct memory_plan memory_plan(const struct config *config,

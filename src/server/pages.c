@@ -177,16 +177,18 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
 {
     const struct pages *pages = request->ctx;
     uint32_t shards = (uint32_t)stats_slot_count(pages->stats);
+    const struct memory_plan plan = memory_plan(pages->config, shards, &pages->host);
     struct utsname system = {.release = ""};
     (void)reterr;
     (void)uname(&system);
     (void)fprintf(request->out,
                   "{\"time_ns\":%" PRIu64 ",\"recovery_seconds\":%.3f,\"shards\":%" PRIu32
                   ",\"cores\":%" PRIu32 ",\"machine_cores\":%ld,\"files_max\":%" PRIu64
-                  ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_planned_bytes\":%" PRIu64,
+                  ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_planned_bytes\":%" PRIu64
+                  ",\"table_planned_bytes\":%" PRIu64,
                   io_now_mono_ns(pages->io), (double)pages->recovery_ns / 1e9, shards,
                   pages->host.cores, sysconf(_SC_NPROCESSORS_ONLN), pages->host.files_max,
-                  pages->host.memory_bytes, memory_plan(pages->config, shards, &pages->host).total);
+                  pages->host.memory_bytes, plan.total, plan.table_pool_bytes);
     json_field_to(request->out, true, "kernel", system.release);
     json_field_to(request->out, true, "io_backend", io_describe(pages->io));
     host_put_facts("", request->out);

@@ -23,8 +23,9 @@ import rdkafka
 MIB = 1 << 20
 SECONDS = int(os.environ.get("PYRALOG_SOAK_SECONDS", 1200 if os.environ.get("PYRALOG_TEST_LENGTH") == "long" else 60))
 DISK_BYTES = 1024 * MIB
-# How much the median of each resource may grow from the third quarter of the run to the last.
-GROWTH_MAX = {"memory (MiB)": 24, "descriptors": 40, "disk (MiB)": 96}
+# How much the median of each resource may grow from the third quarter of the run to the last. Memory varies by about 20 MiB
+# with the load, and deleted topics keep their files for an hour.
+GROWTH_MAX = {"memory (MiB)": 40, "descriptors": 40, "disk (MiB)": 96}
 # A leader change that follows a transfer was requested. The old leader logs by whom.
 REQUESTED = re.compile("transferred the leadership|returns to the preferred leader")
 
