@@ -76,9 +76,14 @@ static void report_node_down(const struct view *view,
         why = "The connection was refused: its process is not running.";
         next = "Start the node with systemctl start pyralog. Its last log messages show why it "
                "exited.";
+    } else if (strstr(node->trouble, "limits.connections")) {
+        why = "It is running, but rejected this client because it has too many connections.";
+        next = "Close some, or raise limits.connections or limits.connections_per_address.";
     } else if (is_heard) {
-        why = "The other nodes can reach it, so the problem is the network path from this client.";
-        next = "Check the firewall for that port, and the node's network.advertised_address.";
+        why = "The other nodes can reach it, so the problem is the network path from this client, "
+              "or the node lacks the file descriptors or memory to serve it.";
+        next = "Check the firewall for that port, and the node's network.advertised_address. Look "
+               "for accept_failed in its log.";
     }
     (void)snprintf(finding->why, sizeof finding->why, "%s", why);
     (void)snprintf(finding->next, sizeof finding->next, "%s", next);

@@ -167,6 +167,11 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
     }
 }
 
+void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error)
+{
+    record_failure(broker, &no_log, activity, FAILURE_REFUSAL, error);
+}
+
 static void find_stalled_ops(struct broker_shard *broker)
 {
     uint32_t count = 0;

@@ -8,7 +8,8 @@
  *
  * Failures come from three places that know nothing about causes: operations that fail or stall
  * through the server's fault, the results of background jobs, and logged events whose name ends in
- * "_error", "_failed", "_unreadable" or "_stalled".
+ * "_error", "_failed", "_unreadable" or "_stalled". The server adds the requests that it refuses or
+ * leaves unread, which never become operations.
  *
  * Threads: the shard's thread. Memory: fixed, so that a lack of memory can be reported too.
  */
@@ -45,6 +46,9 @@ struct health {
 
 /** Record the result of the completed @op. */
 void health_on_op(struct broker_shard *broker, const struct op *op);
+
+/** Record that the server cannot take a request of the kind @activity, a string constant. */
+void health_on_refusal(struct broker_shard *broker, const char *activity, const char *error);
 
 /** Record that the background @job, a string constant, has failed with the message @error, or has
  * succeeded if that is NULL. @ctx is the struct broker_shard. @log may be NULL. */

@@ -181,8 +181,8 @@ static void report_repairs(struct hosted_partition *hosted)
     if (counts->repairs_failed > hosted->failed_repairs) {
         hosted->failed_repairs = counts->repairs_failed;
         health_on_job(hosted->broker, &hosted->id, "repair",
-                      "the log has corrupt data on this disk; no reachable replica has an intact "
-                      "copy, or the disk did not store it");
+                      "the log has corrupt or unreadable data on this disk; no reachable replica "
+                      "has an intact copy, or the disk did not store it");
         broker_log(hosted->broker, "log_damaged",
                    "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
                    "an intact copy, or the disk did not store the repaired data; retrying",

@@ -116,7 +116,7 @@ static enum pyr_err read_run(struct segment_compact *compact,
         err = segment_view_read(view, &want, ret_run, &compact->error);
         wanted = err == PYR_ERR_TOO_LARGE ? ret_run->bytes_needed : wanted;
     }
-    if (segment_error_is_damage(err)) {
+    if (segment_error_is_damage(err) || err == PYR_ERR_IO) {
         compact->report.offset_damaged = offset;
     }
     return err;

@@ -583,7 +583,7 @@ enum pyr_err segment_view_read(struct segment_view *view,
     err = read_run(&reader);
     if (err == PYR_ERR_TOO_LARGE) {
         *ret_run = (struct segment_run){.bytes_needed = run.bytes_needed};
-    } else if (err == PYR_ERR_CORRUPT) {
+    } else if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
         *ret_run = (struct segment_run){.offset_next = run.offset_next};
     }
     if (err != PYR_OK) {

@@ -79,6 +79,7 @@ MUST_CHECK enum pyr_err segment_view_open(struct segment_view *view, struct pyr_
  * PYR_ERR_CORRUPT: offset_next tells the caller where to look for the damage. It is only
  * approximate: it lies in the same interval of the sparse index as the start of the read. It is
  * always a raw log offset, which counts control batches as well as user records.
+ * PYR_ERR_IO: the same, if the segment could be opened.
  * PYR_ERR_TOO_LARGE: the first batch does not fit the buffer; bytes_needed is set.
  * PYR_ERR_NOT_FOUND: the segment was deleted; acquire a new @view.
  */

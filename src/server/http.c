@@ -84,6 +84,13 @@ struct exchange {
     bool is_admitted; /* The request counts against requests_max. */
 };
 
+static void report_refusal(const struct http *http, const char *reason)
+{
+    if (http->options.refusal) {
+        *http->options.refusal = reason;
+    }
+}
+
 /* -- Connections -- */
 
 static bool connections_remove(struct http *http, const struct MHD_Connection *connection)
@@ -185,6 +192,7 @@ static enum pyr_err exchange_admit(struct exchange *exchange,
                        exchange->request.user);
     }
     if (can_wait && !exchange->is_admitted) {
+        report_refusal(http, "too many concurrent HTTP requests; spread them over more nodes");
         return err_set(reterr, PYR_ERR_BUSY, "too many concurrent HTTP requests; retry");
     }
     return PYR_OK;
@@ -321,6 +329,12 @@ static ssize_t body_write(void *ctx, const char *data, size_t bytes)
         }
     }
     if (body->is_truncated || (charge > 0 && !body_charge(body->exchange, charge))) {
+        /* A larger body is the client's mistake. */
+        if (!body->is_truncated && count <= HTTP_PAGES_BYTES_MAX / 2) {
+            report_refusal(
+                body->exchange->http,
+                "the memory for HTTP bodies is full; spread the requests over more nodes");
+        }
         body_clear(body);
         body->is_truncated = true;
         return 0;

@@ -35,6 +35,8 @@ struct http_options {
     struct logger *logger;
     struct http_logins *logins;          /* NULL: no request needs a login. */
     const struct access_control *access; /* For its audit log. May be NULL. */
+    /* Set to a string constant when a limit shared by all users refuses a request. May be NULL. */
+    const char *_Atomic *refusal;
 
     struct http_table tables[HTTP_TABLES_MAX];
 };

@@ -14,6 +14,7 @@
 #include "io/process.h"
 #include "io/system.h"
 #include "node/disk_space.h"
+#include "node/health.h"
 #include "node/peer/node_heartbeat.h"
 #include "node/service/service.h"
 #include "node/service/table_memory.h"
@@ -84,6 +85,7 @@ struct server {
     struct worker *workers;
     uint32_t worker_count;
     struct http *http;
+    const char *_Atomic http_refusal; /* Set by the HTTP threads, and taken by shard 0. */
     struct http_api api;
     struct http_logins *logins; /* NULL without authentication. */
     struct pages pages;
@@ -498,6 +500,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .host_connections_max = (uint32_t)server->options.config->node.host_connections_max,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
+        .on_refusal = health_on_refusal,
         .lacks_fetch_memory = service_lacks_fetch_memory};
     return socket_server_create(&options, &server->clients, reterr);
 }
@@ -554,6 +557,10 @@ static void on_loop_iteration(void *ctx, uint32_t index)
 {
     struct server *server = ctx;
     network_flush(&server->network, index);
+    if (index == 0 && server->http_refusal) {
+        health_on_refusal(server->workers[0].broker, "HTTP",
+                          atomic_exchange(&server->http_refusal, NULL));
+    }
 }
 
 /* On a single-shard node, the shard thread reads the sockets of peers itself, which saves a
@@ -664,6 +671,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
         .logger = server->options.logger,
         .logins = server->logins,
         .access = &server->access.control,
+        .refusal = &server->http_refusal,
         .tables = {{.routes = pages_routes, .ctx = &server->pages},
                    {.routes = tracer_routes, .ctx = server->tracer},
                    {http_node_routes, &server->api, http_api_prepare, .is_for_any_user = false},

@@ -119,14 +119,20 @@ static bool can_accept(const struct client_listener *listener)
     return listener->stream.is_readable && !listener->has_failed;
 }
 
-static void accept_some(struct socket_server *server, struct client_listener *listener)
+static void accept_some(struct processor *acceptor, struct client_listener *listener)
 {
+    struct socket_server *server = acceptor->server;
     for (int count = 0; count < ACCEPTS_MAX && can_accept(listener); count++) {
         struct processor *processor = least_loaded(server);
         int error = processor ? accept_one(listener, processor) : EMFILE;
         listener->stream.is_readable = error != EAGAIN;
         listener->has_failed = error != 0 && error != EAGAIN;
         if (listener->has_failed) {
+            server->options.on_refusal(
+                acceptor->broker, "connection",
+                error == EMFILE ? "too many open files or sockets; close some connections, or "
+                                  "raise ulimit -n and limits.connections"
+                                : socket_error_text(error));
             LOG(server->options.logger, LOGGER_WARNING, "accept_failed",
                 LOGGER_STRING("protocol", listener->protocol->name),
                 LOGGER_STRING("reason", socket_error_text(error)));
@@ -188,6 +194,8 @@ static void admit(struct processor *processor, struct channel *channel)
         if (victim) {
             channel_reject(victim, &error);
             is_refused = false;
+        } else {
+            processor->server->options.on_refusal(processor->broker, "connection", error.message);
         }
     }
     channel_open(channel, is_refused ? &error : NULL);
@@ -277,6 +285,20 @@ static void retry_starved(struct processor *processor)
     }
 }
 
+static void report_stall(struct processor *processor)
+{
+    const struct socket_server_options *options = &processor->server->options;
+    if (options->is_overloaded(processor->broker)) {
+        options->on_refusal(
+            processor->broker, "client",
+            "requests stay unread because a shard's queue is full; reduce the load");
+    } else if (!list_is_empty(&processor->starved) || processor_is_overloaded(processor)) {
+        options->on_refusal(
+            processor->broker, "client",
+            "requests are waiting for memory; reduce the load, or raise limits.network_bytes");
+    }
+}
+
 static void tick(struct processor *processor, uint64_t now_ns)
 {
     struct socket_server *server = processor->server;
@@ -304,6 +326,9 @@ static void tick(struct processor *processor, uint64_t now_ns)
         is_stalled |= list_is_linked(&channel->read_link) && channel->paused_ms > CHANNEL_STALL_MS;
     }
     processor->is_stalled = is_stalled;
+    if (is_stalled) {
+        report_stall(processor);
+    }
     if (processor->request_count == processor->request_count_seen) {
         request_pool_trim(&processor->pool);
     }
@@ -326,7 +351,7 @@ bool processor_receive(struct processor *processor, uint64_t now_ns)
         tick(processor, now_ns);
     }
     for (uint32_t index = 0; index < listener_count_of(processor); index++) {
-        accept_some(processor->server, &processor->server->listeners[index]);
+        accept_some(processor, &processor->server->listeners[index]);
     }
     return is_other_readable;
 }

@@ -52,6 +52,8 @@ struct socket_server_options {
     bool (*is_overloaded)(const struct broker_shard *broker);
     /** Return whether fetches on the shard @broker are short of memory for their results. */
     bool (*lacks_fetch_memory)(const struct broker_shard *broker);
+    /** Called when a limit of the whole node, not of one client, keeps a client from service. */
+    void (*on_refusal)(struct broker_shard *broker, const char *activity, const char *error);
 };
 
 struct socket_server_counters {

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the verdict of `pyralog why` and `pyralog cluster status`, and the voters that `cluster check` counts."""
 import json
+import socket
 import subprocess
 import unittest
 
@@ -11,8 +12,8 @@ SMALL = {"storage.shards": 1, "storage.wal.file_bytes": 1 << 20}
 
 
 class Health(unittest.TestCase):
-    def start(self, count):
-        self.cluster = self.enterContext(harness.Cluster(count, SMALL, with_proxy=False))
+    def start(self, count, settings=None):
+        self.cluster = self.enterContext(harness.Cluster(count, SMALL | (settings or {}), with_proxy=False))
         self.cluster.start()
 
     def succeed(self, *words):
@@ -67,19 +68,49 @@ class Health(unittest.TestCase):
         self.succeed("topic", "delete", "users")
         self.wait_healthy()
 
+    def connect(self, port):
+        host, number = str(port).rsplit(":", 1)
+        return self.enterContext(socket.create_connection((host, int(number)), 60))
+
+    def test_connection_limit(self):
+        """health: why names the connection limit if that keeps it out of a node"""
+        self.start(2, {"limits.connections": 8})
+        self.wait_healthy()
+
+        def why(node):
+            for _ in range(8):
+                self.connect(self.cluster.nodes[2].kafka)
+            done = subprocess.run([harness.program(), "why", f"--server={self.cluster.nodes[node].client}", "--timeout=1s"],
+                                  capture_output=True, text=True)
+            return done.stdout + done.stderr
+        harness.wait_for("a finding", lambda: "It is running, but rejected" in why(1))
+        harness.wait_for("an error", lambda: "raise limits.connections" in why(2))
+
+    def test_http_limit(self):
+        """health: HTTP requests that find no free handler are a problem"""
+        self.start(1)
+        self.succeed("topic", "create", "orders")
+
+        def why():
+            for _ in range(17):
+                self.connect(self.cluster.nodes[1].http).sendall(b"GET /api/v1/topics/orders/tail HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            return self.cluster.type("why", "--json").stdout
+        harness.wait_for("a finding", lambda: "too many concurrent HTTP requests" in why())
+
     def test_voters(self):
         """health: only five of 19 nodes vote in the metadata log, and a node survives diagnosing their loss"""
         self.start(19)
         self.succeed("topic", "list")
-        self.cluster.kill(1, 2)
+        self.succeed("cluster", "remove", "1")  # The voters are no longer the nodes with the lowest IDs.
+        self.cluster.kill(2, 3)
 
         def unsafe():
             rows = json.loads(self.cluster.type("cluster", "check", "--json").stdout or '{"nodes": []}')["nodes"]
             return [row["node"] for row in rows if not row["is_safe"]]
-        harness.wait_for("the other voters are not safe to stop", lambda: unsafe() == [3, 4, 5])
-        self.cluster.kill(3)
+        harness.wait_for("the other voters are not safe to stop", lambda: unsafe() == [4, 5, 6])
+        self.cluster.kill(4)
 
         def diagnosis():
             with self.cluster.nodes[19].get("/api/v1/why", 60) as response:
                 return response.read().decode()
-        harness.wait_for("a finding", lambda: "needs 3 of 5 replicas; only nodes 4 and 5 are available" in diagnosis())
+        harness.wait_for("a finding", lambda: "needs 3 of 5 replicas; only nodes 5 and 6 are available" in diagnosis())

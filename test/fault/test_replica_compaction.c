@@ -429,6 +429,27 @@ TEST(replica_compaction, reports_damage)
     }
 }
 
+TEST(replica_compaction, reports_a_bad_sector)
+{
+    struct written keys;
+    int leader = begin(&keys);
+    struct test_replica *node = node_of((leader + 1) % REPLICAS);
+    put(&keys, leader, KEYS_HOT, false);
+    put_cold_keys(&keys, leader, false);
+    write_until_past(&keys, leader, &node->log->cleaned_to);
+    TICK_UNTIL(!node->log->compact);
+    /* The read of compaction fails, and so does the repair's scan. */
+    sim_fault_add(
+        node->fixture.sim,
+        &(struct sim_fault){.kind = SIM_READ, .name = "00000000000000000000.log", .times = 2});
+
+    put_cold_keys(&keys, leader, true);
+    TICK_UNTIL(replica_counts(node->replica)->repairs_failed > 0);
+
+    CHECK_INT(replica_counts(node->replica)->installs, 0);
+    trio_deinit();
+}
+
 /* CMP-5: a reader may get deleted values from the stuck replica, and the rest from another one. */
 TEST(replica_compaction, stuck_replica_keeps_tombstones_everywhere)
 {

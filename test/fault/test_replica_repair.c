@@ -121,6 +121,51 @@ TEST(replica_repair, source_reports_its_own_damage)
     trio_deinit();
 }
 
+/* Make the next @times reads of a sector in replica @number's first segment fail with EIO. */
+static void break_sector(int number, uint64_t times)
+{
+    sim_fault_add(trio.nodes[number].fixture.sim,
+                  &(struct sim_fault){.kind = SIM_READ,
+                                      .name = "replica-0/00000000000000000000.log",
+                                      .position_first = DAMAGE,
+                                      .position_end = DAMAGE + 1,
+                                      .times = times});
+}
+
+TEST(replica_repair, bad_sector_found_by_a_read_is_rewritten)
+{
+    (void)begin();
+    damage(0);
+    break_sector(1, 2); /* For the read on behalf of replica 0, and for the repair's scan. */
+
+    partition_report_damage(trio.nodes[0].log, damage_find(0));
+
+    await_repair(0);
+    await_repair(1);
+    trio_check_equal();
+    trio_deinit();
+}
+
+/* Repeated failures are what makes the node report the problem. */
+TEST(replica_repair, bad_sector_found_by_the_scrub_is_retried_while_it_lasts)
+{
+    (void)begin();
+    struct shard *shard = trio.nodes[0].log->shard;
+    const struct replica_counts *counts = replica_counts(trio.nodes[0].replica);
+    break_sector(0, UINT64_MAX);
+
+    shard->options.scrub_bytes_per_s = 1 << 20;
+    shard->options.scrub_interval_ns = UINT64_MAX / 2;
+    shard->scrub.due_ns = 0;
+
+    await_count(&counts->repairs_failed, 1);
+    await_count(&counts->repairs_failed, 2);
+    CHECK_INT(counts->repairs, 0);
+    sim_faults_clear(trio.nodes[0].fixture.sim);
+    trio_check_equal();
+    trio_deinit();
+}
+
 /* The last range of an idle log has no digest entry after it, but must still be repairable. */
 TEST(replica_repair, repairs_up_to_the_last_block)
 {

@@ -186,7 +186,7 @@ static void scrub_record_error(struct partition *partition,
         partition->scrub.damage_offset = scrub->inner.offset_corrupt;
     }
     partition->shard->progress++;
-    if (err == PYR_ERR_CORRUPT && scrub->inner.offset_corrupt >= 0) {
+    if (scrub->inner.offset_corrupt >= 0) {
         partition_report_damage(partition, scrub->inner.offset_corrupt);
     }
 }

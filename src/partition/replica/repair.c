@@ -14,6 +14,9 @@
  * The repair then scans again from the start of the range. That verifies the write and finds the
  * next damaged range, since one lost write often damages many.
  *
+ * An I/O error counts as damage if the scan gets one too. Rewriting may not cure a bad sector, but
+ * then the repair keeps failing, which the node reports.
+ *
  * The log stays available, except for reads of the damaged range. Segments hold only committed data
  * (PAR-9) and the digests prove a response correct, so any peer may respond, regardless of epoch.
  *
@@ -177,13 +180,16 @@ void partition_report_damage(struct partition *partition, int64_t offset)
 
 void partition_check_read(struct partition *partition, struct log_read *read)
 {
-    if (!segment_error_is_damage(read->err) || segment_view_is_stale(&read->view)) {
+    bool is_corrupt = segment_error_is_damage(read->err);
+    if ((!is_corrupt && read->err != PYR_ERR_IO) || segment_view_is_stale(&read->view)) {
         return;
     }
     /* A read that could not open the segment reports no offset. */
     int64_t base = read->view.info.identity.offset_base;
     int64_t offset = read->reader.run.offset_next;
-    read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
+    if (is_corrupt) {
+        read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
+    }
     partition_report_damage(partition, offset > base ? offset : base);
 }
 
@@ -343,7 +349,8 @@ static void repair_on_seek_done(struct replica *replica)
 
     enum pyr_err err = segment_scrub_apply(&repair->scrub, segments, NULL);
     repair->offset = repair->scrub.offset_corrupt;
-    bool is_found = err == PYR_ERR_CORRUPT && repair->offset < repair->scrub.offset;
+    bool is_found =
+        (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) && repair->offset < repair->scrub.offset;
     /* The range that was just rewritten is still damaged, so the repair has failed. */
     if (is_found && repair->offset < repair->repaired_end) {
         repair_give_up(replica);
@@ -371,6 +378,14 @@ static void repair_on_seek_done(struct replica *replica)
     repair->is_written =
         is_open && repair->view.info.identity.offset_base == segment_log_synced(segments).segment &&
         !is_quiescent(replica);
+    if (err == PYR_ERR_IO &&
+        (repair->view.segment->state == SEGMENT_STATE_OPEN || repair->is_compacted)) {
+        /* Neither roll nor replace segments, because an I/O error in that stops the node. */
+        repair->is_compacted = false;
+        repair->is_written = false;
+        repair_give_up(replica);
+        return;
+    }
     repair_start_job(repair, REPAIR_FINDING);
 }
 

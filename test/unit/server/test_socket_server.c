@@ -11,6 +11,7 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -56,6 +57,7 @@ static struct {
     struct port port;
     char log_path[PATH_BYTES_MAX];
     uint64_t now_ns;
+    char refusal[PYR_ERROR_MESSAGE_MAX]; /* The last one reported. */
     bool is_overloaded;
     bool lacks_fetch_memory;
     bool parks;            /* Keep the requests in `parked` instead of responding. */
@@ -171,6 +173,12 @@ static void echo_end_long_polls(struct protocol_session *session)
 
 /* -- The node -- */
 
+static void on_refusal(struct broker_shard *broker, const char *activity, const char *error)
+{
+    (void)broker;
+    (void)snprintf(node.refusal, sizeof node.refusal, "%s: %s", activity, error);
+}
+
 static bool is_overloaded(const struct broker_shard *broker)
 {
     return !broker && node.is_overloaded;
@@ -233,6 +241,7 @@ static void node_start(uint32_t shards, uint32_t connections_max)
                                               .connections_max = connections_max,
                                               .shard_count = shards,
                                               .is_overloaded = is_overloaded,
+                                              .on_refusal = on_refusal,
                                               .lacks_fetch_memory = lacks_fetch_memory};
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &options->io, NULL),
               PYR_OK);
@@ -450,6 +459,7 @@ TEST(socket_server, overload_pauses_reading_and_shows_as_a_stall)
     send_frame(fd, 100, 100);
     pass_ms(2 * CHANNEL_FRAME_MS);
     CHECK(node.received == 0 && counters().is_stalled);
+    CHECK(strstr(node.refusal, "queue is full"));
     CHECK(processor_deadline_ns(processor_at(0)) > node.now_ns); /* The shard does not spin. */
     node.is_overloaded = false;
     pass_ms(CHANNEL_TICK_MS);
@@ -614,6 +624,25 @@ TEST(socket_server, slow_sender_gives_way_when_memory_is_short)
     node_stop(1, "too slow to send its request");
 }
 
+TEST(socket_server, reports_a_long_wait_for_request_memory)
+{
+    node_start(1, 10);
+    struct client_memory *memory = &node.server->memory;
+    int fd = connect_from(HOST_ONE);
+    memory->requests.bytes += memory->requests.bytes_max;
+    processor_at(0)->pool.small_bytes += memory->small_bytes_max;
+    send_frame(fd, 100, 100);
+    pass_ms(CHANNEL_STALL_MS / 2);
+    CHECK(node.refusal[0] == '\0');
+    pass_ms(CHANNEL_STALL_MS);
+    CHECK(strstr(node.refusal, "waiting for memory"));
+    memory->requests.bytes -= memory->requests.bytes_max;
+    processor_at(0)->pool.small_bytes -= memory->small_bytes_max;
+    pass_ms(CHANNEL_TICK_MS);
+    CHECK_INT(close(fd), 0);
+    node_stop(0, NULL);
+}
+
 /* CHM-1 */
 TEST(socket_server, unread_responses_are_bounded)
 {
@@ -712,12 +741,26 @@ TEST(socket_server, one_address_cannot_keep_all_connections)
         fds[index] = connect_from(index < 4 ? HOST_ONE : HOST_TWO);
     }
     check_error(connect_from(HOST_TWO), "the limit is 4"); /* Each address has half. */
+    CHECK(strstr(node.refusal, "connection: too many client connections"));
     check_error(fds[3], "the limit is 4");
     check_error(fds[2], "the limit is 4");
     CHECK_INT(counters().connections, 4);
     check_echo(fds[5], 10);
     CHECK_INT(close(fds[0]) + close(fds[1]) + close(fds[4]) + close(fds[5]), 0);
     node_stop(4, "the limit is 4");
+}
+
+TEST(socket_server, reports_a_lack_of_descriptors)
+{
+    struct rlimit limit;
+    node_start(1, 10);
+    CHECK_INT(getrlimit(RLIMIT_NOFILE, &limit), 0);
+    node.server->listeners[0].stream.is_readable = true;
+    CHECK_INT(setrlimit(RLIMIT_NOFILE, &(struct rlimit){3, limit.rlim_max}), 0);
+    (void)processor_receive(processor_at(0), node.now_ns);
+    CHECK_INT(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    CHECK(strstr(node.refusal, "too many open files"));
+    node_stop(1, "accept_failed");
 }
 
 TEST(socket_server, limits_the_open_connections_of_each_address)
@@ -735,5 +778,6 @@ TEST(socket_server, limits_the_open_connections_of_each_address)
     first = connect_from(HOST_ONE); /* Neither the closed nor the refused connection counts. */
     check_echo(first, 10);
     CHECK_INT(close(first) + close(other), 0);
+    CHECK(node.refusal[0] == '\0');
     node_stop(1, "from this address");
 }
