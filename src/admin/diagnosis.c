@@ -166,7 +166,7 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
     uint32_t in_sync = 0;
     bool is_changing = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
+        const struct view_replica *replica = view_voter(partition, index);
         bool serves = !node_id_equal(replica->node, gone) && !replica->is_joining &&
                       replica_serves(diagnosis->now, replica);
         is_changing |= serves && replica->is_changing;
@@ -245,7 +245,7 @@ static uint32_t unavailable_nodes(const struct view *view, const struct view_par
 {
     uint32_t silent = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
+        const struct view_replica *replica = view_voter(partition, index);
         const struct view_node *node = view_find_node(view, replica->node);
         if (node && !is_available(view, replica)) {
             silent |= 1U << ((uint32_t)(node - view->nodes) % 32);
@@ -268,7 +268,7 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
         return TROUBLE_LEADER;
     }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_available(view, &partition->replicas[index]);
+        serving += is_available(view, view_voter(partition, index));
     }
     return serving < copies_needed(partition) ? TROUBLE_APPENDS : TROUBLE_NONE;
 }
@@ -315,7 +315,7 @@ static void group_add(struct group *group, const struct view_partition *partitio
                        bytes > 0 ? ", " : "", partition->name);
     }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
+        const struct view_replica *replica = view_voter(partition, index);
         bool is_longer = replica->has_response && replica->since_ms > group->since_ms;
         group->since_ms = is_longer ? replica->since_ms : group->since_ms;
         group->failed_elections = replica->failed_elections > group->failed_elections
@@ -340,9 +340,13 @@ static bool hosts_replica(const struct view *view,
                           const struct view_node *node,
                           bool serves)
 {
-    const struct view_replica *replica = view_replica(partition, node->row->node);
-    return replica && replica < partition->replicas + partition->row->replica_count &&
-           is_available(view, replica) == serves;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_replica *replica = view_voter(partition, index);
+        if (node_id_equal(replica->node, node->row->node)) {
+            return is_available(view, replica) == serves;
+        }
+    }
+    return false;
 }
 
 /* Append the nodes whose replica of @partition is available (if @serves) or unavailable (if not):
@@ -375,7 +379,7 @@ static void put_recovery_advice(const struct view *view,
 {
     uint32_t silent = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        silent += !is_available(view, &partition->replicas[index]);
+        silent += !is_available(view, view_voter(partition, index));
     }
     strbuf_put(text, "Bring ");
     if (missing < silent) {
@@ -415,7 +419,7 @@ static void report_leaderless(const struct view *view,
     uint32_t needed = partition_election_quorum(partition);
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_available(view, &partition->replicas[index]);
+        serving += is_available(view, view_voter(partition, index));
     }
     put_group(group, &what);
     strbuf_format(&what, " ha%s no leader", group->count == 1 ? "s" : "ve");
@@ -471,7 +475,7 @@ static void report_under_quorum(const struct view *view,
     uint32_t wanted = copies_needed(partition);
     uint32_t serving = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_available(view, &partition->replicas[index]);
+        serving += is_available(view, view_voter(partition, index));
     }
     put_group(group, &what);
     strbuf_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");

@@ -115,11 +115,31 @@ static const struct view_peer *peer_of(const struct view_node *from, const struc
     return index < from->peer_count ? &from->peers[index] : NULL;
 }
 
+static bool has_wrong_address(const struct view *view, const struct view_node *node)
+{
+    return node->listed_address[0] && node->peer_address[0] &&
+           strcmp(node->listed_address, node->peer_address) != 0 &&
+           !node_is_seen_by_peers(view, node->row->node);
+}
+
 /* Report running nodes that @node cannot reach, once per pair. Return whether there are any. */
 static bool report_unreachable_peers(const struct view *view,
                                      const struct view_node *node,
                                      struct findings *findings)
 {
+    if (has_wrong_address(view, node)) {
+        struct finding *finding = finding_add(findings, "peer_unreachable");
+        (void)snprintf(finding->what, sizeof finding->what,
+                       "No other node can reach node %" PRId32 ".", node->row->node.value);
+        (void)snprintf(finding->why, sizeof finding->why,
+                       "It listens on %.100s, but its address in the cluster is %.100s.",
+                       node->peer_address, node->listed_address);
+        (void)snprintf(
+            finding->next, sizeof finding->next,
+            "Correct its node.cluster_nodes and network.peer_address and restart it, or run "
+            "pyralog cluster set-address. If both addresses are right, check the firewall.");
+        return true;
+    }
     bool has_unreachable_peer = false;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
@@ -130,7 +150,7 @@ static bool report_unreachable_peers(const struct view *view,
         }
         has_unreachable_peer = true;
         bool is_mutual = back && !back->is_live;
-        if (is_mutual && other < node) {
+        if ((is_mutual && other < node) || has_wrong_address(view, other)) {
             /* A link that is down in both directions is reported only once, for the first node. */
             continue;
         }

@@ -73,6 +73,7 @@ static void parse_wal(const cJSON *shard, struct view_node *node)
     node->flushing_ms = max_of(node->flushing_ms, number_of(wal, "waiting_ms"));
     node->full_ms = max_of(node->full_ms, number_of(wal, "full_ms"));
     node->free_bytes = max_of(node->free_bytes, number_of(wal, "free_bytes"));
+    node->spare_bytes = number_of(wal, "spare_bytes");
     node->time_left_ms = max_of(node->time_left_ms, number_of(wal, "time_left_ms"));
     if (cache_bytes >= node->cache_bytes) {
         node->cache_bytes = cache_bytes;
@@ -112,13 +113,17 @@ static struct view_peer *peer_find(struct view_node *node, struct node_id id)
     return &node->peers[index];
 }
 
-static void parse_peers(const cJSON *shard, struct view_node *node)
+static void parse_peers(const cJSON *shard, const struct view *view, struct view_node *node)
 {
     const cJSON *row = NULL;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "peers"))
     {
         struct node_id id = {(int32_t)number_of(row, "node")};
         struct view_peer *peer = peer_find(node, id);
+        struct view_node *other = view_find_node(view, id);
+        if (other && other->listed_address[0] == '\0') {
+            copy_string(row, "address", other->listed_address, sizeof other->listed_address);
+        }
         if (peer) {
             peer->is_live = peer->is_live && flag_of(row, "is_live");
             peer->silent_ms = max_of(peer->silent_ms, number_of(row, "silent_ms"));
@@ -189,22 +194,51 @@ static void parse_replica(const cJSON *row, struct view_replica *replica)
     copy_string(row, "error", replica->error, sizeof replica->error);
 }
 
-/* Believe the newest leader of the metadata log, or else the replica with the longest log. */
+/* Believe the newest leader of the partition, or else the replica with the longest log. */
 static void parse_voters(const cJSON *row, const struct view_replica *replica, struct view *view)
 {
+    struct view_partition *partition = &view->partitions[replica->partition - view->partitions];
     const cJSON *voters = cJSON_GetObjectItemCaseSensitive(row, "voters");
     int count = cJSON_GetArraySize(voters);
     uint64_t rank = replica->role == VIEW_ROLE_LEADER
                         ? (uint64_t)INT64_MAX + (uint32_t)replica->epoch
                         : (uint64_t)replica->end;
-    if (count == 0 || count > METADATA_VOTERS_MAX || rank < view->voters_rank) {
+    if (count == 0 || rank < partition->voters_rank) {
         return;
     }
-    view->voters_rank = rank;
-    view->voter_count = (uint32_t)count;
-    for (int index = 0; index < count; index++) {
-        view->voters[index].value = cJSON_GetArrayItem(voters, index)->valueint;
+    partition->voters_rank = rank;
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        partition->replicas[index].is_voter = false;
     }
+    for (int index = 0; index < count; index++) {
+        const struct node_id node = {cJSON_GetArrayItem(voters, index)->valueint};
+        struct view_replica *voter = view_replica(partition, node);
+        if (voter) {
+            voter->is_voter = true;
+        }
+        if (partition == view->meta && index < METADATA_VOTERS_MAX) {
+            view->voters[index] = node;
+            view->voter_count = (uint32_t)index + 1;
+        }
+    }
+}
+
+const struct view_replica *view_voter(const struct view_partition *partition, uint32_t index)
+{
+    const struct view_replica *replicas = partition->replicas;
+    uint32_t earlier = 0; /* The nth incoming replica replaces the nth outgoing voter. */
+    for (uint32_t at = 0; at < index; at++) {
+        earlier += !replicas[at].is_voter;
+    }
+    for (uint32_t at = partition->row->replica_count; at < partition->all_replica_count; at++) {
+        if (!replicas[index].is_voter && replicas[at].is_voter) {
+            if (earlier == 0) {
+                return &replicas[at];
+            }
+            earlier--;
+        }
+    }
+    return &replicas[index];
 }
 
 static void parse_replicas(const cJSON *shard, struct view *view, const struct view_node *node)
@@ -240,11 +274,12 @@ uint32_t view_merge_status(struct view *view,
             node->is_stopping = flag_of(shard, "is_stopping");
             node->work.now_ns = max_of(node->work.now_ns, number_of(shard, "now_ns"));
             copy_string(shard, "http_address", node->http_address, sizeof node->http_address);
+            copy_string(shard, "peer_address", node->peer_address, sizeof node->peer_address);
             node->wall_ms = number_of(shard, "wall_ms");
             node->quarantined += number_of(shard, "quarantine");
             parse_wal(shard, node);
             parse_requests(shard, node);
-            parse_peers(shard, node);
+            parse_peers(shard, view, node);
             parse_problems(shard, view, node);
         }
         parse_replicas(shard, view, node);
@@ -374,11 +409,7 @@ static void resolve_voters(struct view *view)
     for (uint32_t index = 0; index < view->meta->all_replica_count; index++) {
         struct view_replica replica = replicas[index];
         /* Version 0.1.0 does not report the voters. It chooses the nodes with the lowest IDs. */
-        bool votes = view->voter_count == 0 && index < METADATA_VOTERS_MAX;
-        for (uint32_t voter = 0; voter < view->voter_count; voter++) {
-            votes |= node_id_equal(view->voters[voter], replica.node);
-        }
-        if (votes) {
+        if (replica.is_voter || (view->voter_count == 0 && index < METADATA_VOTERS_MAX)) {
             replica.is_joining |= replica.is_learner; /* The vote belongs to its previous disk. */
             replicas[index] = replicas[count];
             replicas[count] = replica;

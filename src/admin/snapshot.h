@@ -55,16 +55,20 @@ struct view_node {
     bool is_up; /* The node responded. */
     bool is_stopping;
     char http_address[ADDRESS_BYTES_MAX + 1]; /* "host:port"; empty if the node is down. */
-    char trouble[160];                        /* The error, if the node did not respond. */
-    uint32_t shards;                          /* Total number of shards. */
-    uint32_t shards_unresponsive;             /* Shards that did not respond. */
-    uint32_t leads;                           /* Partitions in this snapshot that the node leads. */
-    uint32_t replicas;    /* Partitions listed in this status report that the node hosts. */
-    uint64_t wall_ms;     /* Its wall clock; 0 if not reported. */
-    uint64_t flushing_ms; /* Age of the oldest pending WAL write. */
-    uint64_t full_ms;     /* How long its disk has been full; 0 if not full. */
-    uint64_t free_bytes;  /* This field and the next are 0 unless disk space is running out. */
+    char peer_address[ADDRESS_BYTES_MAX + 1]; /* Where it listens for peers. */
+    /* Its address from `cluster add` or `set-address`, if a peer fails to reach it there. */
+    char listed_address[ADDRESS_BYTES_MAX + 1];
+    char trouble[160];            /* The error, if the node did not respond. */
+    uint32_t shards;              /* Total number of shards. */
+    uint32_t shards_unresponsive; /* Shards that did not respond. */
+    uint32_t leads;               /* Partitions in this snapshot that the node leads. */
+    uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
+    uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
+    uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
+    uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
+    uint64_t free_bytes; /* This field and the next are 0 unless disk space is running out. */
     uint64_t time_left_ms;
+    uint64_t spare_bytes; /* What it can store before its disk space is low; 0 if unknown. */
     uint64_t cache_bytes; /* Bytes in the node's fullest write cache (there is one per shard). */
     uint64_t cache_bytes_max; /* Capacity of the fullest shard cache. */
     uint64_t waiting;         /* Pending requests. */
@@ -93,7 +97,8 @@ struct view_replica {
     bool is_up;         /* Its node responded. */
     bool has_response;  /* The response listed this replica; false while it is being created. */
     bool is_joining;    /* Catching up as a learner; not yet a voter. */
-    bool is_learner;    /* Does not vote. Reported only for the metadata log. */
+    bool is_learner;    /* Does not vote. Reported only for the metadata log and during a move. */
+    bool is_voter;      /* Known to vote, even if it is down. Reported like is_learner. */
     bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
     bool is_written;    /* A leader has written at least one entry to this replica's log. */
     bool is_changing;   /* In a joint configuration. */
@@ -120,7 +125,8 @@ struct view_partition {
     char name[LOG_NAME_BYTES_MAX]; /* "orders-0" */
     struct node_id leader;         /* The partition's leader, or node 0 if it has none. */
     int32_t epoch;
-    bool is_failing; /* A node reports a problem with the partition. */
+    uint64_t voters_rank; /* How up to date the replica is that reported the voters. */
+    bool is_failing;      /* A node reports a problem with the partition. */
     /* First the row->replica_count replicas that the partition is assigned to, then any that a
      * reassignment is removing. For the metadata log: first the voters, then all other nodes. */
     struct view_replica *replicas;
@@ -150,7 +156,6 @@ struct view {
     /* The voters of the metadata log, according to its most up-to-date replica. */
     struct node_id voters[METADATA_VOTERS_MAX];
     uint32_t voter_count;
-    uint64_t voters_rank; /* How up to date that replica is. */
 };
 
 /** Return whether @node receives heartbeats from @other. */
@@ -203,6 +208,10 @@ struct view_partition *view_partition(const struct view *view, const char *name)
 /** Return the replica of @partition on the node @id, even if a reassignment is removing that
  * replica, or NULL if there is none. */
 struct view_replica *view_replica(const struct view_partition *partition, struct node_id id);
+
+/** Return the assigned replica @index of @partition or, if a move has not made it a voter yet, the
+ * outgoing replica that votes in its place. */
+const struct view_replica *view_voter(const struct view_partition *partition, uint32_t index);
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as
  * "orders-0". Returns PYR_ERR_NOT_FOUND if there is no match. */

@@ -110,7 +110,7 @@ static struct node_id choose_replacement(const struct drain *drain,
     const struct controller_ctx *ctx = drain->ctx;
     struct cluster_node node = {0};
     struct node_id best = {0};
-    int32_t best_racks = 0;
+    int32_t best_cost = 0;
     uint32_t best_load = 0;
 
     while (metadata_image_next_node(ctx->meta, &node)) {
@@ -123,12 +123,16 @@ static struct node_id choose_replacement(const struct drain *drain,
         if (is_hosting || is_unresponsive || node.is_decommissioning) {
             continue;
         }
-        int32_t racks = count_in_rack(ctx->meta, partition, from, &node);
+        /* A replica that a move in progress is removing still has the data, which breaks ties. */
+        bool is_obsolete = false;
+        bool has_data = cluster_partition_replica_on(partition, node.id, &is_obsolete) &&
+                        !is_obsolete && from.value > 0;
+        int32_t cost = 2 * count_in_rack(ctx->meta, partition, from, &node) + !has_data;
         uint32_t load =
             metadata_image_node_load(ctx->meta, node.id).replicas + drain->assigned[node.id.value];
-        if (best.value == 0 || racks < best_racks || (racks == best_racks && load < best_load)) {
+        if (best.value == 0 || cost < best_cost || (cost == best_cost && load < best_load)) {
             best = node.id;
-            best_racks = racks;
+            best_cost = cost;
             best_load = load;
         }
     }
@@ -147,17 +151,19 @@ __attribute__((noinline)) static bool add_move(struct drain *drain,
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION, .as.partition = *partition};
     struct cluster_topic topic;
     struct node_id to = choose_replacement(drain, partition, from);
+    bool is_target = false;
 
-    if (to.value == 0 || cluster_partition_is_reassigning(partition) ||
-        !metadata_image_topic(ctx->meta, &partition->topic, &topic) ||
+    if (to.value == 0 || !metadata_image_topic(ctx->meta, &partition->topic, &topic) ||
         topic.state != CLUSTER_TOPIC_ACTIVE) {
         return false;
     }
     for (int32_t index = 0; index < partition->replica_count; index++) {
         struct node_id node = partition->replicas[index].node;
         move.nodes[index] = node_id_equal(node, from) ? to : node;
+        is_target |= node_id_equal(node, from);
     }
     bool is_added =
+        is_target &&
         cluster_partition_check_reassignment(ctx, &topic, partition, &move, NULL) == PYR_OK &&
         cluster_partition_assign(ctx->meta, move.nodes, move.node_count, &record.as.partition,
                                  NULL) == PYR_OK &&
@@ -208,13 +214,17 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
     controller_result_init(&drain.result, ctx->meta, ctx->now_ms, ctx->memory);
     /* Move replicas off only one node per metadata batch. Two nodes may host the same partition,
      * and its second move would be computed without seeing the first. */
-    while (drain.result.builder.record_count == 0 && moving < DRAINING_MAX &&
-           metadata_image_next_node(ctx->meta, &node)) {
+    while (drain.result.builder.record_count == 0 && metadata_image_next_node(ctx->meta, &node)) {
         struct cluster_partition hosted = {0};
         bool must_drain = node.is_decommissioning || is_lost[node.id.value];
-        while (must_drain && moving < DRAINING_MAX &&
+        while (must_drain && drain.result.builder.record_count < DRAINING_MAX &&
                metadata_image_next_hosted(ctx->meta, node.id, &hosted)) {
-            moving += add_move(&drain, &hosted, node.id);
+            /* A move to this node may never finish, so redirecting it must not wait for a slot. */
+            if (cluster_partition_is_reassigning(&hosted)) {
+                (void)add_move(&drain, &hosted, node.id);
+            } else if (moving < DRAINING_MAX) {
+                moving += add_move(&drain, &hosted, node.id);
+            }
         }
     }
     controller_result_finish(&drain.result);

@@ -11,7 +11,8 @@
  *
  * A replacement must be responding, must not be decommissioning, and must not already host the
  * partition. Among those nodes, the controller prefers racks with the fewest other replicas of the
- * partition, then the node with the fewest replicas.
+ * partition, then a node that the partition is moving away from (which reverts that move), then the
+ * node with the fewest replicas.
  *
  * Invariants:
  *   DRN-1  A node cannot be decommissioned if fewer nodes would remain than some user topic's

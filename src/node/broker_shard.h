@@ -138,6 +138,7 @@ struct broker_node {
     const char *client_address;
     const char *kafka_address; /* "host:port"; empty if the node has no Kafka listener. */
     const char *http_address;  /* "host:port", reported in the node's status; may be NULL. */
+    const char *peer_address;  /* Where the node listens for peers; reported like http_address. */
     const char *rack;
     const struct seed_node *seeds; /* The `cluster_nodes` setting, with this node, sorted by id. */
     uint32_t seed_count;

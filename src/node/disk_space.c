@@ -327,7 +327,10 @@ static bool has_records(struct bytes batches)
 bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message)
 {
     const struct disk_space *space = hosted->broker->node->disk;
-    if (hosted->is_internal || !is_below(space, space->reserve_bytes / 2)) {
+    /* Many messages can arrive before disk_space_step() counts them. */
+    int64_t uncounted = shard_disk_use(hosted->broker->shard).appended_bytes -
+                        hosted->broker->disk_use.appended_bytes;
+    if (hosted->is_internal || !is_below(space, space->reserve_bytes / 2 + uncounted)) {
         return false;
     }
     if (message->kind != WIRE_APPEND) {

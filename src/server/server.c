@@ -358,6 +358,7 @@ static void node_fill(struct server *server)
                              ? config->kafka_advertised_address
                              : server->kafka_port.address,
         .http_address = server->http_advertised,
+        .peer_address = config->peer_address,
         .rack = config->rack,
         .topic_partitions = (uint32_t)config->topic_partitions,
         .auto_create_topics = config->auto_create_topics,

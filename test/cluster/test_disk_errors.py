@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests what users see when a disk is full or fails, and that a rolling restart does not affect them."""
 import json
+import shutil
 import subprocess
 import threading
 import unittest
@@ -54,6 +55,25 @@ class DiskErrors(unittest.TestCase):
         cluster.disks[1].free()
         harness.wait_for("free space", lambda: cluster.type("produce", "orders", lines="last\n").returncode == 0)
         self.assertTrue(cluster.type("consume", "orders").stdout.endswith("\nlast\n"))
+
+    def test_copy_to_small_disk(self):
+        """disk errors: a new replica that does not fit leaves a part of the reserve free"""
+        try:
+            cluster = self.enterContext(harness.Cluster(2, {}, {2: 32 << 20}, with_proxy=False))
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        cluster.start()
+        cluster.type("cluster", "remove", "2").check_returncode()
+        cluster.type("topic", "create", "--partitions=4", "bulk").check_returncode()
+        for partition in range(4):
+            cluster.type("produce", f"--partition={partition}", "bulk", lines=("x" * 999 + "\n") * 12000).check_returncode()
+        cluster.type("cluster", "remove", "--cancel", "2").check_returncode()
+        self.assertIn("node 2 has too little free disk space", cluster.type("cluster", "rebalance", "--dry-run").stdout)
+        cluster.type("topic", "alter", "--replicas=2", "bulk").check_returncode()
+        harness.wait_for("a full disk", lambda: "has been full" in cluster.type("why").stdout)
+        cluster.stop(2)  # Flushes the write cache.
+        usage = shutil.disk_usage(cluster.nodes[2].data)
+        self.assertGreater(usage.free, 128 << 10)
 
     def test_failed_sync(self):
         """disk errors: after a failed fsync a node stops acknowledging, logs the error and exits"""

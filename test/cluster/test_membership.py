@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests the commands that change the nodes of a real cluster: set-address, remove and rebalance."""
 import json
+import subprocess
 import time
 import unittest
 
@@ -31,11 +32,16 @@ class Membership(unittest.TestCase):
         self.assertIn("node 3 already has", cluster.type("cluster", "set-address", "2", str(node.peer)).stderr)
         self.assertIn("has no node 4", cluster.type("cluster", "set-address", "4", "127.0.0.1:9").stderr)
         cluster.stop(3)
+        peer = harness.Port()
+        self.pyralog("cluster", "set-address", "3", str(peer))
+        cluster.launch(3)
+        mismatch = f"listens on {node.peer}, but its address in the cluster is {peer}"
+        harness.wait_for("why names both addresses", lambda: mismatch in cluster.type("why", "--json").stdout)
+        cluster.kill(3)
         self.addCleanup(node.peer.holder.close)
         self.addCleanup(node.client.holder.close)
-        node.peer, node.client = harness.Port(), harness.Port()
+        node.peer, node.client = peer, harness.Port()
         node.configure({number: one.peer for number, one in cluster.nodes.items()}, SETTINGS)
-        self.pyralog("cluster", "set-address", "3", str(node.peer))
         cluster.launch(3)
         cluster.wait_ready()
 
@@ -55,15 +61,60 @@ class Membership(unittest.TestCase):
         self.pyralog("topic", "create", "orders")
         self.assertNotIn("node_down", cluster.type("why", "--json").stdout)
 
+    def test_leaders(self):
+        """membership: the new node leads its share when rebalance returns"""
+        self.start(3)
+        self.pyralog("cluster", "remove", "3")
+        self.pyralog("topic", "create", "--partitions=3", "--replicas=2", "orders")
+        self.pyralog("cluster", "remove", "--cancel", "3")
+        self.pyralog("cluster", "rebalance")
+        partitions = json.loads(self.pyralog("topic", "describe", "--json", "orders"))["partitions"]
+        self.assertIn(3, [partition["leader"] for partition in partitions])
+
     def test_bandwidth(self):
         """membership: rebalance copies no faster than --bandwidth"""
         self.start(2)
         self.pyralog("cluster", "remove", "2")
         self.pyralog("topic", "create", "--partitions=2", "orders")
         for partition in 0, 1:
-            self.pyralog("produce", f"--partition={partition}", "orders", lines=("x" * 1023 + "\n") * 8192)
+            for count in 200, 3900:
+                self.pyralog("produce", f"--partition={partition}", "orders", lines=("x" * 1023 + "\n") * count)
         self.pyralog("cluster", "remove", "--cancel", "2")
+        self.cluster.stop(1)  # Empties the cache, so that the first message carries many records.
+        self.cluster.launch(1)
+        self.cluster.wait_ready()
+        harness.wait_for("a healthy cluster", lambda: self.cluster.type("why").returncode == 0)
         begun = time.monotonic()
-        moves = json.loads(self.pyralog("cluster", "rebalance", "--json", "--bandwidth=2MiB"))["moves"]
+        moves = json.loads(self.pyralog("cluster", "rebalance", "--json", "--bandwidth=1MiB"))["moves"]
         self.assertEqual([move["to"] for move in moves], [[2]])
-        self.assertGreater(time.monotonic() - begun, 3)  # No pause follows the last message.
+        self.assertGreater(time.monotonic() - begun, 2.5)  # No pause follows the last message.
+
+    def test_stuck_move(self):
+        """membership: moves to a dead node are diagnosed, and reverted by --cancel and by cluster remove"""
+        cluster = self.start(4)
+        self.pyralog("cluster", "remove", "4")
+        self.pyralog("topic", "create", "--partitions=4", "orders")
+        self.pyralog("cluster", "remove", "--cancel", "4")
+        for partition in range(4):
+            (cluster.nodes[4].data / f"orders-{partition}").write_text("in the way", encoding="utf-8")
+
+        def start_moves():
+            command = self.enterContext(subprocess.Popen(cluster.command("cluster", "rebalance"), text=True,
+                                                         stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+            self.addCleanup(command.kill)
+            harness.wait_for("three moves", lambda: cluster.type("cluster", "status").stdout.count("to node 4") == 3)
+            return command
+
+        command = start_moves()
+        self.assertIn("done: 3 of 3", self.pyralog("cluster", "rebalance", "--cancel"))
+        self.assertIn("was canceled", command.communicate(timeout=60)[0])
+
+        command = start_moves()
+        cluster.kill(4)
+        harness.wait_for("node 4 is missed", lambda: "no other node has heard" in cluster.type("why", "--json").stdout)
+        harness.wait_for("the old replicas count as voters", lambda: "orders-" not in cluster.type("cluster", "check").stdout)
+        self.assertIn("rebalance --cancel", cluster.type("why").stdout)
+        self.assertIn("skipping 3 moves", self.pyralog("cluster", "rebalance", "--dry-run"))
+        self.assertIn("waiting for", command.stderr.readline() + command.stderr.readline())
+        self.pyralog("cluster", "remove", "4")
+        self.assertNotIn("reassignments", cluster.type("cluster", "status").stdout)

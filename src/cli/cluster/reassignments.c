@@ -11,68 +11,112 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "cli/cluster/view.h"
+#include "io/io.h"
 
 /* Maximum number of partitions listed. */
 enum { NAMED_MAX = 20 };
 
+static bool is_incoming(const struct view_replica *replica)
+{
+    return !replica->is_voter && (!replica->has_response || replica->is_joining);
+}
+
+/* Return whether @partition is moving to a node that is down or full. */
+static bool is_stuck(const struct view *view, const struct view_partition *partition)
+{
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        const struct view_node *node = view_find_node(view, partition->replicas[index].node);
+        if (is_incoming(&partition->replicas[index]) && node &&
+            (!node->is_up || node->full_ms > 0)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Print the progress of each incoming replica of @partition. Return their number. */
-static uint32_t print_incoming(const struct view_partition *partition)
+static uint32_t print_incoming(FILE *out, const struct view_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
     uint32_t count = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
-        if (replica->has_response && !replica->is_joining) {
+        if (!is_incoming(replica)) {
             continue;
         }
-        (void)printf("%s to node %" PRId32, count++ > 0 ? "," : "", replica->node.value);
+        (void)fprintf(out, "%s to node %" PRId32, count++ > 0 ? ", and" : "", replica->node.value);
         if (!replica->has_response) {
-            (void)printf(", which %s", replica->is_up ? "has no data yet" : "is down");
+            (void)fprintf(out, ", which %s", replica->is_up ? "has no data yet" : "is down");
         } else if (leader && lag >= 0) {
             uint64_t all = (uint64_t)(leader->end - leader->start);
             uint64_t lacks = (uint64_t)lag < all ? (uint64_t)lag : all;
-            (void)printf(", which has %s of %s", format_count(all - lacks).text,
-                         plural(all, "record").text);
+            (void)fprintf(out, ", which has %s of %s", format_count(all - lacks).text,
+                          plural(all, "record").text);
         }
     }
     return count;
 }
 
-static void print_reassignment(const struct view_partition *partition)
+static void print_reassignment(FILE *out, const struct view_partition *partition)
 {
     const struct wire_partition *row = partition->row;
     ASSERT(row->leaving_count <= WIRE_REPLICAS_MAX);
-    (void)printf("  %s:", partition->name);
+    (void)fprintf(out, "  %s:", partition->name);
     for (uint32_t index = 0; index < row->leaving_count; index++) {
-        (void)printf("%s%" PRId32, index > 0 ? ", " : " from node ",
-                     row->leavings[index].node.value);
+        (void)fprintf(out, "%s%" PRId32, index > 0 ? ", " : " from node ",
+                      row->leavings[index].node.value);
     }
-    if (print_incoming(partition) == 0) {
-        (void)printf("%s new replicas are in sync; removing the old ones",
-                     row->leaving_count > 0 ? ":" : "");
+    if (print_incoming(out, partition) == 0) {
+        (void)fprintf(out, "%s new replicas are in sync; removing the old ones",
+                      row->leaving_count > 0 ? ":" : "");
     }
-    (void)printf("\n");
+    (void)fprintf(out, "\n");
 }
 
-void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count)
+void view_print_reassignments(FILE *out, const struct view *view, uint32_t first, uint32_t count)
 {
     uint32_t moving = 0;
+    uint32_t stuck = 0;
     ASSERT(first + count <= view->partition_count + 1);
     for (uint32_t index = first; index < first + count; index++) {
         if (!view->partitions[index].row->is_moving) {
             continue;
         }
         if (moving == 0) {
-            (void)printf("\nreassignments in progress:\n");
+            (void)fprintf(out, "\nreassignments in progress:\n");
         }
+        stuck += is_stuck(view, &view->partitions[index]);
         if (moving++ < NAMED_MAX) {
-            print_reassignment(&view->partitions[index]);
+            print_reassignment(out, &view->partitions[index]);
         }
     }
     if (moving > NAMED_MAX) {
-        (void)printf("  and %" PRIu32 " more\n", moving - NAMED_MAX);
+        (void)fprintf(out, "  and %" PRIu32 " more\n", moving - NAMED_MAX);
+    }
+    if (stuck > 0) {
+        (void)fprintf(
+            out,
+            "  %s cannot finish, because the new node is down or its disk is full.\n"
+            "  Next: Repair or remove that node, or run pyralog cluster rebalance --cancel.\n",
+            plural(stuck, "move").text);
+    }
+}
+
+void view_report_wait(struct client *client, const char *what, uint64_t *due_ns)
+{
+    struct view *view = NULL;
+    struct pyr_error error;
+    uint64_t now_ns = io_now_mono_ns(client_io(client));
+    if (*due_ns == 0) {
+        *due_ns = now_ns + 5 * NS_PER_S;
+    } else if (now_ns >= *due_ns && view_open(client, NULL, &view, &error) == PYR_OK) {
+        *due_ns = now_ns + 30 * NS_PER_S;
+        (void)fprintf(stderr, "\nwaiting for %s; if this lasts, run pyralog why\n", what);
+        view_print_reassignments(stderr, view, 0, view->partition_count);
+        view_close(client, view);
     }
 }
 

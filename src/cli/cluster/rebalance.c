@@ -20,6 +20,7 @@
 #include "cli/common/terminal.h"
 #include "client/admin/replicas.h"
 #include "io/io.h"
+#include "partition/datadir/datadir.h"
 
 #define POLL_NS UINT64_C(300000000)
 
@@ -31,6 +32,7 @@ struct rebalance_options {
     int64_t concurrency;
     int64_t bytes_per_s;
     bool is_dry;
+    bool is_cancel;
 };
 
 /* -- Reassignment -- */
@@ -59,14 +61,42 @@ static void request_reassignment(struct cli_session *reach,
     struct wire_replica_node nodes[REPLICATION_FACTOR_MAX];
     struct pyr_error error = {0};
     ASSERT(!row->is_requested);
+    uint32_t kept = 0;
     for (uint32_t place = 0; place < row->count; place++) {
         nodes[place].node = row->nodes[place];
+        for (uint32_t index = 0; index < partition->replica_count; index++) {
+            kept += node_id_equal(partition->replicas[index].node, row->nodes[place]);
+        }
     }
+    row->moves = partition->moves + (kept < row->count);
     enum pyr_err err =
         client_replicas_move(reach->client, partition, nodes, row->count, row->bytes_per_s, &error);
     row->is_requested = err == PYR_OK;
     if (err != PYR_OK) {
         row->error = error;
+    }
+}
+
+/* Hand @partition to its preferred leader now. The nodes would wait for half a minute. */
+static void request_transfer(struct cli_session *reach,
+                             struct plan_row *row,
+                             const struct wire_partition *partition)
+{
+    uint64_t now_ns = io_now_mono_ns(reach->io);
+    struct pyr_error error;
+    if (now_ns < row->transfer_ns) {
+        return;
+    }
+    row->transfer_ns = now_ns + CLIENT_TRANSFER_RETRY_NS;
+    if (++row->transfers > BUSY_NS / CLIENT_TRANSFER_RETRY_NS) {
+        row->is_requested = false;
+        (void)err_set(&row->error, PYR_ERR_CONDITION,
+                      "node %" PRId32 " did not take over as leader; run pyralog why",
+                      row->nodes[0].value);
+    } else if (partition->leader.value > 0) {
+        (void)!client_transfer_leadership(reach->client, partition->log,
+                                          dir_shard_key(row->partition->name), partition->leader,
+                                          row->nodes[0], &error);
     }
 }
 
@@ -81,11 +111,22 @@ static bool row_step(struct cli_session *reach,
     bool is_busy = row->error.code == PYR_ERR_BUSY || row->error.code == PYR_ERR_TIMEOUT;
     ASSERT(!row->is_done);
     if (!partition) {
+        row->is_requested = false;
         (void)err_set(&row->error, PYR_ERR_NOT_FOUND, "its topic was deleted");
         return false;
     }
     if (row->is_requested) {
-        row->is_done = !partition->is_moving;
+        if (partition->is_moving || partition->moves < row->moves) {
+            return true;
+        }
+        if (partition->moves > row->moves) {
+            row->is_requested = false;
+            (void)err_set(&row->error, PYR_ERR_CONDITION, "the move was canceled or redirected");
+        } else if (row->can_lead && !node_id_equal(partition->leader, row->nodes[0])) {
+            request_transfer(reach, row, partition);
+        } else {
+            row->is_done = true;
+        }
         return !row->is_done;
     }
     if (may_begin && (row->error.code == PYR_OK || (is_busy && !is_late))) {
@@ -170,6 +211,7 @@ static enum pyr_err plan_run(struct cli_session *reach,
     const struct timespec pause = {.tv_nsec = POLL_NS};
     const uint64_t start_ns = io_now_mono_ns(reach->io);
     uint64_t progress_ns = start_ns;
+    uint64_t report_ns = 0;
     uint32_t over = 0;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && over < plan->count) {
@@ -186,6 +228,7 @@ static enum pyr_err plan_run(struct cli_session *reach,
         progress_ns = over > before || !is_stuck ? io_now_mono_ns(reach->io) : progress_ns;
         progress_show(plan, over);
         if (over < plan->count) {
+            view_report_wait(reach->client, "replicas and leaders to move", &report_ns);
             (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         }
     }
@@ -211,14 +254,29 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
         (void)printf(" -> ");
         nodes_put(&plan->rows[index], true);
         const struct plan_row *row = &plan->rows[index];
+        if (options->is_cancel) {
+            (void)printf(" (cancels the move)\n");
+            continue;
+        }
         (void)printf(" (%s%s)\n",
                      row->new_replicas > 0 ? format_bytes(row->bytes).text
                                            : "preferred leader only",
                      row->partition->row->is_moving ? ", already moving" : "");
     }
-    if (plan->count == 0) {
-        (void)printf("nothing to do: the cluster is balanced\n");
-    } else {
+    if (plan->short_node.value > 0) {
+        (void)printf("node %" PRId32 " has too little free disk space for its full share\n",
+                     plan->short_node.value);
+    }
+    if (plan->omitted > 0) {
+        (void)printf("skipping %s in progress: %s\n", plural(plan->omitted, "move").text,
+                     options->is_cancel
+                         ? "almost complete, or started by cluster remove or topic alter"
+                         : "a node is down or is being removed");
+    } else if (plan->count == 0 && plan->short_node.value == 0) {
+        (void)printf("nothing to do: %s\n",
+                     options->is_cancel ? "no partition is moving" : "the cluster is balanced");
+    }
+    if (plan->count > 0) {
         (void)printf("%s, of which %" PRIu32 " %s copied (%s), %" PRId64 " at a time%s\n",
                      plural(plan->count, "partition").text, plan->copies,
                      plan->copies == 1 ? "is" : "are", format_bytes(plan->bytes).text,
@@ -278,9 +336,16 @@ static enum pyr_err rebalance(struct cli_session *reach,
     if (err != PYR_OK) {
         return err;
     }
-    plan_make(view, &plan);
+    if (options->is_cancel) {
+        plan_cancel(view, &plan);
+    } else {
+        plan_make(view, &plan);
+    }
     if (!is_json) {
         plan_print(&plan, options);
+    }
+    if (plan.omitted > 0) {
+        view_print_reassignments(stderr, view, 0, view->partition_count);
     }
     if (options->is_dry) {
         *ret_is_done = true;
@@ -290,7 +355,7 @@ static enum pyr_err rebalance(struct cli_session *reach,
     } else {
         share_bandwidth(&plan, options);
         err = plan_run(reach, &plan, options, reterr);
-        *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json);
+        *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json) && plan.omitted == 0;
     }
     plan_free(&plan);
     view_close(reach->client, view);
@@ -323,6 +388,7 @@ static const struct args_option rebalance_table[] = {
      .kind = ARGS_FLAG,
      FIELD(is_dry),
      .help = "print the plan without executing it"},
+    {.name = "cancel", .kind = ARGS_FLAG, FIELD(is_cancel), .help = "revert the moves in progress"},
     {.name = "concurrency",
      .value = "N",
      .default_value = "4",
@@ -340,7 +406,8 @@ static const struct args_option rebalance_table[] = {
 };
 
 static const char *const rebalance_usage[] = {
-    "pyralog cluster rebalance [--dry-run] [--concurrency=N] [--bandwidth=SIZE]", NULL};
+    "pyralog cluster rebalance [--dry-run] [--concurrency=N] [--bandwidth=SIZE]",
+    "pyralog cluster rebalance --cancel", NULL};
 static const char *const rebalance_about[] = {
     "Spreads the bytes and the leaders of each topic evenly, for example after adding",
     "a node. Prints the plan and waits until it is complete. Partitions stay available:",

@@ -14,7 +14,9 @@ enum { ROUNDS_MAX = 16 };
 
 struct node_load {
     bool is_eligible; /* The node is up, and is not being decommissioned. */
+    bool is_full;
     struct bytes rack;
+    int64_t spare_bytes;  /* The disk space left after the planned copies. */
     int64_t topic;        /* The weight of its partitions of the current topic. */
     int64_t totals[2];    /* The weight of all its small partitions, and of all its large ones. */
     struct plan_row *via; /* For shift_leaders(): the leadership that this node could take over. */
@@ -25,6 +27,7 @@ struct planner {
     struct plan_row *rows;  /* One for each partition, sorted by topic and then by falling size. */
     struct plan_row *first; /* The rows of the current topic. */
     struct plan_row *end;
+    struct node_id short_node;
     bool is_leaders;                     /* Balance preferred leaders instead of bytes. */
     struct node_load loads[EPOCH_NODES]; /* By node id. */
 };
@@ -79,6 +82,14 @@ static int64_t weight_of(const struct planner *planner, const struct plan_row *r
     return (int64_t)(is_large(planner, row) ? row->bytes : SMALL_BYTES);
 }
 
+/* Return the bytes that @node has to copy for @row. A replica that moves away earns no credit,
+ * because it may be deleted only after the others have arrived. */
+static int64_t bytes_to_copy(const struct plan_row *row, struct node_id node)
+{
+    const struct view_replica *replica = view_replica(row->partition, node);
+    return (int64_t)(row->bytes - (replica ? replica->bytes : 0));
+}
+
 /* Add @row @to_topic times to the topic loads of its nodes, and @to_total times to their totals. */
 static void count_row(struct planner *planner,
                       const struct plan_row *row,
@@ -87,6 +98,7 @@ static void count_row(struct planner *planner,
 {
     for (uint32_t place = 0; place < (planner->is_leaders ? 1 : row->count); place++) {
         struct node_load *load = &planner->loads[slot_of(row->nodes[place])];
+        load->spare_bytes -= to_total * bytes_to_copy(row, row->nodes[place]);
         load->topic += to_topic * weight_of(planner, row);
         load->totals[is_large(planner, row)] += to_total * weight_of(planner, row);
     }
@@ -117,7 +129,7 @@ static bool is_better(const struct move *move, const struct move *best)
 
 /* Update @best with the moves of replica @place of @row that improve its topic or, if @for_totals,
  * the totals. The margins keep partitions of similar sizes from moving back and forth. */
-static void consider_moves(const struct planner *planner,
+static void consider_moves(struct planner *planner,
                            const struct plan_row *row,
                            uint32_t place,
                            bool for_totals,
@@ -142,7 +154,13 @@ static void consider_moves(const struct planner *planner,
                          in_rack(planner, row, node, place);
         }
         bool helps_totals = for_totals && move.total > weight / 2 && move.topic >= -weight / 4;
-        if ((move.racks > 0 || move.topic > weight / 2 || helps_totals) && is_better(&move, best)) {
+        if (!(move.racks > 0 || move.topic > weight / 2 || helps_totals) ||
+            !is_better(&move, best)) {
+            continue;
+        }
+        if (!has_replica && (to->is_full || bytes_to_copy(row, node) > to->spare_bytes)) {
+            planner->short_node = node;
+        } else {
             *best = move;
         }
     }
@@ -291,6 +309,9 @@ static void drop_unchanged_rows(struct planner *planner, struct plan *plan)
             row->new_replicas += index_of(row, now->replicas[place].node) == row->count;
             can_finish &= planner->loads[slot_of(row->nodes[place])].is_eligible;
         }
+        const struct node_load *leader = &planner->loads[slot_of(row->nodes[0])];
+        row->can_lead = leader->is_eligible && !leader->is_full;
+        plan->omitted += now->is_moving && !can_finish;
         if (now->is_moving && can_finish) {
             row->new_replicas = now->leaving_count;
         }
@@ -342,16 +363,46 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     qsort(rows, view->partition_count, sizeof *rows, compare_rows);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct wire_node *node = view->nodes[index].row;
+        uint64_t spare_bytes = view->nodes[index].spare_bytes;
         planner->loads[slot_of(node->node)] = (struct node_load){
             .is_eligible = view->nodes[index].is_up && !node->is_leaving && slot_of(node->node) > 0,
+            .is_full = view->nodes[index].full_ms > 0,
+            .spare_bytes = spare_bytes > 0 ? (int64_t)spare_bytes : INT64_MAX / 2,
             .rack = node->rack};
     }
     balance(planner, false);
     balance(planner, true);
-    *ret_plan = (struct plan){.rows = rows};
+    *ret_plan = (struct plan){.rows = rows, .short_node = planner->short_node};
     drop_unchanged_rows(planner, ret_plan);
     qsort(rows, ret_plan->count, sizeof *rows, compare_moving_first);
     free(planner);
+}
+
+void plan_cancel(const struct view *view, struct plan *ret_plan)
+{
+    struct plan plan = {.rows = calloc((size_t)view->partition_count + 1, sizeof *plan.rows)};
+    ASSERT(plan.rows);
+    for (uint32_t index = 0; index < view->partition_count; index++) {
+        const struct view_partition *partition = &view->partitions[index];
+        struct plan_row row = {.partition = partition, .count = partition->row->replica_count};
+        bool is_changed = false;
+        for (uint32_t place = 0; place < row.count; place++) {
+            const struct view_node *voter =
+                view_find_node(view, view_voter(partition, place)->node);
+            row.nodes[place] = partition->replicas[place].node;
+            /* The controller would restart the moves of a decommission at once. */
+            if (voter && !voter->row->is_leaving) {
+                is_changed |= !node_id_equal(row.nodes[place], voter->row->node);
+                row.nodes[place] = voter->row->node;
+            }
+        }
+        if (is_changed) {
+            plan.rows[plan.count++] = row;
+        } else {
+            plan.omitted += partition->row->is_moving;
+        }
+    }
+    *ret_plan = plan;
 }
 
 void plan_free(struct plan *plan)

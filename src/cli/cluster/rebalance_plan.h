@@ -21,9 +21,13 @@ struct plan_row {
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* Target replicas, preferred leader first. */
     uint32_t new_replicas;                        /* Nodes that have to copy the partition. */
     uint64_t bytes;                               /* The size of its largest replica. */
+    bool can_lead;                                /* The preferred leader is able to take over. */
 
     /* Execution state. */
     uint64_t bytes_per_s; /* The limit for each new replica, or 0. */
+    uint64_t transfer_ns; /* When to request the leadership transfer again. */
+    uint32_t transfers;
+    uint32_t moves; /* The partition's number of reassignments, including this one. */
     bool is_requested;
     bool is_done;
     struct pyr_error error; /* Why the reassignment failed. */
@@ -32,13 +36,18 @@ struct plan_row {
 struct plan {
     struct plan_row *rows;
     uint32_t count;
-    uint32_t copies; /* Number of rows with new replicas. */
-    uint64_t bytes;  /* The total to copy. */
+    uint32_t copies;           /* Number of rows with new replicas. */
+    uint64_t bytes;            /* The total to copy. */
+    uint32_t omitted;          /* Moves in progress that the plan can neither finish nor cancel. */
+    struct node_id short_node; /* A node that lacks the disk space for its share, or 0. */
 };
 
 /** Compute a rebalance plan from @view, a snapshot of the cluster's state. Nodes that are down or
  * being decommissioned receive nothing. The caller must call plan_free. */
 void plan_make(const struct view *view, struct plan *ret_plan);
+
+/** Like plan_make, but return each partition that is moving to its current voters. */
+void plan_cancel(const struct view *view, struct plan *ret_plan);
 
 /** Free the rows of @plan. */
 void plan_free(struct plan *plan);

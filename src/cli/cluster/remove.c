@@ -11,6 +11,7 @@
 #include "admin/format.h"
 #include "admin/snapshot.h"
 #include "base/assert.h"
+#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/connect.h"
 #include "cli/common/terminal.h"
@@ -89,11 +90,13 @@ static enum pyr_err await_decommission(struct cli_session *reach,
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
     uint32_t most = 0;
+    uint64_t report_ns = 0;
     bool is_live = terminal_can_redraw(stderr);
     enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
     while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
         uint32_t left = ret_remaining->held - ret_remaining->deleted;
         most = left > most ? left : most;
+        view_report_wait(reach->client, "the node's replicas to move", &report_ns);
         if (is_live) {
             (void)fprintf(stderr, "\r%s %" PRIu32 " of %s left ",
                           format_bar(most - left, most, 20).text, left,
@@ -115,8 +118,10 @@ static enum pyr_err await_loss_of_vote(struct client *client,
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
     enum pyr_err err = PYR_OK;
+    uint64_t report_ns = 0;
     for (bool may_vote = true; may_vote;) {
         struct view *view = NULL;
+        view_report_wait(client, "the node to leave the metadata quorum", &report_ns);
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         err = view_open(client, NULL, &view, reterr);
         may_vote = err == PYR_OK && view_may_vote(view, node);

@@ -102,7 +102,7 @@ static void status_text(const struct diagnosis *diagnosis, const struct findings
     topics_print(diagnosis);
     verdict_print(findings);
     if (view->partition_count > 0) {
-        view_print_reassignments(view, 0, view->partition_count);
+        view_print_reassignments(stdout, view, 0, view->partition_count);
     }
     view_print_quarantine(view, 0, view->partition_count + 1);
 }

@@ -12,7 +12,11 @@
 enum { STATUS_PROBLEMS = 4 };
 
 /** Print the reassignments in progress among the @count partitions starting at @first. */
-void view_print_reassignments(const struct view *view, uint32_t first, uint32_t count);
+void view_print_reassignments(FILE *out, const struct view *view, uint32_t first, uint32_t count);
+
+/** Call this in a polling loop. From time to time, it prints to stderr that the command is waiting
+ * for @what, and the reassignments in progress. *@due_ns must start as 0. */
+void view_report_wait(struct client *client, const char *what, uint64_t *due_ns);
 
 /** Print how many damaged or unexpected files have been set aside (quarantined), for each node and
  * for each of the @count partitions starting at @first. */

@@ -82,7 +82,7 @@ static void why_text(const struct diagnosis *diagnosis,
         print_healthy(diagnosis, name);
     }
     print_append_stats(&stats);
-    view_print_reassignments(diagnosis->now, diagnosis->first, diagnosis->count);
+    view_print_reassignments(stdout, diagnosis->now, diagnosis->first, diagnosis->count);
     view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
 }
 

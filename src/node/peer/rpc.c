@@ -69,6 +69,16 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
     return err;
 }
 
+/* Return whether the caller must drop @message for lack of disk space. The sender retries. */
+static bool drop_if_disk_full(struct hosted_partition *hosted, const struct wire_message *message)
+{
+    bool is_rejected = disk_space_rejects(hosted, message);
+    if (is_rejected && message->kind == WIRE_APPEND) {
+        replica_follow_start(hosted->replica, message->as.append.log_start);
+    }
+    return is_rejected;
+}
+
 /* -- Deferred messages -- */
 
 /* Hold the replication message in @frame until the write cache has space. Takes ownership of
@@ -116,7 +126,7 @@ void rpc_retry_deferred(struct hosted_partition *hosted)
         bool is_read = broker_decode(hosted->broker, &hosted->deferred_first->frame, &message) &&
                        peer_msg_from_wire(&message, &msg);
         ASSERT(is_read); /* Cannot fail: the frame was decoded successfully when it arrived. */
-        if (msg_deliver(hosted, &msg) == PYR_ERR_BUSY) {
+        if (!drop_if_disk_full(hosted, &message) && msg_deliver(hosted, &msg) == PYR_ERR_BUSY) {
             return;
         }
         release_first_deferred(hosted);
@@ -146,11 +156,8 @@ void rpc_receive(struct broker_shard *broker,
         tracing_on_ack(hosted, message->sender.node, ack->held > 0 ? ack->held : ack->durable,
                        (struct partition_sync){ack->wal_write_ns, ack->fsync_ns, broker->now_ns});
     }
-    if (hosted && disk_space_rejects(hosted, message)) {
-        if (message->kind == WIRE_APPEND) {
-            replica_follow_start(hosted->replica, message->as.append.log_start);
-        }
-        hosted = NULL; /* Drop the message. The sender retries. */
+    if (hosted && drop_if_disk_full(hosted, message)) {
+        hosted = NULL;
     }
     bool waits = hosted && (hosted->deferred_first || msg_deliver(hosted, &msg) == PYR_ERR_BUSY);
     if (waits) {

@@ -73,6 +73,8 @@ static void put_wal(const struct broker_shard *broker, struct strbuf *text)
         strbuf_format(text, "\"free_bytes\":%" PRId64 ",\"time_left_ms\":%" PRIu64 ",",
                       disk_space_free_bytes(disk), disk->time_left_ns / NS_PER_MS);
     }
+    int64_t spare = disk_space_free_bytes(disk) - 2 * disk->reserve_bytes;
+    strbuf_format(text, "\"spare_bytes\":%" PRId64 ",", spare > 0 ? spare : 1);
     put_histogram("append_ns", &numbers->wal.append_ns, text);
     strbuf_put(text, ",");
     put_histogram("flush_ns", &numbers->wal.flush_ns, text);
@@ -106,10 +108,17 @@ static void put_peers(const struct broker_shard *broker, struct strbuf *text)
         uint64_t silent_ns = was_heard ? broker->now_ns - peer->heard_ns : 0;
         strbuf_format(text,
                       "%s{\"node\":%" PRId32 ",\"is_live\":%s,\"silent_ms\":%" PRIu64
-                      ",\"round_trip_ns\":%" PRIu64 "}",
+                      ",\"round_trip_ns\":%" PRIu64,
                       index > 0 ? "," : "", peer->member.node.value,
                       peer_is_alive(peer) ? "true" : "false", silent_ns / NS_PER_MS,
                       peer->round_trip_ns);
+        if (broker->manager && !peer_is_alive(peer) && !broker->node->prefers_seeds) {
+            const struct cluster_peer *entry =
+                &broker->manager->node_list.nodes[peer->member.node.value];
+            strbuf_put(text, ",\"address\":");
+            strbuf_put_json_string(text, string_bytes(entry->version > 0 ? entry->address : ""));
+        }
+        strbuf_put(text, "}");
     }
     strbuf_put(text, "]");
 }
@@ -128,7 +137,7 @@ static bool is_joining(const struct hosted_partition *hosted)
     return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
 }
 
-/* The cluster metadata does not say which nodes vote in the metadata log, so its replicas do. */
+/* The cluster metadata does not say which nodes vote in the metadata log or during a move. */
 static void put_voters(const struct consensus *consensus, struct strbuf *text)
 {
     const struct quorum_half *half = &consensus->set.halves[0];
@@ -166,7 +175,7 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     if (partition->offset_end > 0) { /* The log has had a record or a control batch. */
         strbuf_put(text, ",\"written\":1");
     }
-    if (hosted_is_metadata(hosted)) {
+    if (hosted_is_metadata(hosted) || hosted->move > 0) {
         put_voters(consensus, text);
     }
     if (is_joining(hosted)) {
@@ -266,6 +275,10 @@ void node_status_start(struct broker_shard *broker, struct op *op)
     if (broker->node->http_address) {
         strbuf_put(&text, ",\"http_address\":");
         strbuf_put_json_string(&text, string_bytes(broker->node->http_address));
+    }
+    if (broker->node->peer_address) {
+        strbuf_put(&text, ",\"peer_address\":");
+        strbuf_put_json_string(&text, string_bytes(broker->node->peer_address));
     }
     const struct dir *dir = broker->node->dir;
     if (broker->index == 0 && dir->quarantined_before + dir->quarantined > 0) {

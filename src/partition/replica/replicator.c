@@ -88,12 +88,15 @@ static void charge_throttle(struct replica *replica,
         return;
     }
     uint64_t now_ns = now_ns_of(replica);
+    bool is_learner = stream - replica->streams >= replica->consensus.set.member_count;
+    uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, bytes) : 0;
+    if (next_ns > 0 && stream->debt.paid == 0) {
+        stream->debt.paid = INT64_MAX; /* An initial debt would exempt the first messages. */
+    }
     throttle_debt_pay(&stream->debt, sent->offset_end - sent->before.end, partition->offset_end);
     if (!throttle_debt_is_due(&stream->debt, partition->offset_end) &&
         !is_stalled(replica, now_ns)) {
         stream->throttled_until_ns = throttle_schedule(&partition->shard->throttle, bytes, now_ns);
-        bool is_learner = stream - replica->streams >= replica->consensus.set.member_count;
-        uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, bytes) : 0;
         if (next_ns > stream->throttled_until_ns) {
             stream->throttled_until_ns = next_ns;
         }

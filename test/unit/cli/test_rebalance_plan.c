@@ -194,3 +194,17 @@ TEST(cluster_plan, restores_rack_diversity)
     rebalance();
     CHECK_INT(spread(&(struct plan){0}, 4, false), 2);
 }
+
+TEST(cluster_plan, respects_free_space)
+{
+    struct plan plan;
+    fixture_init(4, 8);
+    for (uint32_t index = 0; index < 8; index++) {
+        fixture.sizes[index].bytes = 20 * MIB;
+    }
+    fixture.nodes[3].spare_bytes = 50 * MIB;
+    plan_make(&fixture.view, &plan);
+    CHECK_INT(plan.copies, 2);
+    CHECK_INT(plan.short_node.value, 4);
+    plan_free(&plan);
+}
