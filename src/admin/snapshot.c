@@ -226,17 +226,15 @@ static void parse_voters(const cJSON *row, const struct view_replica *replica, s
 const struct view_replica *view_voter(const struct view_partition *partition, uint32_t index)
 {
     const struct view_replica *replicas = partition->replicas;
-    uint32_t earlier = 0; /* The nth incoming replica replaces the nth outgoing voter. */
+    int32_t earlier = 0; /* The nth incoming replica replaces the nth outgoing voter. */
     for (uint32_t at = 0; at < index; at++) {
         earlier += !replicas[at].is_voter;
     }
     for (uint32_t at = partition->row->replica_count; at < partition->all_replica_count; at++) {
-        if (!replicas[index].is_voter && replicas[at].is_voter) {
-            if (earlier == 0) {
-                return &replicas[at];
-            }
-            earlier--;
+        if (!replicas[index].is_voter && replicas[at].is_voter && earlier == 0) {
+            return &replicas[at];
         }
+        earlier -= replicas[at].is_voter;
     }
     return &replicas[index];
 }

@@ -220,11 +220,10 @@ void cluster_drain_nodes(const struct controller_ctx *ctx,
         while (must_drain && drain.result.builder.record_count < DRAINING_MAX &&
                metadata_image_next_hosted(ctx->meta, node.id, &hosted)) {
             /* A move to this node may never finish, so redirecting it must not wait for a slot. */
-            if (cluster_partition_is_reassigning(&hosted)) {
-                (void)add_move(&drain, &hosted, node.id);
-            } else if (moving < DRAINING_MAX) {
-                moving += add_move(&drain, &hosted, node.id);
-            }
+            bool is_redirect = cluster_partition_is_reassigning(&hosted);
+            bool is_added =
+                (is_redirect || moving < DRAINING_MAX) && add_move(&drain, &hosted, node.id);
+            moving += is_added && !is_redirect;
         }
     }
     controller_result_finish(&drain.result);

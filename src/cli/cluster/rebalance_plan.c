@@ -378,6 +378,23 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     free(planner);
 }
 
+/* Set the nodes of @row to its current voters. Return whether that changes its target. */
+static bool revert_row(const struct view *view, struct plan_row *row)
+{
+    const struct view_partition *partition = row->partition;
+    bool is_changed = false;
+    for (uint32_t place = 0; place < row->count; place++) {
+        const struct view_node *voter = view_find_node(view, view_voter(partition, place)->node);
+        row->nodes[place] = partition->replicas[place].node;
+        /* The controller would restart the moves of a decommission at once. */
+        if (voter && !voter->row->is_leaving) {
+            is_changed |= !node_id_equal(row->nodes[place], voter->row->node);
+            row->nodes[place] = voter->row->node;
+        }
+    }
+    return is_changed;
+}
+
 void plan_cancel(const struct view *view, struct plan *ret_plan)
 {
     struct plan plan = {.rows = calloc((size_t)view->partition_count + 1, sizeof *plan.rows)};
@@ -385,18 +402,7 @@ void plan_cancel(const struct view *view, struct plan *ret_plan)
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
         struct plan_row row = {.partition = partition, .count = partition->row->replica_count};
-        bool is_changed = false;
-        for (uint32_t place = 0; place < row.count; place++) {
-            const struct view_node *voter =
-                view_find_node(view, view_voter(partition, place)->node);
-            row.nodes[place] = partition->replicas[place].node;
-            /* The controller would restart the moves of a decommission at once. */
-            if (voter && !voter->row->is_leaving) {
-                is_changed |= !node_id_equal(row.nodes[place], voter->row->node);
-                row.nodes[place] = voter->row->node;
-            }
-        }
-        if (is_changed) {
+        if (revert_row(view, &row)) {
             plan.rows[plan.count++] = row;
         } else {
             plan.omitted += partition->row->is_moving;
