@@ -143,7 +143,7 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
 {
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
     /* A new leader's log can be shorter than that of the previous one. */
-    return replica->has_response &&
+    return replica->has_response && !replica->cannot_write &&
            (!leader || replica->end >= leader->end || view_lag(replica->partition, replica) == 0);
 }
 

@@ -105,7 +105,7 @@ uint32_t partition_election_quorum(const struct view_partition *partition);
 bool replica_serves(const struct view *view, const struct view_replica *replica);
 
 /** Return whether @replica has reached the log end offset that its leader had in the first of the
- * two cluster snapshots that @diagnosis compares. */
+ * two cluster snapshots that @diagnosis compares, and its disk accepts writes. */
 bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_replica *replica);
 
 /** Return whether any other node receives heartbeats from @node. */

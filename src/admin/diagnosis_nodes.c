@@ -12,7 +12,6 @@
 #include "base/assert.h"
 
 /* Thresholds for reporting a problem. */
-#define HANG_MS       UINT64_C(1000)     /* A WAL write this slow is reported as a hung disk. */
 #define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */
 #define ROUND_TRIP_NS UINT64_C(50000000) /* A heartbeat round trip this long is slow. */
 #define FLUSHES_MIN   20 /* Minimum number of fsyncs needed to judge their median latency. */
@@ -227,7 +226,8 @@ static void report_disk_space(const struct view_node *node, struct findings *fin
     }
     (void)snprintf(finding->next, sizeof finding->next,
                    "Free space with pyralog topic delete, topic trim or topic alter "
-                   "--retention-size, or enlarge the disk. No restart is needed.");
+                   "--retention-size (for a table, pyralog kv del), or enlarge the disk. No "
+                   "restart is needed.");
 }
 
 /* Report a full, hung or slow disk. */
@@ -246,7 +246,7 @@ static void report_disk(const struct diagnosis *diagnosis,
         (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 99, &p99_ns);
     }
     report_disk_space(node, findings);
-    if (node->flushing_ms >= HANG_MS) {
+    if (node->flushing_ms >= VIEW_HANG_MS) {
         finding = finding_add(findings, "disk_hangs");
         (void)snprintf(finding->what, sizeof finding->what,
                        "A WAL write on node %" PRId32 " has been pending for %s.", id,
@@ -542,6 +542,14 @@ static void report_problem(const struct view_node *node,
     strbuf_format(&what, " %s been failing for %s.", problem->is_request ? "have" : "has",
                   format_span(problem->duration_ms).text);
     (void)snprintf(finding->why, sizeof finding->why, "Last error: %s", problem->error);
+    if (strcmp(problem->activity, "repair") == 0) {
+        (void)snprintf(
+            finding->next, sizeof finding->next,
+            "Check the disk with dmesg, and start any replica that is down. If there is "
+            "no other replica, restore the topic from a backup, or give up the damaged "
+            "records with pyralog topic trim; see Corrupt data in the operations guide.");
+        return;
+    }
     (void)snprintf(finding->next, sizeof finding->next,
                    "Fix the cause of that error. If it is unclear, see the other findings and the "
                    "log of node %" PRId32 ".",
@@ -594,7 +602,7 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
             report_activity(diagnosis, node, &node->problems[number], findings);
         }
         /* Report replication lag only if no network or disk problem already explains it. */
-        if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < HANG_MS) {
+        if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < VIEW_HANG_MS) {
             report_lag(diagnosis, node, findings);
         }
     }

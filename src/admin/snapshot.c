@@ -250,6 +250,7 @@ static void parse_replicas(const cJSON *shard, struct view *view, const struct v
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
         if (replica) { /* Skip partitions that are not in @view. */
             parse_replica(row, replica);
+            replica->cannot_write = node->full_ms > 0 || node->flushing_ms >= VIEW_HANG_MS;
             parse_voters(row, replica, view);
         }
     }

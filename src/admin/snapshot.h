@@ -20,6 +20,9 @@
 /* How long to wait for a node before treating it as down. */
 #define VIEW_NODE_MS 2000
 
+/* A disk counts as hung while a WAL write has been pending for this long. */
+#define VIEW_HANG_MS 1000
+
 /* A node's report on its link to a peer. */
 struct view_peer {
     struct node_id node;
@@ -101,6 +104,7 @@ struct view_replica {
     bool is_voter;      /* Known to vote, even if it is down. Reported like is_learner. */
     bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
     bool is_written;    /* A leader has written at least one entry to this replica's log. */
+    bool cannot_write;  /* The disk of its node is hung or full. */
     bool is_changing;   /* In a joint configuration. */
     /* This replica is the only voter, and waits for the cluster metadata to confirm that it is
      * still assigned to its node. */

@@ -2,17 +2,22 @@
 #include "node/disk_space.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/time_units.h"
 #include "node/peer/heartbeat.h"
+#include "node/service/table_ops.h"
+#include "partition/cleanup/cleanup.h"
+#include "record/iterator.h"
 
 #define BALLAST_NAME "ballast"
-#define ADVICE       "delete or trim topics, lower their retention, or add disk space"
+#define ADVICE       "delete or trim topics, lower their retention, delete keys, or add disk space"
 
 #define RESERVE_BYTES_MAX  GIB
 #define BALLAST_BYTES_MIN  (512 * KIB)
 #define BALLAST_BYTES_KEPT (64 * KIB) /* Left for the next start of the node. */
 #define SAMPLE_NS          (30 * NS_PER_S)
+#define QUIET_NS           (10 * NS_PER_S)
 #define WARN_AHEAD_NS      (3600 * NS_PER_S)
 #define WARN_INTERVAL_NS   (300 * NS_PER_S)
 
@@ -122,8 +127,14 @@ static void forecast(struct disk_space *space, uint64_t now_ns)
 {
     int64_t bytes = disk_space_free_bytes(space);
     struct disk_sample *samples = space->samples;
+    const struct disk_sample now = {now_ns, bytes};
+    if (imaxabs(bytes - space->last_change.free_bytes) > space->reserve_bytes / 64) {
+        space->last_change = now;
+    } else if (now_ns >= space->last_change.time_ns + QUIET_NS &&
+               samples[0].time_ns < space->last_change.time_ns) {
+        samples[0] = space->last_change; /* A burst that has ended predicts nothing. */
+    }
     if (now_ns >= samples[1].time_ns + SAMPLE_NS || bytes > samples[0].free_bytes) {
-        const struct disk_sample now = {now_ns, bytes};
         samples[0] = bytes > samples[0].free_bytes ? now : samples[1];
         samples[1] = now;
     }
@@ -153,23 +164,26 @@ static void measure_done(struct io_job *job)
         return;
     }
     space->warn_ns = broker->now_ns + WARN_INTERVAL_NS;
+    char span[32] = "more than an hour";
+    if (space->time_left_ns < WARN_AHEAD_NS) {
+        (void)snprintf(span, sizeof span, "about %" PRIu64 " min",
+                       space->time_left_ns / (60 * NS_PER_S) + 1);
+    }
     broker_log(broker, "disk_low",
                "%" PRId64
                " MiB of disk space are left, and this node refuses produces below %" PRId64
-               " MiB, which at the current rate takes %s %" PRIu64 " s; " ADVICE,
-               space->measured_bytes / MIB, space->reserve_bytes / MIB,
-               space->time_left_ns < DISK_TIME_LEFT_NS_MAX ? "about" : "more than",
-               (space->time_left_ns + NS_PER_S - 1) / NS_PER_S);
+               " MiB, which at the current rate takes %s; " ADVICE,
+               space->measured_bytes / MIB, space->reserve_bytes / MIB, span);
 }
 
 static void update_state(struct broker_shard *broker)
 {
     struct disk_space *space = broker->node->disk;
     _Atomic uint8_t *own = &space->states[broker->node->self.node.value];
-    bool was_full = *own == DISK_FULL;
+    bool was_full = *own >= DISK_FULL;
     enum disk_state state = is_below(space, 2 * space->reserve_bytes) ? DISK_LOW : DISK_OK;
     if (is_below(space, was_full ? resume_bytes(space) : space->reserve_bytes)) {
-        state = DISK_FULL;
+        state = is_below(space, space->reserve_bytes / 2) ? DISK_EXHAUSTED : DISK_FULL;
         space->time_left_ns = 0;
     }
     if (state == *own) {
@@ -177,13 +191,13 @@ static void update_state(struct broker_shard *broker)
     }
     *own = (uint8_t)state;
     space->measure_ns = 0;
-    if (state == DISK_FULL) {
+    if (state >= DISK_FULL && !was_full) {
         space->full_since_ns = broker->now_ns;
         broker_log(broker, "disk_full",
                    "the disk is full: this node refuses produces until %" PRId64
                    " MiB are free (now %" PRId64 " MiB); " ADVICE,
                    (resume_bytes(space) + MIB - 1) / MIB, disk_space_free_bytes(space) / MIB);
-    } else if (was_full) {
+    } else if (state < DISK_FULL && was_full) {
         broker_log(broker, "disk_recovered",
                    "%" PRId64 " MiB of disk space are free; this node accepts produces again",
                    disk_space_free_bytes(space) / MIB);
@@ -231,6 +245,9 @@ void disk_space_step(struct broker_shard *broker)
     }
     shard_set_space(broker->shard, space->total_bytes, spare_bytes(space),
                     is_below(space, 2 * space->reserve_bytes));
+    if (disk_space_state(broker, broker->node->self.node) == DISK_FULL) {
+        shard_hurry_compaction(broker->shard);
+    }
     if (broker->index != 0) {
         return;
     }
@@ -247,7 +264,9 @@ void disk_space_step(struct broker_shard *broker)
 
 enum disk_state disk_space_state(const struct broker_shard *broker, struct node_id node)
 {
-    return epoch_node_is_valid(node) ? broker->node->disk->states[node.value] : DISK_OK;
+    enum disk_state state =
+        epoch_node_is_valid(node) ? broker->node->disk->states[node.value] : DISK_OK;
+    return state < DISK_FULL ? state : DISK_FULL;
 }
 
 uint64_t disk_space_full_ns(const struct broker_shard *broker)
@@ -269,22 +288,26 @@ struct node_id disk_space_find_low_node(const struct broker_shard *broker)
     return disk_space_state(broker, self) != DISK_OK ? self : (struct node_id){0};
 }
 
-uint32_t disk_space_voters(const struct hosted_partition *hosted)
+static uint32_t voters_below(const struct hosted_partition *hosted, enum disk_state state)
 {
     const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
     uint32_t voters = 0;
     for (int32_t number = 0; number < set->member_count; number++) {
         struct node_id node = set->members[number].node;
         const struct peer *peer = broker_find_peer(hosted->broker, node);
-        if (peer && peer_is_alive(peer) && disk_space_state(hosted->broker, node) != DISK_FULL) {
+        if (peer && peer_is_alive(peer) && hosted->broker->node->disk->states[node.value] < state) {
             voters |= 1U << number;
         }
     }
     return voters;
 }
 
-enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
-                                      struct pyr_error *reterr)
+uint32_t disk_space_voters(const struct hosted_partition *hosted)
+{
+    return voters_below(hosted, DISK_FULL);
+}
+
+static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     const struct broker_shard *broker = hosted->broker;
     const struct disk_space *space = broker->node->disk;
@@ -312,6 +335,53 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
         }
     }
     return PYR_OK;
+}
+
+/* Return whether @produce only deletes keys. Compressed batches are not inspected. */
+static bool only_deletes(const struct produce_op *produce)
+{
+    if (produce->op.kind == OP_TABLE_WRITE) {
+        const struct wire_table_write *args = &((const struct table_write_op *)produce)->args;
+        for (uint32_t index = 0; index < args->change_count; index++) {
+            if (args->changes[index].kind != WIRE_CHANGE_DELETE) {
+                return false;
+            }
+        }
+        return true;
+    }
+    const struct batch_header *header = &produce->validation.header;
+    if (produce->is_restored || batch_codec(header) != BATCH_CODEC_NONE) {
+        return false;
+    }
+    struct record_iter records;
+    struct record_view record;
+    record_iter_init(&records, header, batch_records(produce->batch, header));
+    while (record_iter_next(&records, &record)) {
+        if (!record_is_null(record.value)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
+                                      const struct produce_op *produce,
+                                      struct pyr_error *reterr)
+{
+    const struct disk_space *space = hosted->broker->node->disk;
+    enum pyr_err err = check_reserve(hosted, reterr);
+    if (!hosted->partition->options.is_compacted) {
+        return err;
+    }
+    uint32_t voters = voters_below(hosted, DISK_EXHAUSTED);
+    if (err == PYR_OK && (voters == disk_space_voters(hosted) || !only_deletes(produce))) {
+        return PYR_OK;
+    }
+    /* A full follower's idle log rolls only when its leader records the time. */
+    shard_hurry_compaction(hosted->broker->shard);
+    bool has_space = !is_below(space, space->reserve_bytes / 2) &&
+                     1 + __builtin_popcount(voters) >= hosted_write_quorum(hosted);
+    return has_space && only_deletes(produce) ? PYR_OK : err;
 }
 
 static bool has_records(struct bytes batches)

@@ -4,8 +4,8 @@
  * commits group offsets, holds elections and deletes data. As the free space falls below
  *
  *     2 x the reserve   the controller purges deleted topics, and retention waits for no follower
- *     the reserve       the node refuses produces, and moves leaderships to nodes with space
- *     1/2 of it         followers stop copying the records of user topics
+ *     the reserve       the node refuses produces, compacts early, and gives up its leaderships
+ *     1/2 of it         keys cannot be deleted, and followers stop copying user records
  *     1/4 of it         the node shrinks the file `ballast`, which it has allocated for this case
  *
  * Shard 0 measures the free space in a background job. Each shard subtracts what it has appended
@@ -23,10 +23,11 @@
 #include "node/broker_shard.h"
 
 struct hosted_partition;
+struct produce_op;
 struct wire_message;
 
-/* These values are part of the peer protocol. */
-enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2 };
+/* These values are part of the peer protocol. An exhausted disk has under half of its reserve. */
+enum disk_state { DISK_OK = 0, DISK_LOW = 1, DISK_FULL = 2, DISK_EXHAUSTED = 3 };
 
 /* Shared by the shards of a node. The host sets the first two fields, and zeroes the others. */
 struct disk_space {
@@ -52,6 +53,8 @@ struct disk_space {
         uint64_t time_ns;
         int64_t free_bytes;
     } samples[2];
+
+    struct disk_sample last_change; /* When the free space last changed noticeably. */
 
     uint64_t time_left_ns; /* Until produces are refused; at most DISK_TIME_LEFT_NS_MAX. */
     bool is_running_out;   /* The operator should be warned. */
@@ -82,7 +85,8 @@ void disk_space_shrink_ballast(const struct dir *dir);
 /** Return the free bytes, less those that the write caches have yet to write. */
 int64_t disk_space_free_bytes(const struct disk_space *space);
 
-/** Return the last known state of the disk of @node, which may be this node. */
+/** Return the last known state of the disk of @node, which may be this node. Reports an
+ * exhausted disk as DISK_FULL. */
 enum disk_state disk_space_state(const struct broker_shard *broker, struct node_id node);
 
 /** Return how long this node's disk has been full, or 0. Always 0 except on shard 0. */
@@ -94,8 +98,9 @@ struct node_id disk_space_find_low_node(const struct broker_shard *broker);
 /** Return a bit mask of the other voters of @hosted that are alive and whose disk is not full. */
 uint32_t disk_space_voters(const struct hosted_partition *hosted);
 
-/** Fail with PYR_ERR_DISK_FULL if @hosted leads, but must not accept records from clients. */
+/** Fail with PYR_ERR_DISK_FULL if @hosted leads, but must not accept the records of @produce. */
 MUST_CHECK enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
+                                                 const struct produce_op *produce,
                                                  struct pyr_error *reterr);
 
 /** Return whether @hosted must drop the untrusted replication @message to protect the reserve. */

@@ -185,7 +185,8 @@ static void report_repairs(struct hosted_partition *hosted)
                       "has an intact copy, or the disk did not store it");
         broker_log(hosted->broker, "log_damaged",
                    "log '%s': cannot repair corrupt data on this disk: no reachable replica has "
-                   "an intact copy, or the disk did not store the repaired data; retrying",
+                   "an intact copy, or the disk did not store the repaired data; retrying. "
+                   "If this is the only replica, restore a backup or use pyralog topic trim",
                    name);
     }
 }

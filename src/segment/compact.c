@@ -459,6 +459,12 @@ static enum pyr_err write_group(struct segment_compact *compact)
     if (err == PYR_OK && group->input == group->count) {
         err = finish_output(compact);
     }
+    if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
+        segment_writer_close(&group->writer);
+        group->is_writing = false;
+        (void)!segment_cleaned_remove(compact->io, compact->dir, group->shape.identity.offset_base,
+                                      NULL);
+    }
     return err;
 }
 

@@ -491,12 +491,33 @@ static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *note)
     return worker_post_shard_msg(&network->workers[index], note);
 }
 
+/* Return the level of a node's @event, which follows from the last word of its name. */
+static enum logger_level event_level(const char *event)
+{
+    static const struct {
+        const char *suffix;
+        enum logger_level level;
+    } levels[] = {
+        {"_damaged", LOGGER_ERROR},   {"_unreadable", LOGGER_ERROR}, {"_failed", LOGGER_WARNING},
+        {"_error", LOGGER_WARNING},   {"_full", LOGGER_WARNING},     {"_low", LOGGER_WARNING},
+        {"_lost", LOGGER_WARNING},    {"_refused", LOGGER_WARNING},  {"_rejected", LOGGER_WARNING},
+        {"_ignored", LOGGER_WARNING}, {"_delayed", LOGGER_WARNING},  {"_repaired", LOGGER_WARNING},
+        {"_purged", LOGGER_WARNING},
+    };
+
+    const char *suffix = strrchr(event, '_');
+    for (size_t index = 0; suffix && index < sizeof levels / sizeof *levels; index++) {
+        if (strcmp(suffix, levels[index].suffix) == 0) {
+            return levels[index].level;
+        }
+    }
+    return LOGGER_INFO;
+}
+
 static void log_event(void *ctx, const char *event, const char *words)
 {
     const struct network_shard *shard = ctx;
-    bool is_warning = strcmp(event, "disk_low") == 0 || strcmp(event, "disk_full") == 0;
-    LOG(shard->network->logger, is_warning ? LOGGER_WARNING : LOGGER_INFO, event,
-        LOGGER_STRING("text", words));
+    LOG(shard->network->logger, event_level(event), event, LOGGER_STRING("text", words));
 }
 
 struct broker_env network_broker_env(struct network *network, uint32_t index)

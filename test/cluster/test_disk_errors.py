@@ -75,6 +75,49 @@ class DiskErrors(unittest.TestCase):
         usage = shutil.disk_usage(cluster.nodes[2].data)
         self.assertGreater(usage.free, 128 << 10)
 
+    def test_full_of_keys(self):
+        """disk errors: deleting keys frees a disk that a table has filled"""
+        try:
+            cluster = harness.Cluster(1, {}, {1: 64 << 20})
+        except (OSError, subprocess.CalledProcessError):
+            self.skipTest("a disk of its own needs root and a loop device")
+        self.start(cluster)
+        self.assertEqual(cluster.type("kv", "create", "users").stderr, "")
+        keys = []
+
+        def fill():
+            keys.extend(range(len(keys), len(keys) + 100))
+            lines = "".join(f"{key}:{'x' * 20000}\n" for key in keys[-100:])
+            return "is full" in cluster.type("produce", "--timeout=1s", "-K:", "users", lines=lines).stderr
+
+        harness.wait_for("a refusal", fill)
+        self.assertEqual(cluster.type("kv", "del", "--timeout=10s", "users", "1").stderr, "")
+        self.assertEqual(cluster.type("produce", "-K:", "-Z", "users", lines="".join(f"{key}:\n" for key in keys[1:])).stderr, "")
+        for _ in range(5):  # More than the reserve.
+            self.assertEqual(cluster.type("produce", "orders", lines=("x" * 20000 + "\n") * 100).stderr, "", cluster.log_tail())
+        self.assertIn("x" * 20000, cluster.type("kv", "get", "users", "0").stdout)
+
+    def test_corrupt_sole_replica(self):
+        """disk errors: corruption of the only replica is logged as an error, and a trim gets past it"""
+        cluster = harness.Cluster(1, SMALL)
+        node = cluster.nodes[1]
+        self.start(cluster)
+        self.assertEqual(cluster.type("topic", "create", "--segment-size=32KiB", "sole").stderr, "")
+        for character in "xyz":
+            self.assertEqual(cluster.type("produce", "sole", lines=character * 40000 + "\n").stderr, "")
+            cluster.stop(1)
+            cluster.start()
+        for path in node.data.glob("sole-0/*.log"):
+            with path.open("r+b") as file:
+                if (position := file.read().find(b"x" * 100)) >= 0:
+                    file.seek(position + 50)
+                    file.write(b"?")
+        cluster.type("consume", "--timeout=1s", "sole")
+        harness.wait_for("the log line", lambda: "log_damaged" in node.log.read_text())
+        self.assertRegex(node.log.read_text(), r"error.*log_damaged.*topic trim")
+        self.assertEqual(cluster.type("topic", "trim", "--before=2", "sole").stderr, "")
+        self.assertEqual(cluster.type("consume", "sole").stdout, "z" * 40000 + "\n")
+
     def test_failed_sync(self):
         """disk errors: after a failed fsync a node stops acknowledging, logs the error and exits"""
         cluster = harness.Cluster(1, {**SMALL, "storage.backend": "posix"})

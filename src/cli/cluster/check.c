@@ -88,7 +88,7 @@ static void print_result(const struct view_node *node, const struct stop_check *
     reason_print(stop_check, IMPACT_NO_APPENDS,
                  "would reject appends: too few other replicas are up");
     reason_print(stop_check, IMPACT_CATCH_UP,
-                 "would reject appends until another replica has caught up");
+                 "would reject appends: another replica lags, or its disk is hung or full");
     reason_print(stop_check, IMPACT_RECONFIGURING,
                  "could lose its leader: a membership change is in progress");
 }

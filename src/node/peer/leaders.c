@@ -218,7 +218,7 @@ static void rows_send(struct broker_shard *broker, uint32_t index, struct wire_l
     struct link *link = &table->links[index];
 
     body.sequence = ++link->sent;
-    link->disk_state = disk_space_state(broker, broker->node->self.node);
+    link->disk_state = broker->node->disk->states[broker->node->self.node.value];
     body.disk_state = (uint8_t)link->disk_state;
     body.wall_ms = io_now_wall_ms(broker->io);
     body.leaders = table->rows;
@@ -355,7 +355,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     link->received = body->sequence;
     cluster_clock_on_peer(broker, &broker->peers[number], body->wall_ms);
     broker->node->disk->states[from.value] =
-        body->disk_state < DISK_FULL ? body->disk_state : DISK_FULL;
+        body->disk_state < DISK_EXHAUSTED ? body->disk_state : DISK_EXHAUSTED;
     for (uint32_t index = 0; index < body->leader_count; index++) {
         on_row(broker, link, from, &body->leaders[index]);
     }
@@ -405,7 +405,7 @@ bool leaders_step(struct broker_shard *broker)
         if (link->is_listing) {
             send_page(broker, index);
         } else if ((link->is_alive && wants_list) || link->idle_ns <= broker->now_ns ||
-                   link->disk_state != disk_space_state(broker, broker->node->self.node)) {
+                   link->disk_state != broker->node->disk->states[broker->node->self.node.value]) {
             rows_send(broker, index, (struct wire_leaders){0});
         }
         has_more |= link->is_listing;

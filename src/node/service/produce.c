@@ -359,7 +359,7 @@ static enum status append_op(struct hosted_partition *hosted,
     if (produce->op.kind == OP_DELETE_RECORDS) {
         return status_of(delete_records(hosted, produce, reterr));
     }
-    if (disk_space_check_produce(hosted, reterr) != PYR_OK) {
+    if (disk_space_check_produce(hosted, produce, reterr) != PYR_OK) {
         return STATUS_DISK_FULL;
     }
     /* A table's leader numbers the records of a batch consecutively when it applies them. */

@@ -37,4 +37,7 @@ void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms);
 /** Return how many logs that @shard leads ignore a clock jump that would expire their records. */
 uint32_t shard_retention_delayed_count(const struct shard *shard);
 
+/** For the next few seconds, compact every log that has new records, to free disk space. */
+void shard_hurry_compaction(struct shard *shard);
+
 #endif /* CLEANUP_CLEANUP_H */

@@ -36,6 +36,23 @@
 #include "partition/replica/replica.h"
 #include "segment/compact.h"
 
+enum {
+    HURRY_MS = 10000,
+    HURRY_REST_FACTOR = 4, /* A log rests this many times as long as its last compaction took. */
+};
+
+static bool is_hurried(const struct shard *shard)
+{
+    return shard->cleaner.hurry_end_ns > 0 &&
+           io_now_mono_ns(shard->io) < shard->cleaner.hurry_end_ns;
+}
+
+void shard_hurry_compaction(struct shard *shard)
+{
+    shard->cleaner.hurry_end_ns = io_now_mono_ns(shard->io) + HURRY_MS * NS_PER_MS;
+    shard->needs_check = true;
+}
+
 /* Return the offset up to which the log is committed and at least as old as the minimum lag. */
 static int64_t cleanable_end(struct partition *partition)
 {
@@ -84,6 +101,10 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
         settings->dirty_percent > 0 ? settings->dirty_percent : DIRTY_PERCENT_DEFAULT;
     if (dirty.bytes == 0) {
         return false;
+    }
+    if (is_hurried(partition->shard) &&
+        io_now_mono_ns(partition->shard->io) >= partition->compaction_rest_ns) {
+        return true;
     }
     return 100 * dirty.bytes >= percent * (dirty.clean_bytes + dirty.bytes) ||
            (settings->max_lag_ms > 0 &&
@@ -221,6 +242,7 @@ static void compaction_start(struct partition *partition)
     }
     partition->compact = compact;
     partition->compaction_charged = 0;
+    partition->compaction_start_ns = io_now_mono_ns(partition->shard->io);
     if (compact) {
         partition->shard->cleaner.logs[partition->shard->cleaner.running++] = partition;
     }
@@ -281,6 +303,9 @@ static void compaction_end(struct partition *partition, bool is_done)
     cleaner->logs[index] = cleaner->logs[--cleaner->running];
     cleaner->report.removed_bytes +=
         report.bytes_before > report.bytes_after ? report.bytes_before - report.bytes_after : 0;
+    uint64_t now_ns = io_now_mono_ns(partition->shard->io);
+    partition->compaction_rest_ns =
+        now_ns + HURRY_REST_FACTOR * (now_ns - partition->compaction_start_ns);
     partition->records_compacted += report.records_dropped;
     segment_compact_destroy(partition->compact);
     partition->compact = NULL;
@@ -359,6 +384,18 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
     uint64_t age_ms = options->compaction.max_lag_ms;
     if (age_ms == 0 || (options->segment_age_ms > 0 && options->segment_age_ms < age_ms)) {
         age_ms = options->segment_age_ms;
+    }
+    /* A full node must be able to rewrite a segment in a quarter of its default reserve. */
+    uint64_t bytes_max = partition->shard->disk_total_bytes / 32;
+    bytes_max = bytes_max < 256 * MIB ? bytes_max : 256 * MIB;
+    if (bytes_max > 0 && bytes > bytes_max) {
+        bytes = bytes_max;
+    }
+    if (is_hurried(partition->shard)) {
+        /* Roll at each clock record, as the other replicas do, unless the segments would pile up
+         * waiting for a minimum lag. */
+        uint64_t roll_ms = CLOCK_RECORD_INTERVAL_MS + options->compaction.min_lag_ms / 4;
+        age_ms = age_ms > 0 && age_ms < roll_ms ? age_ms : roll_ms;
     }
     segment_log_configure(partition->segments, retention_limit(bytes), retention_limit(age_ms),
                           options->use_mmap);

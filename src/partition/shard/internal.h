@@ -93,7 +93,8 @@ struct shard_cleaner {
     /* When compaction next needs a check, as when a log's max_lag_ms or tombstone retention
      * expires; IO_TIME_NEVER if never. */
     uint64_t wake_ns;
-    uint64_t resume_ns; /* The compaction rate limit allows no more work before this time. */
+    uint64_t resume_ns;    /* The compaction rate limit allows no more work before this time. */
+    uint64_t hurry_end_ns; /* When shard_hurry_compaction() expires, or 0. */
     struct shard_compaction_report report;
 };
 

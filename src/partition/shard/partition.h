@@ -212,6 +212,8 @@ struct partition {
     int64_t recovery_offset_written;
     int64_t recovery_offset_durable;
     uint64_t compaction_due_ns;   /* When the log began to wait for a compaction, or 0. */
+    uint64_t compaction_start_ns; /* When the last compaction started. */
+    uint64_t compaction_rest_ns;  /* A lack of space starts no compaction before this time. */
     int64_t compaction_failed_ms; /* When a compaction last failed, by clock_now_ms(), or 0. */
     bool is_index_damaged;        /* That compaction found a damaged .digest file. */
     /* Bytes of the running compaction already charged to the compaction rate limit. */

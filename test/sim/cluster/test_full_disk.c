@@ -157,6 +157,17 @@ TEST(full_disk, deleting_a_topic_resumes_produces)
     check_converged(&fixture);
 }
 
+TEST(full_disk, forecast_ends_with_the_writes)
+{
+    struct fixture fixture;
+    start(&fixture);
+    limit_disks(&fixture, 7, 10 * MIB);
+    CHECK_INT(produce(&fixture, 60), PYR_OK);
+    run(&fixture, 20);
+    CHECK(cluster_sim_broker(fixture.cluster, 0, 0)->node->disk->time_left_ns > 600 * NS_PER_S);
+    cluster_sim_destroy(fixture.cluster);
+}
+
 TEST(full_disk, trim_frees_the_active_segment)
 {
     struct fixture fixture;

@@ -61,6 +61,18 @@ TEST(parting, is_unsafe_during_reconfiguration)
     CHECK_INT(impact_with(3, ",\"changes\":1", "1"), IMPACT_RECONFIGURING);
 }
 
+TEST(parting, does_not_count_a_hung_or_full_disk)
+{
+    /* These fields belong to the node, so they close the list of partitions first. */
+    const char *busy = "}],\"wal\":{\"waiting_ms\":20},\"rest\":[{";
+    const char *hung = "}],\"wal\":{\"waiting_ms\":20000},\"rest\":[{";
+    const char *full = "}],\"wal\":{\"full_ms\":1},\"rest\":[{";
+    CHECK_INT(impact_with(2, busy, "1"), IMPACT_NONE);
+    CHECK_INT(impact_with(2, hung, "1"), IMPACT_CATCH_UP);
+    CHECK_INT(impact_with(2, full, "1"), IMPACT_CATCH_UP);
+    CHECK_INT(impact_with(1, hung, "1"), IMPACT_NONE);
+}
+
 TEST(parting, respects_min_insync_replicas)
 {
     CHECK_INT(impact_with(2, "", "2"), IMPACT_NONE);
