@@ -342,12 +342,11 @@ static bool only_deletes(const struct produce_op *produce)
 {
     if (produce->op.kind == OP_TABLE_WRITE) {
         const struct wire_table_write *args = &((const struct table_write_op *)produce)->args;
-        for (uint32_t index = 0; index < args->change_count; index++) {
-            if (args->changes[index].kind != WIRE_CHANGE_DELETE) {
-                return false;
-            }
+        uint32_t index = 0;
+        while (index < args->change_count && args->changes[index].kind == WIRE_CHANGE_DELETE) {
+            index++;
         }
-        return true;
+        return index == args->change_count;
     }
     const struct batch_header *header = &produce->validation.header;
     if (produce->is_restored || batch_codec(header) != BATCH_CODEC_NONE) {
