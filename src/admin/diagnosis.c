@@ -154,8 +154,11 @@ uint32_t partition_election_quorum(const struct view_partition *partition)
                                        .write_quorum = (int32_t)settings->write_quorum,
                                        .read_quorum = (int32_t)settings->read_quorum,
                                        .unclean_election = settings->unclean_election};
-    return quorum_rules_check(&rules, NULL) == PYR_OK ? (uint32_t)quorum_election(&rules)
-                                                      : settings->replication_factor / 2 + 1;
+    if (quorum_rules_check(&rules, NULL) != PYR_OK) {
+        return settings->replication_factor / 2 + 1;
+    }
+    uint32_t votes = (uint32_t)quorum_election(&rules);
+    return votes > settings->write_quorum ? votes : settings->write_quorum;
 }
 
 enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,

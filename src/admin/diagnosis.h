@@ -98,7 +98,8 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
                                 const struct view_partition *partition,
                                 struct node_id gone);
 
-/** Return the number of votes needed to elect a leader of @partition. */
+/** Return how many voters of @partition must be up to elect a leader: enough to win, and enough to
+ * commit. */
 uint32_t partition_election_quorum(const struct view_partition *partition);
 
 /** Return whether @replica appears able to vote and accept records. */

@@ -44,7 +44,7 @@ static int context_open(const struct args_command *command,
     if (status >= 0) {
         return status;
     }
-    context->name = found.operand_count > 0 ? found.operands[0] : NULL;
+    context->name = found.operand_count > 0 ? found.operands[0] : "";
     context->topic = found.operand_count > 1 ? found.operands[1] : NULL;
     return -1;
 }
@@ -62,7 +62,7 @@ static int context_close(struct context *context, enum pyr_err err, struct pyr_e
             error, err,
             "group '%s' has active members; stop them first (see pyralog group describe %s)",
             context->name, context->name);
-    } else if (err == PYR_ERR_NOT_FOUND && context->name && !context->topic) {
+    } else if (err == PYR_ERR_NOT_FOUND && context->name[0] && !context->topic) {
         (void)err_set(error, err, "group '%s' not found; see pyralog group list", context->name);
     }
     return args_fail(command, error);

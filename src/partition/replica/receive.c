@@ -99,6 +99,36 @@ static enum pyr_err msg_dispatch(struct replica *replica,
     return PYR_OK;
 }
 
+/* Pass the validated @msg to the code that handles its kind. */
+static enum pyr_err msg_route(struct replica *replica,
+                              const struct peer_msg *msg,
+                              struct pyr_error *reterr)
+{
+    bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
+    enum consensus_message_kind kind = is_our_log ? msg->message.kind : CONSENSUS_MESSAGE_NONE;
+    if ((kind == CONSENSUS_REPAIR || kind == CONSENSUS_REPAIR_RESPONSE) &&
+        msg->message.as.repair.offset == REPAIR_PROGRESS_OFFSET) {
+        compaction_on_progress(replica, msg);
+        return PYR_OK;
+    }
+    if (kind == CONSENSUS_REPAIR) {
+        repair_on_request(replica, msg);
+    } else if (kind == CONSENSUS_REPAIR_RESPONSE) {
+        repair_on_response(replica, msg);
+    }
+    if (replica->is_config_unknown) {
+        bool leads = kind == CONSENSUS_APPEND;
+        replica->presumed_leader = leads ? msg->envelope.from : replica->presumed_leader;
+        replica_schedule(replica);
+        return PYR_OK; /* The sender will retry. */
+    }
+    if (kind == CONSENSUS_INSTALL_SNAPSHOT) {
+        struct peer_msg offer = *msg;
+        return install_on_offer(replica, &offer) ? msg_dispatch(replica, &offer, reterr) : PYR_OK;
+    }
+    return msg_dispatch(replica, msg, reterr);
+}
+
 enum pyr_err replica_receive(struct replica *replica,
                              const struct peer_msg *msg,
                              struct pyr_error *reterr)
@@ -131,27 +161,5 @@ enum pyr_err replica_receive(struct replica *replica,
         replica->counts.msgs_bad++;
         return err;
     }
-    bool is_our_log = log_id_equal(&msg->envelope.log, &replica->partition->id);
-    enum consensus_message_kind kind = is_our_log ? msg->message.kind : CONSENSUS_MESSAGE_NONE;
-    if ((kind == CONSENSUS_REPAIR || kind == CONSENSUS_REPAIR_RESPONSE) &&
-        msg->message.as.repair.offset == REPAIR_PROGRESS_OFFSET) {
-        compaction_on_progress(replica, msg);
-        return PYR_OK;
-    }
-    if (kind == CONSENSUS_REPAIR) {
-        repair_on_request(replica, msg);
-    } else if (kind == CONSENSUS_REPAIR_RESPONSE) {
-        repair_on_response(replica, msg);
-    }
-    if (replica->is_config_unknown) {
-        bool leads = kind == CONSENSUS_APPEND;
-        replica->presumed_leader = leads ? msg->envelope.from : replica->presumed_leader;
-        replica_schedule(replica);
-        return PYR_OK; /* The sender will retry. */
-    }
-    if (kind == CONSENSUS_INSTALL_SNAPSHOT) {
-        struct peer_msg offer = *msg;
-        return install_on_offer(replica, &offer) ? msg_dispatch(replica, &offer, reterr) : PYR_OK;
-    }
-    return msg_dispatch(replica, msg, reterr);
+    return msg_route(replica, msg, reterr);
 }

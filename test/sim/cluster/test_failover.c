@@ -42,10 +42,11 @@ static void start(struct fixture *fixture, uint64_t seed)
     for (int32_t number = 0; number < NODES; number++) {
         cluster_sim_start(fixture->cluster, number);
     }
-    for (uint8_t index = 1; index <= TOPICS; index++) {
+    for (int32_t index = 1; index <= TOPICS; index++) {
         const char name[] = {(char)('a' + index), '\0'};
-        CHECK_INT(ask_create(fixture->cluster, NODES, index == 1 ? ASK_TOPIC : name, index),
-                  PYR_OK);
+        CHECK_INT(
+            ask_create(fixture->cluster, NODES, index == 1 ? ASK_TOPIC : name, (uint8_t)index),
+            PYR_OK);
     }
     cluster_sim_run(fixture->cluster, 2 * NS_PER_S);
     CHECK(ask_partition(fixture->cluster, 0, ASK_TOPIC, &fixture->log, &fixture->leader));
