@@ -13,6 +13,7 @@
 #define GROUP_SHARE_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #include "base/limits.h"
 

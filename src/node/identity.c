@@ -158,8 +158,8 @@ enum pyr_err identity_save_poll(struct file_write **slot,
 {
     uint8_t data[FILE_BYTES_MAX];
     const struct file_write_options options = {.loop = loop, .dir = dir->path, .name = FILE_NAME};
-    return file_write_poll(slot, &options, (struct bytes){data, identity_encode(identity, data)},
-                           reterr);
+    size_t bytes = identity_encode(identity, data);
+    return file_write_poll(slot, &options, (struct bytes){data, bytes}, reterr);
 }
 
 enum pyr_err identity_start(const struct dir *dir,
