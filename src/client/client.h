@@ -196,6 +196,7 @@ struct client_call {
     enum client_target target;
     struct client_partition *partition; /* For CLIENT_LEADER. */
     struct node_id node;                /* For CLIENT_NODE; with CLIENT_ANY, a node to prefer. */
+    bool needs_controller;              /* For METADATA: reject the answer of any other node. */
     /* Calls that share a stream are sent in order. NULL if order does not matter. */
     struct client_stream *stream;
     /* Chooses among the connections to a node: the index is this value modulo their count. */

@@ -184,8 +184,8 @@ bool metadata_is_inconclusive(struct client *client,
     }
     /* A background refresh is not retried when a topic is missing, because the response is still
      * useful for the other topics. */
-    return is_missing && call->target == CLIENT_CONTROLLER && call != &client->refresh &&
-           !nodes_apply(client, call, response);
+    return (is_missing || call->needs_controller) && call->target == CLIENT_CONTROLLER &&
+           call != &client->refresh && !nodes_apply(client, call, response);
 }
 
 /* Request metadata for @names, releasing the lock meanwhile. */

@@ -425,9 +425,13 @@ static enum pyr_err check_cluster(struct backup *backup,
                                   uint32_t *ret_node_count,
                                   struct pyr_error *reterr)
 {
-    struct client_call call;
+    /* Another node may still list a topic that was deleted a moment ago. */
+    struct client_call call = {.target = CLIENT_CONTROLLER,
+                               .needs_controller = true,
+                               .is_idempotent = true};
+    struct wire_message request = {.kind = WIRE_METADATA};
     const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
-    enum pyr_err err = connect_get_metadata(&backup->reach, NULL, &call, reterr);
+    enum pyr_err err = client_call_list(backup->reach.client, &call, &request, reterr);
 
     for (uint32_t index = 0; err == PYR_OK && index < cluster->node_count; index++) {
         *ret_node_count += !cluster->nodes[index].is_leaving;
