@@ -296,7 +296,7 @@ const char *group_state_name(enum pyr_group_state state)
                                         [PYR_GROUP_PREPARING_REBALANCE] = "joining",
                                         [PYR_GROUP_COMPLETING_REBALANCE] = "assigning",
                                         [PYR_GROUP_STABLE] = "stable"};
-    return (size_t)state < sizeof names / sizeof *names ? names[state] : "?";
+    return (size_t)state < COUNT_OF(names) ? names[state] : "?";
 }
 
 void group_put_entry(FILE *out, bool is_next, const struct pyr_group_entry *group, int64_t lag)

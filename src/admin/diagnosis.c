@@ -104,7 +104,7 @@ static uint32_t copies_needed(const struct view_partition *partition)
             (void)!parse_number(digits, (struct parse_range){1, INT32_MAX}, &least, NULL);
         }
     }
-    least = least < partition->row->replica_count ? least : partition->row->replica_count;
+    least = MIN(least, partition->row->replica_count);
     return least > topic->settings.write_quorum ? (uint32_t)least : topic->settings.write_quorum;
 }
 
@@ -158,7 +158,7 @@ uint32_t partition_election_quorum(const struct view_partition *partition)
         return settings->replication_factor / 2 + 1;
     }
     uint32_t votes = (uint32_t)quorum_election(&rules);
-    return votes > settings->write_quorum ? votes : settings->write_quorum;
+    return MAX(votes, settings->write_quorum);
 }
 
 enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
@@ -195,7 +195,7 @@ struct finding *finding_add(struct findings *findings, const char *kind)
     ASSERT(findings->count <= FINDINGS_MAX);
     bool is_mild = false;
     bool is_warning = false;
-    for (size_t index = 0; index < sizeof mild_kinds / sizeof *mild_kinds; index++) {
+    for (size_t index = 0; index < COUNT_OF(mild_kinds); index++) {
         if (strcmp(kind, mild_kinds[index].kind) == 0) {
             is_mild = true;
             is_warning = mild_kinds[index].is_warning;
@@ -321,9 +321,7 @@ static void group_add(struct group *group, const struct view_partition *partitio
         const struct view_replica *replica = view_voter(partition, index);
         bool is_longer = replica->has_response && replica->since_ms > group->since_ms;
         group->since_ms = is_longer ? replica->since_ms : group->since_ms;
-        group->failed_elections = replica->failed_elections > group->failed_elections
-                                      ? replica->failed_elections
-                                      : group->failed_elections;
+        group->failed_elections = MAX(replica->failed_elections, group->failed_elections);
     }
 }
 
@@ -593,20 +591,14 @@ enum pyr_err diagnose(struct client *client,
                       struct pyr_error *reterr)
 {
     for (;;) {
-        enum pyr_err err =
-            name ? view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr)
-                 : PYR_OK;
-        if (err != PYR_OK) {
-            return err;
+        if (name) {
+            TRY(view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr));
         }
         collect_findings(diagnosis, ret_findings);
         if (ret_findings->problem_count == 0 || ret_findings->is_certain ||
             diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS) {
             return PYR_OK;
         }
-        err = poll_again(client, CONFIRM_PAUSE_MS, diagnosis, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(poll_again(client, CONFIRM_PAUSE_MS, diagnosis, reterr));
     }
 }

@@ -79,10 +79,7 @@ enum pyr_err doctor_add_cluster(struct doctor *doctor,
                                 struct pyr_error *reterr)
 {
     struct view *view = NULL;
-    enum pyr_err err = view_open(client, NULL, &view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(view_open(client, NULL, &view, reterr));
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *seen = &view->nodes[index];
         if (doctor->count == DOCTOR_NODES_MAX) {
@@ -114,11 +111,11 @@ enum pyr_err doctor_fetch(const struct doctor_node *node,
                              .timeout_ms = PAGE_TIMEOUT_MS,
                              .out = out,
                              .out_bytes_max = PAGE_BYTES_MAX};
-    enum pyr_err err = http_auth_call(&call, reterr);
-    if (err == PYR_OK && call.status != 200) {
+    TRY(http_auth_call(&call, reterr));
+    if (call.status != 200) {
         return err_set(reterr, PYR_ERR_FAILED, "%s responded with status %u", url, call.status);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Append the numbers and flags of the JSON page @path to @reading. */
@@ -349,7 +346,7 @@ static bool apply_rule(const struct rule *rule, const struct doctor_node *node, 
                     cJSON_AddNumberToObject(finding, "node", node->id) &&
                     cJSON_AddStringToObject(finding, "address", node->address) &&
                     cJSON_AddStringToObject(finding, "source", rule->source);
-    for (size_t index = 0; index < sizeof text_names / sizeof *text_names && is_added; index++) {
+    for (size_t index = 0; index < COUNT_OF(text_names) && is_added; index++) {
         char buffer[TEXT_BYTES];
         struct strbuf text = strbuf_of(buffer, sizeof buffer);
         if (rule->texts[index]) {
@@ -368,7 +365,7 @@ cJSON *doctor_report(const struct doctor *doctor, int64_t seconds)
     bool is_whole = cJSON_AddNumberToObject(report, "seconds", (double)seconds) &&
                     cJSON_AddNumberToObject(report, "nodes", doctor->count);
     cJSON *findings = cJSON_AddArrayToObject(report, "findings");
-    for (size_t index = 0; index < sizeof rules / sizeof *rules && findings; index++) {
+    for (size_t index = 0; index < COUNT_OF(rules) && findings; index++) {
         for (uint32_t node = 0; node < doctor->count; node++) {
             is_whole = is_whole && apply_rule(&rules[index], &doctor->nodes[node], findings);
         }

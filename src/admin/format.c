@@ -33,7 +33,7 @@ struct formatted format_bytes(uint64_t bytes)
     struct formatted show;
     double value = (double)bytes;
     size_t unit = 0;
-    while (value >= KIB_DOUBLE && unit + 1 < sizeof units / sizeof *units) {
+    while (value >= KIB_DOUBLE && unit + 1 < COUNT_OF(units)) {
         value /= KIB_DOUBLE;
         unit++;
     }
@@ -48,7 +48,7 @@ struct formatted format_duration(uint64_t ns)
     struct formatted show;
     double value = (double)ns;
     size_t unit = 0;
-    while (value >= 1000 && unit + 1 < sizeof units / sizeof *units) {
+    while (value >= 1000 && unit + 1 < COUNT_OF(units)) {
         value /= 1000;
         unit++;
     }
@@ -100,7 +100,7 @@ struct formatted format_bar(double value, double whole, int columns)
     ASSERT((size_t)columns < sizeof show.text);
 
     double share = whole > 0 ? value / whole : 0;
-    share = share < 0 ? 0 : share > 1 ? 1 : share;
+    share = share < 0 ? 0 : MIN(1, share);
     memset(show.text, '#', (size_t)(share * columns + 0.5));
     return show;
 }

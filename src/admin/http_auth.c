@@ -23,9 +23,9 @@ void http_auth_format(struct client_login login, char ret_value[HTTP_AUTHORIZATI
 
 enum pyr_err http_auth_call(struct http_call *call, struct pyr_error *reterr)
 {
-    enum pyr_err err = http_call(call, reterr);
-    if (err != PYR_OK || (call->status != 401 && call->status != 403)) {
-        return err;
+    TRY(http_call(call, reterr));
+    if ((call->status != 401 && call->status != 403)) {
+        return PYR_OK;
     }
     bool has_login = call->authorization && call->authorization[0];
     const char *reason =

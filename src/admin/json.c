@@ -16,7 +16,7 @@ void json_string_to(FILE *out, struct bytes value)
     char buffer[ESCAPED_BYTES(PIECE_BYTES + CONTINUATIONS_MAX)];
     (void)fputc('"', out);
     while (value.count > 0 && !ferror(out)) {
-        size_t count = value.count < PIECE_BYTES ? value.count : PIECE_BYTES;
+        size_t count = MIN(value.count, PIECE_BYTES);
         while (count < value.count && count < PIECE_BYTES + CONTINUATIONS_MAX &&
                (value.data[count] & 0xC0) == 0x80) {
             count++; /* Do not split a UTF-8 character. */

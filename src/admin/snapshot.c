@@ -63,7 +63,7 @@ static void merge_histogram(const cJSON *object, const char *name, struct histog
 
 static uint64_t max_of(uint64_t one, uint64_t other)
 {
-    return one > other ? one : other;
+    return MAX(one, other);
 }
 
 static void parse_wal(const cJSON *shard, struct view_node *node)
@@ -165,7 +165,7 @@ static enum view_role role_of(const cJSON *row)
     char name[16];
     size_t role = 0;
     copy_string(row, "role", name, sizeof name);
-    while (role < sizeof names / sizeof *names && strcmp(name, names[role]) != 0) {
+    while (role < COUNT_OF(names) && strcmp(name, names[role]) != 0) {
         role++;
     }
     return (enum view_role)role;
@@ -312,9 +312,9 @@ enum pyr_err view_get_metadata(struct client *client,
     }
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &row, .topic_count = name ? 1 : 0}};
-    enum pyr_err err = client_call_list(client, ret_call, &message, reterr);
-    if (err != PYR_OK || !name) {
-        return err;
+    TRY(client_call_list(client, ret_call, &message, reterr));
+    if (!name) {
+        return PYR_OK;
     }
     const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
     if (response->topic_count > 1) {
@@ -339,8 +339,7 @@ static enum pyr_err request_metadata(struct client *client,
                                      struct pyr_error *reterr)
 {
     uint32_t timeout_ms = client_request_timeout_ms(client);
-    enum pyr_err err = view_get_metadata(client, CLIENT_CONTROLLER,
-                                         timeout_ms < CONTROLLER_MS ? timeout_ms : CONTROLLER_MS,
+    enum pyr_err err = view_get_metadata(client, CLIENT_CONTROLLER, MIN(timeout_ms, CONTROLLER_MS),
                                          name, &view->call, reterr);
     view->has_controller =
         err != PYR_ERR_BUSY && err != PYR_ERR_TIMEOUT && err != PYR_ERR_NOT_LEADER;
@@ -385,8 +384,7 @@ static struct view_partition *add_partition(struct view *view,
 static void add_metadata_log(struct view *view)
 {
     const struct wire_metadata_response *response = view->response;
-    uint32_t nodes =
-        response->node_count < CONFIG_NODES_MAX ? response->node_count : CONFIG_NODES_MAX;
+    uint32_t nodes = MIN(response->node_count, CONFIG_NODES_MAX);
     ASSERT(!view->meta);
     for (uint32_t index = 0; index < nodes; index++) {
         view->meta_nodes[index].node = response->nodes[index].node;

@@ -9,6 +9,8 @@
 #ifndef BASE_ASSERT_H
 #define BASE_ASSERT_H
 
+#include "base/macros.h"
+
 /** Print the failed @condition and its source location, then abort. */
 _Noreturn void assert_fail(const char *condition, const char *file, int line);
 

@@ -59,7 +59,7 @@ uint32_t checksum_crc32c_isal(uint32_t seed_crc, struct bytes data)
     size_t rest = data.count;
     uint32_t crc = ~seed_crc;
     while (rest > 0) {
-        size_t piece = rest < ISAL_BYTES_MAX ? rest : ISAL_BYTES_MAX;
+        size_t piece = MIN(rest, ISAL_BYTES_MAX);
         crc = crc32_iscsi(at, (int)piece, crc);
         at += piece;
         rest -= piece;

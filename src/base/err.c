@@ -24,7 +24,7 @@ static const struct err_row err_rows[] = {
 
 static const struct err_row *err_row_find(enum pyr_err err)
 {
-    for (size_t index = 0; index < sizeof err_rows / sizeof err_rows[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(err_rows); index++) {
         if (err_rows[index].err == err) {
             return &err_rows[index];
         }

@@ -9,11 +9,19 @@
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
+#include "base/macros.h"
 #include "pyralog/base.h"
 
 #define MUST_CHECK __attribute__((warn_unused_result))
 #define ERR_PRINTF(format_index, first_index) \
     __attribute__((format(printf, format_index, first_index)))
+
+/* Evaluate @call once, and return its error from the calling function if it fails. A function that
+ * has something to release jumps to its cleanup with `goto` instead. The loop gives the variable a
+ * scope without braces, which would count against the caller's limit on nesting. */
+#define TRY(call) /* NOLINTNEXTLINE(readability-braces-*,bugprone-infinite-loop): see above */ \
+    for (enum pyr_err try_err = (call); try_err != PYR_OK;)                                    \
+    return try_err
 
 /** Return the name of @err, such as "PYR_ERR_CORRUPT"; "PYR_ERR_UNKNOWN" for a number not in the
  * table. */

@@ -96,13 +96,13 @@ uint64_t histogram_percentile(const struct histogram *histogram, double percent)
     /* Nearest-rank method, 1-based. Ignore fractions caused only by rounding (99.9% of 1,000). */
     double rank_exact = percent / 100.0 * (double)histogram->count * (1.0 - ROUNDING);
     uint64_t rank = (uint64_t)rank_exact + 1;
-    rank = rank < histogram->count ? rank : histogram->count;
+    rank = MIN(rank, histogram->count);
     uint64_t seen = 0;
     for (size_t index = 0; index < HISTOGRAM_BUCKETS; index++) {
         seen += histogram->buckets[index];
         if (seen >= rank) {
             uint64_t value = bucket_lower_bound(index + 1) - 1;
-            return value < histogram->max ? value : histogram->max; /* HIS-1 */
+            return MIN(value, histogram->max); /* HIS-1 */
         }
     }
     return histogram->max;

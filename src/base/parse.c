@@ -90,10 +90,7 @@ enum pyr_err parse_number(const char *text,
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a whole number", text);
     }
     value = is_negative ? -value : value;
-    enum pyr_err err = check_range(text, value, range, "", reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_range(text, value, range, "", reterr));
     *ret_value = value;
     return PYR_OK;
 }
@@ -107,9 +104,7 @@ enum pyr_err parse_bytes(const char *text,
     const char *unit = read_digits(text, &value);
     int64_t factor = 0;
     if (unit) {
-        factor = *unit == '\0'
-                     ? 1
-                     : unit_factor(byte_units, sizeof byte_units / sizeof byte_units[0], unit);
+        factor = *unit == '\0' ? 1 : unit_factor(byte_units, COUNT_OF(byte_units), unit);
     }
     if (factor == 0 || __builtin_mul_overflow(value, factor, &value)) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -117,10 +112,7 @@ enum pyr_err parse_bytes(const char *text,
                        "TiB, KB, MB, GB or TB, such as 64MiB",
                        text);
     }
-    enum pyr_err err = check_range(text, value, range, " bytes", reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_range(text, value, range, " bytes", reterr));
     *ret_bytes = value;
     return PYR_OK;
 }
@@ -136,17 +128,14 @@ enum pyr_err parse_duration_ns(const char *text,
     if (unit && *unit == '\0' && value == 0) {
         factor = 1;
     } else if (unit) {
-        factor = unit_factor(time_units, sizeof time_units / sizeof time_units[0], unit);
+        factor = unit_factor(time_units, COUNT_OF(time_units), unit);
     }
     if (factor == 0 || __builtin_mul_overflow(value, factor, &value)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "'%s' %s: write a whole number and ns, us, ms, s, m, h or d, such as 10ms",
                        text, unit && *unit == '\0' ? "has no unit" : "is not a duration");
     }
-    enum pyr_err err = check_range(text, value, range, " ns", reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_range(text, value, range, " ns", reterr));
     *ret_ns = value;
     return PYR_OK;
 }

@@ -30,7 +30,7 @@ struct prng prng_of(uint64_t seed, uint64_t stream)
     /* Mix the stream first; otherwise (seed 1, stream 2) would equal (seed 2, stream 1). */
     uint64_t state = seed ^ mix(stream + SPLITMIX_STEP);
     struct prng prng;
-    for (size_t index = 0; index < sizeof prng.state / sizeof prng.state[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(prng.state); index++) {
         state += SPLITMIX_STEP;
         prng.state[index] = mix(state);
     }
@@ -110,6 +110,6 @@ void prng_fill(struct prng *prng, struct bytes_mut data)
         /* Fixed byte order, so that big-endian machines produce the same bytes (RND-1). */
         put_le64(word, prng_next(prng));
         size_t rest = data.count - done;
-        memcpy(data.data + done, word, rest < sizeof word ? rest : sizeof word);
+        memcpy(data.data + done, word, MIN(rest, sizeof word));
     }
 }

@@ -36,7 +36,7 @@ void strbuf_put_bytes(struct strbuf *text, struct bytes more)
         return;
     }
     size_t space = text->capacity - 1 - text->count;
-    size_t taken = more.count < space ? more.count : space;
+    size_t taken = MIN(more.count, space);
     memcpy(text->data + text->count, more.data, taken);
     text->count += taken;
     text->data[text->count] = '\0';

@@ -28,7 +28,7 @@ static size_t get_zigzag(struct bytes data,
     ASSERT(bytes_max <= VARINT64_BYTES_MAX);
 
     uint64_t zigzag = 0;
-    size_t count_max = data.count < bytes_max ? data.count : bytes_max; /* VAR-2 */
+    size_t count_max = MIN(data.count, bytes_max); /* VAR-2 */
     size_t index = 0;
     while (index < count_max && data.data[index] >= MORE_FOLLOWS) {
         zigzag |= (uint64_t)(data.data[index] & GROUP_MASK) << (GROUP_BITS * index);

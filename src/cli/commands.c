@@ -189,7 +189,7 @@ const char *commands_group_summary(const char *noun, size_t bytes)
     size_t index = 0;
     while (strlen(nouns[index].noun) != bytes || strncmp(nouns[index].noun, noun, bytes) != 0) {
         index++;
-        ASSERT(index < sizeof nouns / sizeof *nouns); /* Every command group has a summary. */
+        ASSERT(index < COUNT_OF(nouns)); /* Every command group has a summary. */
     }
     return nouns[index].summary;
 }

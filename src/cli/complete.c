@@ -67,7 +67,7 @@ const char *complete_operands(const struct args_command *command)
 
     while (strcmp(kinds[kind][0], command->operand) != 0) {
         kind++;
-        ASSERT(kind < sizeof kinds / sizeof *kinds);
+        ASSERT(kind < COUNT_OF(kinds));
     }
     if (command == &topic_create_command || command == &topic_restore_command ||
         command == &kv_create_command) {
@@ -162,7 +162,7 @@ static const struct args_option completion_table[] = {
      .kind = ARGS_CHOICE,
      .field = offsetof(struct completion_options, shell),
      .names = shells,
-     .name_count = sizeof shells / sizeof *shells,
+     .name_count = COUNT_OF(shells),
      .help = "target shell: bash or zsh"},
 };
 
@@ -178,7 +178,7 @@ const struct args_command completion_command = {
     .usage = completion_usage,
     .about = completion_about,
     .options = completion_table,
-    .option_count = sizeof completion_table / sizeof *completion_table,
+    .option_count = COUNT_OF(completion_table),
     .operand = "argument",
     .examples = completion_examples,
     .run = completion_run,

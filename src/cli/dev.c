@@ -70,7 +70,7 @@ static enum pyr_err write_secure(const struct dev_options *options,
         }
         return setup_write(&setup, SETUP_AUTHORITY | SETUP_CERTIFICATES, reterr);
     }
-    for (size_t index = 0; index < sizeof clients / sizeof *clients; index++) {
+    for (size_t index = 0; index < COUNT_OF(clients); index++) {
         char path[2 * PATH_BYTES_MAX];
         (void)snprintf(path, sizeof path, "%s/%s", setup.dir, clients[index]);
         (void)unlink(path);
@@ -149,8 +149,8 @@ static int choose_node_count(const struct args_command *command, struct dev_opti
         const struct config *config = &settings->loaded.config;
         int64_t listed = (int64_t)config->node.cluster_nodes.count;
         int64_t replicas = config->topic.replication_factor;
-        listed = listed < DEV_CLUSTER_NODES_MAX ? listed : DEV_CLUSTER_NODES_MAX;
-        options->nodes = listed > replicas ? listed : replicas;
+        listed = MIN(listed, DEV_CLUSTER_NODES_MAX);
+        options->nodes = MAX(listed, replicas);
         settings_free(settings);
     }
     return status;
@@ -247,7 +247,7 @@ const struct args_command dev_command = {
     .usage = dev_usage,
     .about = dev_about,
     .options = dev_table,
-    .option_count = sizeof dev_table / sizeof *dev_table,
+    .option_count = COUNT_OF(dev_table),
     .operand = "argument",
     .examples = dev_examples,
     .run = dev_run,

@@ -14,8 +14,7 @@ static const struct args_command program = {.words = "pyralog", .summary = "an a
 /* Options that may also come before the command. */
 static const struct args_option global_table[] = {CONNECT_ROWS(0, "")};
 static const struct args_command globals = {.options = global_table,
-                                            .option_count =
-                                                sizeof global_table / sizeof *global_table};
+                                            .option_count = COUNT_OF(global_table)};
 
 static bool is_help(const char *word)
 {

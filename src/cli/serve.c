@@ -62,12 +62,8 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
                                            .format = (enum logger_format)config->log_format,
                                            .node = config->node_id};
     ASSERT(serving->logger == NULL);
-    enum pyr_err err =
-        io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &serving->io, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = logger_open(serving->io, &options, &serving->logger, reterr);
+    TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &serving->io, reterr));
+    enum pyr_err err = logger_open(serving->io, &options, &serving->logger, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "log.file");
     }
@@ -248,7 +244,7 @@ const struct args_command serve_command = {
     .usage = serve_usage,
     .about = serve_about,
     .options = serve_table,
-    .option_count = sizeof serve_table / sizeof *serve_table,
+    .option_count = COUNT_OF(serve_table),
     .operand = "argument",
     .examples = serve_examples,
     .run = serve_run,

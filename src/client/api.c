@@ -45,13 +45,8 @@ static enum pyr_err api_client_init(struct pyr_client *client,
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
     ASSERT(!client->io);
 
-    enum pyr_err err = fork_guard_create(&client->fork_mark, reterr);
-    if (err == PYR_OK) {
-        err = io_create(&io_options, &client->io, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(fork_guard_create(&client->fork_mark, reterr));
+    TRY(io_create(&io_options, &client->io, reterr));
     const struct client_options inner = {.io = client->io,
                                          .addresses = addresses,
                                          .name = options->name,
@@ -154,14 +149,9 @@ enum pyr_err api_topic_open(struct pyr_client *client,
                             struct client_topic **ret_topic,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(client, reterr);
-    if (err == PYR_OK) {
-        err = api_check_topic(name, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = client_topic_open(client->client, name, 0, ret_topic, reterr);
+    TRY(api_check_fork(client, reterr));
+    TRY(api_check_topic(name, reterr));
+    enum pyr_err err = client_topic_open(client->client, name, 0, ret_topic, reterr);
     return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no topic '%s'", name) : err;
 }
 

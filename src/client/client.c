@@ -32,7 +32,7 @@ static bool timers_run(struct client *client, uint64_t now_ns, uint64_t *ret_nex
         struct client_timer *timer = *at;
         ASSERT(timer->is_listed);
         if (timer->due_ns > now_ns) {
-            *ret_next_ns = timer->due_ns < *ret_next_ns ? timer->due_ns : *ret_next_ns;
+            *ret_next_ns = MIN(timer->due_ns, *ret_next_ns);
             continue;
         }
         *at = timer->next;
@@ -87,7 +87,7 @@ static void *housekeeper_run(void *arg)
              * need not signal this thread. */
             uint64_t idle_until_ns = client->is_used ? now_ns + CLIENT_PING_NS : IO_TIME_NEVER;
             client->is_used = false;
-            client->wake_ns = next_ns < idle_until_ns ? next_ns : idle_until_ns;
+            client->wake_ns = MIN(next_ns, idle_until_ns);
             (void)client_cond_wait(&client->wakeup, &client->lock, client->wake_ns);
         }
     }
@@ -401,8 +401,7 @@ uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms)
 
 uint32_t client_request_timeout_ms(const struct client *client)
 {
-    return client->timeout_ms < CLIENT_RESPONSE_MS_MAX ? client->timeout_ms
-                                                       : CLIENT_RESPONSE_MS_MAX;
+    return MIN(client->timeout_ms, CLIENT_RESPONSE_MS_MAX);
 }
 
 const char *client_name(const struct client *client)

@@ -68,10 +68,7 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
         return err_set(reterr, PYR_ERR_INVALID, "address is too long: %d characters (maximum %zu)",
                        count, sizeof text - 1);
     }
-    enum pyr_err err = address_parse(text, &read, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(address_parse(text, &read, reterr));
     struct client_node *node = node_add(client, 0, bytes_of_text(text));
     if (!node) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the node at '%s'", text);
@@ -202,7 +199,7 @@ void link_ping(struct client *client, struct client_link *link, uint32_t shard, 
 /* Delay the next attempt to connect @link, doubling the delay after each failure. */
 static void link_back_off(struct client *client, struct client_link *link)
 {
-    uint64_t wait_ns = CLIENT_RETRY_NS_MIN << (link->failures < 5 ? link->failures : 5);
+    uint64_t wait_ns = CLIENT_RETRY_NS_MIN << MIN(link->failures, 5);
     link->retry_ns =
         io_now_mono_ns(client->io) + wait_ns + prng_below(&client->prng, CLIENT_RETRY_NS_MIN);
     link->failures++;

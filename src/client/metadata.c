@@ -234,13 +234,13 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
     if (client->topics && due_ns <= now_ns) {
         client->is_stale = true;
     } else if (client->topics) {
-        *ret_next_ns = due_ns < *ret_next_ns ? due_ns : *ret_next_ns;
+        *ret_next_ns = MIN(due_ns, *ret_next_ns);
     }
     if (!client->is_stale || client->is_refreshing) {
         return false;
     }
     if (client->refresh_ns > now_ns) {
-        *ret_next_ns = client->refresh_ns < *ret_next_ns ? client->refresh_ns : *ret_next_ns;
+        *ret_next_ns = MIN(client->refresh_ns, *ret_next_ns);
         return false;
     }
     for (const struct client_topic *topic = client->topics; topic; topic = topic->next) {
@@ -407,12 +407,10 @@ enum pyr_err client_topic_open(struct client *client,
                                struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    enum pyr_err err = client_topics_open(client, &name, 1, timeout_ms, &topic, reterr);
+    TRY(client_topics_open(client, &name, 1, timeout_ms, &topic, reterr));
 
-    if (err == PYR_OK) {
-        *ret_topic = topic;
-    }
-    return err;
+    *ret_topic = topic;
+    return PYR_OK;
 }
 
 enum pyr_err client_topic_open_from(struct client *client,
@@ -445,29 +443,28 @@ static enum pyr_err leaders_await(struct client *client,
     struct client_partition *partitions[PROBES_MAX];
     int64_t ends[PROBES_MAX];
     uint32_t total = client_topic_partitions(client, topic);
-    enum pyr_err err = PYR_OK;
 
-    for (uint32_t first = 0; first < total && err == PYR_OK; first += PROBES_MAX) {
-        uint32_t count = total - first < PROBES_MAX ? total - first : PROBES_MAX;
+    for (uint32_t first = 0; first < total; first += PROBES_MAX) {
+        uint32_t count = MIN(total - first, PROBES_MAX);
         uint64_t now_ns = io_now_mono_ns(client->io);
         uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
         for (uint32_t index = 0; index < count; index++) {
             partitions[index] = client_topic_partition(client, topic, first + index);
         }
-        err = client_find_ends(client, partitions, count, (uint32_t)left_ms + 1, ends, reterr);
+        TRY(client_find_ends(client, partitions, count, (uint32_t)left_ms + 1, ends, reterr));
         uint32_t index = 0;
-        while (err == PYR_OK && index < count && ends[index] >= 0) {
+        while (index < count && ends[index] >= 0) {
             index++;
         }
-        if (err == PYR_OK && index < count) {
-            err = err_set(reterr, PYR_ERR_TIMEOUT,
-                          "topic '%s' exists, but partition %" PRIu32 " of %" PRIu32
-                          " has no leader after %" PRIu32
-                          " ms; check that its nodes are up, or wait longer",
-                          topic->name, first + index, total, client->timeout_ms);
+        if (index < count) {
+            return err_set(reterr, PYR_ERR_TIMEOUT,
+                           "topic '%s' exists, but partition %" PRIu32 " of %" PRIu32
+                           " has no leader after %" PRIu32
+                           " ms; check that its nodes are up, or wait longer",
+                           topic->name, first + index, total, client->timeout_ms);
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err client_topic_await_leaders(struct client *client,

@@ -181,7 +181,7 @@ static void call_mark_sent(struct client *client,
         call->stream->sent_count++;
     }
     uint64_t check_ns = now_ns + CLIENT_PING_NS;
-    check_ns = call->deadline_ns < check_ns ? call->deadline_ns : check_ns;
+    check_ns = MIN(call->deadline_ns, check_ns);
     if (check_ns < client->wake_ns) {
         client_wake(client);
     }
@@ -330,8 +330,8 @@ static void call_poll(struct client *client,
     if (call->state == CALL_WAITING && call->due_ns > now_ns) {
         next_ns = call->due_ns;
     }
-    next_ns = next_ns < call->deadline_ns ? next_ns : call->deadline_ns;
-    *ret_next_ns = next_ns < *ret_next_ns ? next_ns : *ret_next_ns;
+    next_ns = MIN(next_ns, call->deadline_ns);
+    *ret_next_ns = MIN(next_ns, *ret_next_ns);
 }
 
 uint64_t calls_poll(struct client *client, uint64_t now_ns)

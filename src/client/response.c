@@ -192,7 +192,7 @@ static bool can_retry(struct client *client, struct client_call *call, const str
 static void call_retry(struct client *client, struct client_call *call)
 {
     uint64_t now_ns = io_now_mono_ns(client->io);
-    uint64_t wait_ns = CLIENT_BACKOFF_NS << (call->tries < 6 ? call->tries : 6);
+    uint64_t wait_ns = CLIENT_BACKOFF_NS << MIN(call->tries, 6);
     ASSERT(call->state == CALL_SENT);
 
     /* Elections are short, so keep the delays short while searching for the leader. */

@@ -153,7 +153,7 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
 
 static uint64_t later_of(uint64_t left_ns, uint64_t right_ns)
 {
-    return left_ns > right_ns ? left_ns : right_ns;
+    return MAX(left_ns, right_ns);
 }
 
 /* Ping the node that @call was sent to, once its connection has been silent for CLIENT_PING_NS.
@@ -187,7 +187,7 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
      * a client with high network latency could give up on every node in turn. */
     uint64_t patience_ns = leader || (partition && !has_other_replicas)
                                ? CLIENT_PATIENCE_NS
-                               : CLIENT_UNRESPONSIVE_NS << (call->tries < 4 ? call->tries : 4);
+                               : CLIENT_UNRESPONSIVE_NS << MIN(call->tries, 4);
     uint64_t lost_ns = later_of(call->link->ping_ns, call->sent_ns) + patience_ns;
 
     if ((leader && leader != call->link) || (call->is_idempotent && lost_ns <= now_ns)) {
@@ -221,5 +221,5 @@ uint64_t call_watch(struct client *client, struct client_call *call, uint64_t no
         next_ns = ping_poll(client, call, now_ns);
         next_ns = next_ns > 0 ? next_ns : unresponsive_poll(client, call, now_ns);
     }
-    return next_ns < resend_ns ? next_ns : resend_ns;
+    return MIN(next_ns, resend_ns);
 }

@@ -15,7 +15,7 @@ void config_problem_add(struct config_problems *problems, const struct strbuf *m
 
 size_t config_problems_stored(const struct config_problems *problems)
 {
-    return problems->count < CONFIG_PROBLEMS_MAX ? problems->count : CONFIG_PROBLEMS_MAX;
+    return MIN(problems->count, CONFIG_PROBLEMS_MAX);
 }
 
 enum pyr_err config_problems_result(const struct config_problems *problems,

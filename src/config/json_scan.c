@@ -71,11 +71,10 @@ static size_t utf8_bytes(struct bytes bytes)
     static const uint32_t code_last = 0x10FFFF;
 
     size_t more = 0;
-    while (more < sizeof forms / sizeof *forms &&
-           (bytes.data[0] & forms[more].mask) != forms[more].lead) {
+    while (more < COUNT_OF(forms) && (bytes.data[0] & forms[more].mask) != forms[more].lead) {
         more++;
     }
-    if (more == sizeof forms / sizeof *forms) {
+    if (more == COUNT_OF(forms)) {
         return 0;
     }
     uint32_t code = (uint8_t)(bytes.data[0] & ~forms[more].mask);
@@ -359,7 +358,7 @@ static bool scan_literal(struct scanner *scanner, struct config_token *token)
 
     bool is_known = is_number(word);
     token->kind = CONFIG_KIND_NUMBER;
-    for (size_t index = 0; index < sizeof words / sizeof *words; index++) {
+    for (size_t index = 0; index < COUNT_OF(words); index++) {
         if (bytes_equal(word, bytes_of_text(words[index].word))) {
             token->kind = words[index].kind;
             is_known = true;

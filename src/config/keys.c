@@ -40,14 +40,14 @@ static struct bytes last_component(struct bytes path)
 
 static size_t min_of(size_t first, size_t second)
 {
-    return first < second ? first : second;
+    return MIN(first, second);
 }
 
 /* -- The table -- */
 
 const struct config_table *config_table(void)
 {
-    ASSERT_STATIC(sizeof rows / sizeof *rows == CONFIG_KEY_COUNT, "each row is counted");
+    ASSERT_STATIC(COUNT_OF(rows) == CONFIG_KEY_COUNT, "each row is counted");
     return &all_keys;
 }
 
@@ -161,7 +161,7 @@ bool config_suggest_key(const struct config_table *table, struct bytes path, str
         update_closest(bytes_of_text(table->keys[index].path), path, &best);
     }
     size_t bound = best.name.count / DISTANCE_SHARE;
-    if (best.distance <= (bound > DISTANCE_MIN ? bound : DISTANCE_MIN)) {
+    if (best.distance <= MAX(bound, DISTANCE_MIN)) {
         *ret_path = best.name;
         return true;
     }

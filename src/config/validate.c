@@ -29,7 +29,7 @@ static const struct {
 static bool depends_on_rejected(const struct config_target *target, const char *path)
 {
     bool is_rejected = config_is_rejected(target, path);
-    for (size_t row = 0; row < sizeof dependencies / sizeof *dependencies; row++) {
+    for (size_t row = 0; row < COUNT_OF(dependencies); row++) {
         if (strcmp(dependencies[row].path, path) == 0) {
             is_rejected |= config_is_rejected(target, dependencies[row].input);
         }

@@ -70,7 +70,7 @@ bool config_is_local(const char *address)
     if (strncmp(address, "127.", 4) == 0 && address[strspn(address, "0123456789.")] == ':') {
         return true;
     }
-    for (size_t index = 0; index < sizeof local / sizeof *local; index++) {
+    for (size_t index = 0; index < COUNT_OF(local); index++) {
         if (strncmp(address, local[index], strlen(local[index])) == 0) {
             return true;
         }
@@ -130,7 +130,7 @@ static void check_tls(const struct config_target *target, struct config_problems
                                     {"tls.ca_file", node->tls_ca_file}};
     bool is_wanted =
         node->tls_require_client_cert || files[0][1][0] || files[1][1][0] || files[2][1][0];
-    for (size_t index = 0; is_wanted && index < sizeof files / sizeof *files; index++) {
+    for (size_t index = 0; is_wanted && index < COUNT_OF(files); index++) {
         if (files[index][1][0] == '\0') {
             config_report_invalid(
                 target, files[index][0],

@@ -217,7 +217,7 @@ static void put_bytes(int64_t number, struct strbuf *text)
     static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
 
     size_t unit = 0;
-    while (number > 0 && number % KIB == 0 && unit + 1 < sizeof units / sizeof *units) {
+    while (number > 0 && number % KIB == 0 && unit + 1 < COUNT_OF(units)) {
         number /= KIB;
         unit++;
     }
@@ -233,8 +233,7 @@ static void put_time(int64_t number, struct strbuf *text)
     } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60}, {"h", 60}};
 
     size_t unit = 0;
-    while (number > 0 && unit + 1 < sizeof units / sizeof *units &&
-           number % units[unit + 1].factor == 0) {
+    while (number > 0 && unit + 1 < COUNT_OF(units) && number % units[unit + 1].factor == 0) {
         unit++;
         number /= units[unit].factor;
     }

@@ -32,7 +32,7 @@ enum pyr_err console_serve(struct http_request *request, struct pyr_error *reter
     if (!file->name) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the console has no file '%.100s'", name);
     }
-    for (size_t index = 0; index < sizeof types / sizeof *types; index++) {
+    for (size_t index = 0; index < COUNT_OF(types); index++) {
         if (strcmp(strrchr(file->name, '.'), types[index].suffix) == 0) {
             request->content_type = types[index].content_type;
         }

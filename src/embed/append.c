@@ -153,7 +153,7 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
              * free. */
             deadline_ns = now_ns + SPACE_RETRY_NS;
         }
-        next_ns = deadline_ns < next_ns ? deadline_ns : next_ns;
+        next_ns = MIN(deadline_ns, next_ns);
         log = next;
     }
     if (has_sealed || trigger == SEAL_TRIGGER_SYNC) {
@@ -173,15 +173,11 @@ static enum pyr_err open_batch(struct pyr_log *log, size_t bytes, struct pyr_err
     ASSERT(!log->has_open_batch);
 
     struct bytes_mut space;
-    enum pyr_err err =
-        partition_reserve(log->partition, bytes + BATCH_HEADER_BYTES, &space, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_reserve(log->partition, bytes + BATCH_HEADER_BYTES, &space, reterr));
     size_t wanted = bytes + BATCH_HEADER_BYTES;
     size_t bytes_max = log->gather_bytes_max > 0 ? log->gather_bytes_max : GATHER_BYTES_MAX;
-    bytes_max = wanted > bytes_max ? wanted : bytes_max;
-    space.count = space.count < bytes_max ? space.count : bytes_max;
+    bytes_max = MAX(wanted, bytes_max);
+    space.count = MIN(space.count, bytes_max);
     builder_init(&log->builder, space);
     log->has_open_batch = true;
     log->has_returned_offset = false;
@@ -236,14 +232,10 @@ static enum pyr_err add_record_batch(struct pyr_log *log,
                                      const struct request *request,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = log_seal(log, reterr);
-    if (err == PYR_OK) {
-        err = open_batch(log, request->bytes_max, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(log_seal(log, reterr));
+    TRY(open_batch(log, request->bytes_max, reterr));
     int64_t now_ms = io_now_wall_ms(log->store->io);
+    enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < request->count; index++) {
         err = public_record_add(&log->builder, &request->records[index], now_ms, reterr);
         ASSERT(err == PYR_OK);
@@ -262,18 +254,12 @@ static enum pyr_err check_records(const struct pyr_log *log,
                                   struct request *request,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(log->store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(log->store, reterr));
     const struct public_record_limit limit = {
         .bytes_max = shard_batch_bytes_max(log->partition->shard),
         .reason = "the limit is 16 MiB, or the capacity of a WAL file (wal_file_bytes) if smaller"};
     size_t bytes = 0;
-    err = public_record_check(request->records, request->count, &limit, &bytes, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(public_record_check(request->records, request->count, &limit, &bytes, reterr));
     bool needs_keys = log->options.is_compacted && !log->allows_keyless;
     for (size_t index = 0; needs_keys && index < request->count; index++) {
         if (!request->records[index].key) {
@@ -387,12 +373,9 @@ enum pyr_err pyr_log_append_start(struct pyr_log *log,
                                   struct pyr_error *reterr)
 {
     struct request request = {.records = records, .count = count};
-    enum pyr_err err = check_records(log, &request, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_records(log, &request, reterr));
     store_lock(log->store);
-    err = add_records(log, &request, reterr);
+    enum pyr_err err = add_records(log, &request, reterr);
     int64_t offset_end = log_offset_next(log);
     if (err == PYR_OK) {
         log->store->has_async_appends = true;
@@ -415,12 +398,9 @@ static enum pyr_err log_append(struct pyr_log *log,
                                struct pyr_error *reterr)
 {
     struct pyr_receipt receipt;
-    enum pyr_err err = check_records(log, &request, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_records(log, &request, reterr));
     store_lock(log->store);
-    err = add_records(log, &request, reterr);
+    enum pyr_err err = add_records(log, &request, reterr);
     int64_t offset_end = log_offset_next(log);
     if (err == PYR_OK) {
         err = submit_if_due(log, SEAL_TRIGGER_WAITER, reterr);

@@ -90,12 +90,11 @@ static enum pyr_err skip_to(struct pyr_log *copy,
                             struct pyr_error *reterr)
 {
     uint8_t gap[BATCH_HEADER_BYTES] = {0};
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && *end < offset) {
+    while (*end < offset) {
         *end = batch_build_gap((struct bytes_mut){gap, sizeof gap}, *end, offset);
-        err = append_batch(copy, (struct bytes){gap, sizeof gap}, reterr);
+        TRY(append_batch(copy, (struct bytes){gap, sizeof gap}, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Append the next batches of @reader to @copy, which ends at *@end. The source is synced first: if
@@ -145,7 +144,7 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
     err = err == PYR_OK ? pyr_log_sync(log, reterr) : err;
     pyr_log_stat(log, &source);
     int64_t first = source.offset_first;
-    err = err == PYR_OK ? pyr_reader_open(log, end > first ? end : first, &reader, reterr) : err;
+    err = err == PYR_OK ? pyr_reader_open(log, MAX(end, first), &reader, reterr) : err;
     if (err == PYR_OK && end > 0 && end >= first) {
         log_reader_require_tombstones(reader);
     }

@@ -11,12 +11,9 @@
 enum pyr_err pyr_log_delete_before(struct pyr_log *log, int64_t offset, struct pyr_error *reterr)
 {
     struct pyr_store *store = log->store;
-    enum pyr_err err = store_check_fork(store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(store, reterr));
     store_lock(store);
-    err = shard_health(log->partition->shard, reterr);
+    enum pyr_err err = shard_health(log->partition->shard, reterr);
     if (err == PYR_OK) {
         log_flush_for_readers(log);
         err = partition_delete_before(log->partition, offset, reterr);
@@ -59,17 +56,12 @@ enum pyr_err pyr_store_delete_log(struct pyr_store *store,
                                   struct pyr_error *reterr)
 {
     char name[LOG_NAME_BYTES_MAX];
-    enum pyr_err err = store_check_fork(store, reterr);
-    if (err == PYR_OK) {
-        err = log_format_name(topic, partition, name, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(store, reterr));
+    TRY(log_format_name(topic, partition, name, reterr));
     struct shard *shard = store_shard_of(store, name);
     store_lock(store);
     log_seal_ready(store, SEAL_TRIGGER_SYNC);
-    err = shard_partition_delete(shard, name, reterr);
+    enum pyr_err err = shard_partition_delete(shard, name, reterr);
     while (err == PYR_ERR_BUSY) {
         log_seal_ready(store, SEAL_TRIGGER_SYNC);
         store_wait_for_space(store, shard);
@@ -93,21 +85,16 @@ enum pyr_err pyr_store_restore_log(struct pyr_store *store,
 {
     char name[LOG_NAME_BYTES_MAX];
     struct log_id id;
-    enum pyr_err err = store_check_fork(store, reterr);
-    if (err == PYR_OK) {
-        err = log_format_name(topic, partition, name, reterr);
-    }
-    if (err == PYR_OK && log_id && !deleted_id_parse(log_id, &id)) {
-        err = err_set(reterr, PYR_ERR_INVALID, "log_id: '%.64s' is not 32 hexadecimal digits",
-                      log_id);
-    }
-    if (err != PYR_OK) {
-        return err;
+    TRY(store_check_fork(store, reterr));
+    TRY(log_format_name(topic, partition, name, reterr));
+    if (log_id && !deleted_id_parse(log_id, &id)) {
+        return err_set(reterr, PYR_ERR_INVALID, "log_id: '%.64s' is not 32 hexadecimal digits",
+                       log_id);
     }
     struct shard *shard = store_shard_of(store, name);
     const struct log_id *wanted_id = log_id ? &id : NULL;
     store_lock(store);
-    err = shard_partition_restore(shard, name, wanted_id, reterr);
+    enum pyr_err err = shard_partition_restore(shard, name, wanted_id, reterr);
     while (err == PYR_ERR_BUSY) {
         store_wait_for_space(store, shard);
         err = shard_partition_restore(shard, name, wanted_id, reterr);

@@ -12,10 +12,7 @@ enum pyr_err pyr_log_find_time(struct pyr_log *log,
 {
     struct pyr_store *store = log->store;
     struct time_search search;
-    enum pyr_err err = store_check_fork(store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(store, reterr));
     store_lock(store);
     time_search_begin(&search, store->io, log->partition, timestamp_ms);
     while (time_search_next(&search)) {

@@ -108,8 +108,7 @@ static enum pyr_err describe_log(const struct pyr_kv *kv,
     int64_t thinned_to = kv->log->partition->thinned_to;
     *ret_state = (struct source_log){.start = kv->log->partition->offset_start,
                                      .visible_end = kv_table_visible_end(kv->table),
-                                     .compacted_end =
-                                         thinned_to > kv->opened_at ? thinned_to : kv->opened_at};
+                                     .compacted_end = MAX(thinned_to, kv->opened_at)};
     store_unlock(kv->log->store);
     return PYR_OK;
 }
@@ -119,10 +118,7 @@ static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct
 {
     struct source_log before;
     struct source_log after;
-    enum pyr_err err = describe_log(view->base, replay->partition, &before, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(describe_log(view->base, replay->partition, &before, reterr));
     if (before.start != 0 || replay->version < 0 || replay->version > before.visible_end) {
         return err_set(
             reterr, PYR_ERR_OUT_OF_RANGE,
@@ -131,10 +127,14 @@ static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct
             " to %" PRId64,
             replay->version, before.start, before.visible_end);
     }
-    err = view->log ? replay_log(view, replay, reterr) : replay_served(view, replay, reterr);
-    err = err ? err : describe_log(view->base, replay->partition, &after, reterr);
-    if (err != PYR_OK || (replay->is_gapless && replay->offset_end >= replay->version)) {
-        return err;
+    if (view->log) {
+        TRY(replay_log(view, replay, reterr));
+    } else {
+        TRY(replay_served(view, replay, reterr));
+    }
+    TRY(describe_log(view->base, replay->partition, &after, reterr));
+    if ((replay->is_gapless && replay->offset_end >= replay->version)) {
+        return PYR_OK;
     }
     if (after.epoch != before.epoch) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -155,8 +155,8 @@ enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                struct pyr_kv **ret_view,
                                struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_one_partition(kv, "pyr_kv_partition_open_as_of", reterr);
-    return err ? err : pyr_kv_partition_open_as_of(kv, 0, version, options, ret_view, reterr);
+    TRY(kv_check_one_partition(kv, "pyr_kv_partition_open_as_of", reterr));
+    return pyr_kv_partition_open_as_of(kv, 0, version, options, ret_view, reterr);
 }
 
 enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
@@ -166,13 +166,10 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
                                          struct pyr_kv **ret_view,
                                          struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_partition(kv, partition, reterr);
-    if (err == PYR_OK && kv->base) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                      "cannot open a historical view of another view; pass the table itself");
-    }
-    if (err != PYR_OK) {
-        return err;
+    TRY(kv_check_partition(kv, partition, reterr));
+    if (kv->base) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "cannot open a historical view of another view; pass the table itself");
     }
     struct io *io = kv_io(kv);
     struct pyr_kv_options defaults;
@@ -191,8 +188,8 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     view->log = kv->log;
     io_mutex_init(&view->lock, io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&view->snapshot_lock, NULL);
-    err = kv_engine_init(&view->engine, &table_options, effective->indexes, effective->index_count,
-                         reterr);
+    enum pyr_err err = kv_engine_init(&view->engine, &table_options, effective->indexes,
+                                      effective->index_count, reterr);
     view->table = view->engine.table;
     err = err ? err : view_fill(view, &replay, reterr);
     if (err != PYR_OK) {

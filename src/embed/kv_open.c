@@ -60,9 +60,8 @@ static enum pyr_err load_table(struct pyr_kv *kv,
     if (kv_load_snapshot(kv, &options, effective)) {
         return replay_log(kv, kv->snapshot_version, reterr);
     }
-    enum pyr_err err =
-        kv_engine_init(&kv->engine, &options, effective->indexes, effective->index_count, reterr);
-    return err == PYR_OK ? replay_log(kv, kv->offset_start, reterr) : err;
+    TRY(kv_engine_init(&kv->engine, &options, effective->indexes, effective->index_count, reterr));
+    return replay_log(kv, kv->offset_start, reterr);
 }
 
 /* Empty a table that is used as a cache, because its contents exceed the memory limit that it was
@@ -75,8 +74,8 @@ static enum pyr_err empty_cache(struct pyr_kv *kv,
     kv_engine_deinit(&kv->engine);
     struct pyr_log_stat stat;
     pyr_log_stat(kv->log, &stat);
-    enum pyr_err err = pyr_log_delete_before(kv->log, stat.offset_committed, reterr);
-    return err == PYR_OK ? load_table(kv, effective, reterr) : err;
+    TRY(pyr_log_delete_before(kv->log, stat.offset_committed, reterr));
+    return load_table(kv, effective, reterr);
 }
 
 static bool waits_for_disk(const struct pyr_log *log)
@@ -100,12 +99,10 @@ static enum pyr_err open_log(struct pyr_store *store,
     log_options.is_compacted = true;
     /* A table's tombstones are purged once a snapshot covers them, never by age. */
     log_options.compaction.tombstone_retention_ms = PYR_FOREVER;
-    enum pyr_err err = pyr_store_log(store, name, 0, &log_options, ret_log, reterr);
-    if (err == PYR_OK) {
-        (*ret_log)->allows_keyless = true;
-        (*ret_log)->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;
-    }
-    return err;
+    TRY(pyr_store_log(store, name, 0, &log_options, ret_log, reterr));
+    (*ret_log)->allows_keyless = true;
+    (*ret_log)->gather_bytes_max = options->is_larger_than_memory ? KV_BATCH_BYTES_TARGET : 0;
+    return PYR_OK;
 }
 
 enum pyr_err pyr_kv_open(struct pyr_store *store,
@@ -178,11 +175,7 @@ enum pyr_err pyr_kv_connect(struct pyr_client *client,
                             struct pyr_error *reterr)
 {
     struct served_table *served = NULL;
-    enum pyr_err err =
-        served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(served_connect(client, name, options ? options->level : PYR_LEVEL_LEADER, &served, reterr));
     struct pyr_kv *kv = io_alloc(client->io, sizeof *kv, _Alignof(struct pyr_kv));
     if (!kv) {
         served_close(served);
@@ -268,32 +261,27 @@ enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,
                                    struct pyr_kv_stat *ret_stat,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_partition(kv, partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(kv_check_partition(kv, partition, reterr));
     if (!kv->served) {
         pyr_kv_stat(kv, ret_stat);
         return PYR_OK;
     }
     struct wire_table_stat_response stat;
-    err = served_stat(kv->served, partition, kv->served->level, &stat, reterr);
-    if (err == PYR_OK) {
-        *ret_stat = (struct pyr_kv_stat){.keys = stat.keys,
-                                         .bytes = stat.bytes,
-                                         .bytes_max = stat.bytes_max,
-                                         .bytes_target = stat.bytes_max,
-                                         .version_end = stat.version_end,
-                                         .snapshot_version = stat.snapshot_version,
-                                         .hits = stat.hits,
-                                         .misses = stat.misses,
-                                         .changes_accepted = stat.changes_accepted,
-                                         .changes_rejected = stat.changes_rejected,
-                                         .values_on_disk = stat.values_on_disk,
-                                         .values_evicted = stat.values_evicted,
-                                         .values_admitted = stat.values_admitted};
-    }
-    return err;
+    TRY(served_stat(kv->served, partition, kv->served->level, &stat, reterr));
+    *ret_stat = (struct pyr_kv_stat){.keys = stat.keys,
+                                     .bytes = stat.bytes,
+                                     .bytes_max = stat.bytes_max,
+                                     .bytes_target = stat.bytes_max,
+                                     .version_end = stat.version_end,
+                                     .snapshot_version = stat.snapshot_version,
+                                     .hits = stat.hits,
+                                     .misses = stat.misses,
+                                     .changes_accepted = stat.changes_accepted,
+                                     .changes_rejected = stat.changes_rejected,
+                                     .values_on_disk = stat.values_on_disk,
+                                     .values_evicted = stat.values_evicted,
+                                     .values_admitted = stat.values_admitted};
+    return PYR_OK;
 }
 
 void pyr_kv_stat(struct pyr_kv *kv, struct pyr_kv_stat *ret_stat)

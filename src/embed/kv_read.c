@@ -34,18 +34,15 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
                                 struct pyr_kv_reader **ret_reader,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_fork(kv, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(kv_check_fork(kv, reterr));
     struct io *io = kv_io(kv);
     struct pyr_kv_reader *reader = io_alloc(io, sizeof *reader, _Alignof(struct pyr_kv_reader));
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
     }
     reader->kv = kv;
-    err = kv->served ? served_reader_open(kv->served, &reader->served, reterr)
-                     : reader_register(reader, reterr);
+    enum pyr_err err = kv->served ? served_reader_open(kv->served, &reader->served, reterr)
+                                  : reader_register(reader, reterr);
     if (err != PYR_OK) {
         io_free(io, reader);
         return err;
@@ -131,14 +128,13 @@ static enum pyr_err load_values(struct pyr_kv_reader *reader,
                                 size_t count,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     kv_loaded_free(reader->kv, &reader->loaded);
-    for (size_t index = 0; index < count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < count; index++) {
         if (entries[index].value) {
-            err = kv_load_value(reader->kv, reader->slot, &reader->loaded, &entries[index], reterr);
+            TRY(kv_load_value(reader->kv, reader->slot, &reader->loaded, &entries[index], reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 static __attribute__((noinline)) enum pyr_err get_from_disk(struct pyr_kv_reader *reader,
@@ -148,14 +144,12 @@ static __attribute__((noinline)) enum pyr_err get_from_disk(struct pyr_kv_reader
 {
     struct pyr_kv_entry result;
     kv_entry_export(entry, &result);
-    enum pyr_err err = load_values(reader, &result, 1, reterr);
-    if (err == PYR_OK && !result.value) {
+    TRY(load_values(reader, &result, 1, reterr));
+    if (!result.value) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
     }
-    if (err == PYR_OK) {
-        *ret_entry = result;
-    }
-    return err;
+    *ret_entry = result;
+    return PYR_OK;
 }
 
 static __attribute__((noinline)) enum pyr_err get_slow(struct pyr_kv_reader *reader,
@@ -215,7 +209,7 @@ enum pyr_err pyr_kv_get_many(struct pyr_kv_reader *reader,
     struct bytes wanted[KV_GROUP];
     uint64_t epoch = kv_table_read_begin(reader->table, reader->slot);
     for (size_t first = 0; first < count; first += KV_GROUP) {
-        size_t group = count - first < KV_GROUP ? count - first : KV_GROUP;
+        size_t group = MIN(count - first, KV_GROUP);
         for (size_t index = 0; index < group; index++) {
             wanted[index] = (struct bytes){keys[first + index].data, keys[first + index].bytes};
         }

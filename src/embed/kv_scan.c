@@ -91,15 +91,13 @@ enum pyr_err pyr_kv_estimate(struct pyr_kv_reader *reader,
     if (reader->served) {
         return served_estimate(reader->served, range ? range : &all_keys, ret_count, reterr);
     }
-    enum pyr_err err = pyr_kv_scan(reader, range, reterr);
-    if (err == PYR_OK) {
-        kv_lock(reader->kv);
-        *ret_count = kv_scan_estimate(&reader->scan);
-        kv_unlock(reader->kv);
-        kv_reader_end_scan(reader);
-        kv_table_release(reader->scan_slot);
-    }
-    return err;
+    TRY(pyr_kv_scan(reader, range, reterr));
+    kv_lock(reader->kv);
+    *ret_count = kv_scan_estimate(&reader->scan);
+    kv_unlock(reader->kv);
+    kv_reader_end_scan(reader);
+    kv_table_release(reader->scan_slot);
+    return PYR_OK;
 }
 
 struct pyr_kv_key pyr_kv_scan_position(const struct pyr_kv_reader *reader)

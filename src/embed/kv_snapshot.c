@@ -140,14 +140,14 @@ static enum pyr_err write_blocks(struct pyr_kv *kv,
                                  struct pyr_error *reterr)
 {
     ASSERT(writer->offset <= kv_table_visible_end(kv->table));
-    enum pyr_err err = PYR_OK;
     bool is_done = false;
-    while (err == PYR_OK && !is_done) {
-        err = atomic_load_explicit(&kv->is_closing, memory_order_relaxed)
-                  ? err_set(reterr, PYR_ERR_BUSY, "snapshot canceled: the table is being closed")
-                  : kv_snapshot_writer_step(writer, &is_done, reterr);
+    while (!is_done) {
+        if (atomic_load_explicit(&kv->is_closing, memory_order_relaxed)) {
+            return err_set(reterr, PYR_ERR_BUSY, "snapshot canceled: the table is being closed");
+        }
+        TRY(kv_snapshot_writer_step(writer, &is_done, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Finish the snapshot. The log is synced first, because the snapshot omits keys that changed while
@@ -214,12 +214,9 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "cannot snapshot a served table: its nodes write snapshots automatically");
     }
-    enum pyr_err err = kv_check_fork(kv, reterr);
-    if (err == PYR_OK && kv->base) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
-    }
-    if (err != PYR_OK) {
-        return err;
+    TRY(kv_check_fork(kv, reterr));
+    if (kv->base) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot snapshot a historical view of a table");
     }
     int error = pthread_mutex_lock(&kv->snapshot_lock);
     ASSERT(error == 0);
@@ -232,6 +229,7 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
     /* Reset now, so that a failed snapshot is retried only after another full interval of data. */
     kv->bytes_since_snapshot = 0;
     kv_unlock(kv);
+    enum pyr_err err = PYR_OK;
     if (!slot) {
         err =
             err_set(reterr, PYR_ERR_BUSY,

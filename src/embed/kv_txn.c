@@ -107,10 +107,7 @@ enum pyr_err pyr_kv_txn_begin(struct pyr_kv *kv,
                               struct pyr_error *reterr)
 {
     struct pyr_kv_reader *reader = NULL;
-    enum pyr_err err = pyr_kv_reader_open(kv, &reader, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(pyr_kv_reader_open(kv, &reader, reterr));
     struct io *io = kv_io(kv);
     struct pyr_kv_txn *txn = io_alloc(io, sizeof *txn, _Alignof(struct pyr_kv_txn));
     if (!txn) {
@@ -187,10 +184,7 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
                             struct pyr_receipt *ret_receipt,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_fork(txn->kv, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(kv_check_fork(txn->kv, reterr));
     struct kv_read_set reads = {0};
     struct kv_write_call call = {
         .reads = &reads,
@@ -202,6 +196,7 @@ static enum pyr_err txn_end(struct pyr_kv_txn *txn,
         call.writes = writes;
         kv_txn_read_set(txn, &reads);
     }
+    enum pyr_err err = PYR_OK;
     if (txn->failed.code != PYR_OK) {
         err = pyr_kv_txn_error(txn, reterr);
     } else if (writes) { /* Reads of a snapshot need no validation. */

@@ -60,12 +60,10 @@ static enum pyr_err read_value(struct pyr_log *log,
                                struct pyr_error *reterr)
 {
     struct partition_view view;
-    enum pyr_err err = acquire_view(log, read->version, &view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(acquire_view(log, read->version, &view, reterr));
     struct log_reader segments = {.buffer_bytes_min = 4 * KV_BATCH_BYTES_TARGET};
     struct bytes batches = view.data;
+    enum pyr_err err = PYR_OK;
     if (view.kind == PARTITION_VIEW_SEGMENT) {
         const struct segment_read want = {.offset = read->version, .offset_end = view.offset_end};
         err = log_reader_read(&segments, &view.segment, want, reterr);

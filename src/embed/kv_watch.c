@@ -144,8 +144,8 @@ void pyr_kv_watch_close(struct pyr_kv_watch *watch)
 
 enum pyr_err pyr_kv_events_done(struct pyr_kv *kv, int64_t version, struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_one_partition(kv, "pyr_kv_partition_events_done", reterr);
-    return err == PYR_OK ? pyr_kv_partition_events_done(kv, 0, version, reterr) : err;
+    TRY(kv_check_one_partition(kv, "pyr_kv_partition_events_done", reterr));
+    return pyr_kv_partition_events_done(kv, 0, version, reterr);
 }
 
 enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
@@ -153,18 +153,16 @@ enum pyr_err pyr_kv_partition_events_done(struct pyr_kv *kv,
                                           int64_t version,
                                           struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_check_partition(kv, partition, reterr);
-    if (err == PYR_OK && kv->base) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
-    }
-    if (err != PYR_OK) {
-        return err;
+    TRY(kv_check_partition(kv, partition, reterr));
+    if (kv->base) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
     if (kv->served) {
         return served_events_done(kv->served, partition, version, reterr);
     }
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
+    enum pyr_err err = PYR_OK;
     if (version >= 0 && version <= committed) {
         partition_drop_keyless(kv->log->partition, version);
     } else {
@@ -194,7 +192,7 @@ static void publish_committed(struct pyr_kv *kv)
     store_lock(kv->log->store);
     int64_t committed = kv->log->partition->offset_committed;
     store_unlock(kv->log->store);
-    kv_engine_publish(&kv->engine, committed < kv->offset_end ? committed : kv->offset_end);
+    kv_engine_publish(&kv->engine, MIN(committed, kv->offset_end));
     kv_unlock(kv);
 }
 
@@ -217,11 +215,9 @@ static enum pyr_err read_change(struct pyr_kv_watch *watch,
     if (watch->served) {
         return served_watch_next(watch->served, timeout_ms, ret_change, &watch->partition, reterr);
     }
-    enum pyr_err err = pyr_reader_next(watch->log, timeout_ms, ret_change, reterr);
-    if (err == PYR_OK) {
-        watch->positions[0] = ret_change->offset + 1;
-    }
-    return err;
+    TRY(pyr_reader_next(watch->log, timeout_ms, ret_change, reterr));
+    watch->positions[0] = ret_change->offset + 1;
+    return PYR_OK;
 }
 
 enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
@@ -232,12 +228,9 @@ enum pyr_err pyr_kv_watch_next(struct pyr_kv_watch *watch,
     struct io *io = kv_io(watch->kv);
     uint64_t start_ns = timeout_ms > 0 ? io_now_mono_ns(io) : 0;
     struct pyr_record record;
-    enum pyr_err err = read_change(watch, timeout_ms, &record, reterr);
-    while (err == PYR_OK && !is_watched(watch, &record)) {
-        err = read_change(watch, remaining_ms(io, start_ns, timeout_ms), &record, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+    TRY(read_change(watch, timeout_ms, &record, reterr));
+    while (!is_watched(watch, &record)) {
+        TRY(read_change(watch, remaining_ms(io, start_ns, timeout_ms), &record, reterr));
     }
     if (watch->log && record.offset >= kv_table_visible_end(watch->kv->table)) {
         publish_committed(watch->kv);

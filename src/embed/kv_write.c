@@ -15,18 +15,17 @@ static enum pyr_err check_read_set(struct kv_engine *engine,
                                    const struct kv_read_set *reads,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < reads->key_count && err == PYR_OK; index++) {
-        err =
-            kv_engine_check_key(engine, reads->keys[index].key, reads->keys[index].version, reterr);
+    for (size_t index = 0; index < reads->key_count; index++) {
+        TRY(kv_engine_check_key(engine, reads->keys[index].key, reads->keys[index].version,
+                                reterr));
     }
-    for (size_t index = 0; index < reads->range_count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < reads->range_count; index++) {
         const struct wire_table_seen_range *seen = &reads->ranges[index];
         const struct kv_seen_range range = {seen->first, seen->end, seen->key_count,
                                             seen->version_end, NULL};
-        err = kv_engine_check_range(engine, &range, reterr);
+        TRY(kv_engine_check_range(engine, &range, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Under the table lock -- */
@@ -126,14 +125,11 @@ static enum pyr_err wait_and_publish(struct pyr_kv *kv,
                                      int64_t offset_end,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     if (kv->waits_for_disk && kv_table_visible_end(kv->table) < offset_end) {
-        err = pyr_log_wait(kv->log, offset_end, -1, reterr);
+        TRY(pyr_log_wait(kv->log, offset_end, -1, reterr));
     }
-    if (err == PYR_OK) {
-        kv_engine_publish(&kv->engine, offset_end);
-    }
-    return err;
+    kv_engine_publish(&kv->engine, offset_end);
+    return PYR_OK;
 }
 
 /* Run many rounds of expiry and eviction to free memory. Returns whether any key was deleted. */
@@ -305,9 +301,9 @@ enum pyr_err pyr_kv_increment(struct pyr_kv *kv,
     }
     int64_t sum = 0;
     const struct kv_write_call call = {.writes = write, .count = 1, .sum = &sum, .amount = amount};
-    enum pyr_err err = kv_write_checked(kv, &call, ret_receipt, reterr);
-    if (err == PYR_OK && ret_sum) {
+    TRY(kv_write_checked(kv, &call, ret_receipt, reterr));
+    if (ret_sum) {
         *ret_sum = sum;
     }
-    return err;
+    return PYR_OK;
 }

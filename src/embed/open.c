@@ -243,10 +243,7 @@ static enum pyr_err store_io_open(struct pyr_store *store,
 {
     const enum io_backend backends[] = {IO_BACKEND_AUTO, IO_BACKEND_POSIX, IO_BACKEND_URING};
     const struct io_options io_options = {.backend = backends[options->backend], .job_threads = 2};
-    enum pyr_err err = io_create(&io_options, &store->io, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(io_create(&io_options, &store->io, reterr));
     io_mutex_init(&store->lock, store->io, USAGE_SITE_STORE);
     uint64_t slow_ns = options->slow_request_ms * (uint64_t)NS_PER_MS;
     store->slow_ns = slow_ns > 0 ? slow_ns : UINT64_MAX;
@@ -293,17 +290,14 @@ enum pyr_err pyr_store_open(const char *path,
     if (!path || !ret_store) {
         return err_set(reterr, PYR_ERR_INVALID, "path and ret_store must not be NULL");
     }
-    enum pyr_err err = store_options_check(effective, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_options_check(effective, reterr));
     struct pyr_store *store = calloc(1, sizeof *store);
     if (!store) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open store '%s'", path);
     }
     store->linger_timer.deadline_ns = IO_TIME_NEVER;
     store->is_cached = effective->cache_enabled;
-    err = store_locks_init(store, reterr);
+    enum pyr_err err = store_locks_init(store, reterr);
     if (err == PYR_OK) {
         err = store_io_open(store, effective, reterr);
     }
@@ -377,18 +371,10 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     struct pyr_log_options defaults;
     pyr_log_options_init(&defaults);
     const struct pyr_log_options *effective = options ? options : &defaults;
-    enum pyr_err err = store_check_fork(store, reterr);
-    if (err == PYR_OK) {
-        err = log_options_check(store, effective, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(store, reterr));
+    TRY(log_options_check(store, effective, reterr));
     char name[LOG_NAME_BYTES_MAX];
-    err = log_format_name(topic, partition, name, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(log_format_name(topic, partition, name, reterr));
     struct pyr_log *log = calloc(1, sizeof *log);
     if (!log) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open log '%s'", name);
@@ -397,6 +383,7 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     log->number = partition;
     log->options = *effective;
     log->options.store = NULL;
+    enum pyr_err err = PYR_OK;
     if (effective->compression == PYR_COMPRESSION_LZ4) {
         err = compressor_init(&log->compressor, store->io, &store->counters[0].compression, reterr);
         if (err != PYR_OK) {
@@ -430,13 +417,10 @@ enum pyr_err pyr_log_open(const char *path,
                           struct pyr_error *reterr)
 {
     struct pyr_store *store = NULL;
-    enum pyr_err err = pyr_store_open(path, options ? options->store : NULL, &store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(pyr_store_open(path, options ? options->store : NULL, &store, reterr));
     ASSERT(store);
     struct pyr_log *log = NULL;
-    err = pyr_store_log(store, "log", 0, options, &log, reterr);
+    enum pyr_err err = pyr_store_log(store, "log", 0, options, &log, reterr);
     if (err != PYR_OK) {
         pyr_store_close(store);
         return err;

@@ -121,7 +121,7 @@ static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error
         return err;
     }
     size_t grown = reader->read_bytes * READ_BYTES_GROWTH;
-    reader->read_bytes = grown < READ_BYTES_DEFAULT ? grown : READ_BYTES_DEFAULT;
+    reader->read_bytes = MIN(grown, READ_BYTES_DEFAULT);
     reader->run = reader->segments.run.data;
     reader->run_next = reader->segments.run.offset_next;
     return PYR_OK;
@@ -266,17 +266,11 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
     struct bytes rest = {reader->run.data + reader->run_position,
                          reader->run.count - reader->run_position};
     struct batch_header header;
-    enum pyr_err err = batch_header_read(rest, &header, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(batch_header_read(rest, &header, reterr));
     reader->run_position += header.bytes;
     reader->is_in_batch = true;
     struct bytes records = {NULL, 0};
-    err = batch_decompress(reader, rest, &header, &records, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(batch_decompress(reader, rest, &header, &records, reterr));
     record_iter_init(&reader->iter, &header, records);
     return PYR_OK;
 }
@@ -336,7 +330,7 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
     uint64_t deadline_ns = timeout_ms == 0 ? 0 : store_deadline_ns(reader->log->store, timeout_ms);
     while (err == PYR_OK) {
         if (reader->run.count > 0) {
-            reader->offset = reader->run_next > reader->offset ? reader->run_next : reader->offset;
+            reader->offset = MAX(reader->run_next, reader->offset);
         }
         err = run_fetch(reader, deadline_ns, reterr);
         if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
@@ -354,15 +348,9 @@ enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,
                                    size_t *ret_bytes,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(reader->log->store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(reader->log->store, reterr));
     uint64_t deadline_ns = timeout_ms == 0 ? 0 : store_deadline_ns(reader->log->store, timeout_ms);
-    err = run_fetch(reader, deadline_ns, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(run_fetch(reader, deadline_ns, reterr));
     *ret_data = reader->run.data;
     *ret_bytes = reader->run.count;
     reader->offset = reader->run_next;
@@ -411,13 +399,8 @@ enum pyr_err pyr_reader_open(struct pyr_log *log,
 {
     int64_t resolved = 0;
     int64_t cleaned_to = 0;
-    enum pyr_err err = store_check_fork(log->store, reterr);
-    if (err == PYR_OK) {
-        err = offset_resolve(log, offset, &resolved, &cleaned_to, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(log->store, reterr));
+    TRY(offset_resolve(log, offset, &resolved, &cleaned_to, reterr));
     struct pyr_reader *reader = calloc(1, sizeof *reader);
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a log reader");
@@ -458,13 +441,8 @@ enum pyr_err pyr_reader_seek(struct pyr_reader *reader, int64_t offset, struct p
 {
     int64_t resolved = 0;
     int64_t cleaned_to = 0;
-    enum pyr_err err = store_check_fork(reader->log->store, reterr);
-    if (err == PYR_OK) {
-        err = offset_resolve(reader->log, offset, &resolved, &cleaned_to, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(reader->log->store, reterr));
+    TRY(offset_resolve(reader->log, offset, &resolved, &cleaned_to, reterr));
     reader->offset = resolved;
     reader->cleaned_to = cleaned_to;
     /* A seek to the log start must discard the batches already fetched. Compaction may since have

@@ -57,10 +57,7 @@ struct shard_copy {
 
 enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(store, reterr));
     struct shard_copy *copies = calloc(store->shard_count, sizeof *copies);
     if (!copies) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while writing metrics");
@@ -86,7 +83,7 @@ enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct 
         .shards = snapshots,
         .shard_count = store->shard_count,
         .partitions_max = STATS_LISTED_PARTITIONS_MAX};
-    err = stats_write_metrics(&report, out, reterr);
+    enum pyr_err err = stats_write_metrics(&report, out, reterr);
     if (err == PYR_OK && (fflush(out) != 0 || ferror(out))) {
         err = err_set(reterr, PYR_ERR_IO, "cannot write the metrics to the output stream");
     }
@@ -99,12 +96,12 @@ enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct 
 
 enum pyr_err pyr_store_write_slow_log(struct pyr_store *store, FILE *out, struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(store, reterr);
-    err = err == PYR_OK ? slow_log_write(store->slow_log, out, reterr) : err;
-    if (err == PYR_OK && (fflush(out) != 0 || ferror(out))) {
-        err = err_set(reterr, PYR_ERR_IO, "cannot write the slow log to the output stream");
+    TRY(store_check_fork(store, reterr));
+    TRY(slow_log_write(store->slow_log, out, reterr));
+    if ((fflush(out) != 0 || ferror(out))) {
+        return err_set(reterr, PYR_ERR_IO, "cannot write the slow log to the output stream");
     }
-    return err;
+    return PYR_OK;
 }
 
 void pyr_log_stat(struct pyr_log *log, struct pyr_log_stat *ret_stat)
@@ -158,6 +155,6 @@ enum pyr_err pyr_store_profile(struct pyr_store *store,
 {
     const struct profile_request request = {
         store->io, kind, format, .duration_ms = duration_ms, .sleep = sleep_in_caller, .out = out};
-    enum pyr_err err = store_check_fork(store, reterr);
-    return err == PYR_OK ? profile_resources(&request, reterr) : err;
+    TRY(store_check_fork(store, reterr));
+    return profile_resources(&request, reterr);
 }

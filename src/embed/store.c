@@ -196,7 +196,7 @@ void store_ensure_driver(struct pyr_store *store)
     uint64_t needed_ns = io_loop_timer_ns(store->loop);
     if (io_loop_pending(store->loop) > 0 || store->has_async_appends) {
         uint64_t next_check_ns = io_now_mono_ns(store->io) + HOUSEKEEPER_POLL_NS;
-        needed_ns = next_check_ns < needed_ns ? next_check_ns : needed_ns;
+        needed_ns = MIN(next_check_ns, needed_ns);
     }
     if (needed_ns < store->housekeeper_until_ns) {
         store->housekeeper_until_ns = 0;
@@ -260,7 +260,7 @@ static bool waiter_sleep(struct waiter *waiter, uint64_t deadline_ns)
 static bool waiter_spin(const struct pyr_store *store, struct waiter *waiter, uint64_t deadline_ns)
 {
     uint64_t now_ns = io_now_mono_ns(store->io);
-    uint64_t end_ns = deadline_ns < now_ns + SPIN_NS ? deadline_ns : now_ns + SPIN_NS;
+    uint64_t end_ns = MIN(deadline_ns, now_ns + SPIN_NS);
     for (int attempt = 0; attempt < SPIN_YIELDS && now_ns < end_ns; attempt++) {
         (void)sched_yield();
         if (atomic_load_explicit(&waiter->is_done, memory_order_acquire)) {

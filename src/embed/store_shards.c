@@ -78,12 +78,12 @@ static struct shard_options shard_options_of(struct pyr_store *store,
     uint64_t scrub_bytes = options->scrub_bytes_per_s;
     return (struct shard_options){
         .dir = &store->dir,
-        .cache_bytes_max = cache_bytes > CACHE_BYTES_MIN ? cache_bytes : CACHE_BYTES_MIN,
+        .cache_bytes_max = MAX(cache_bytes, CACHE_BYTES_MIN),
         .buffer_time_ns = (uint64_t)options->max_buffer_time_ms * 1000000,
         .wal_file_bytes = options->wal_file_bytes,
         .wal_files_max = options->wal_files_max,
         .bypass_bytes = WAL_BYPASS_BYTES_DEFAULT,
-        .segment_handles_max = handles > SEGMENT_HANDLES_MIN ? handles : SEGMENT_HANDLES_MIN,
+        .segment_handles_max = MAX(handles, SEGMENT_HANDLES_MIN),
         .scrub_bytes_per_s = scrub_bytes > shards ? scrub_bytes / shards : scrub_bytes,
         .compaction_bytes_per_s = (options->compaction_bytes_per_s + shards - 1) / shards,
         .scrub_interval_ns = options->scrub_interval_ms * 1000000,
@@ -107,20 +107,17 @@ static enum pyr_err shards_open(struct pyr_store *store,
     if (!store->shards || !store->counters) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "open the store's shards");
     }
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && store->shard_count < store->dir.shards) {
+    while (store->shard_count < store->dir.shards) {
         struct shard_report shard_report;
         options->index = store->shard_count;
         options->append_ns = &store->counters[options->index].wal.append_ns;
         options->flush_ns = &store->counters[options->index].wal.flush_ns;
-        err = shard_open(store->loop, options, &store->shards[store->shard_count], &shard_report,
-                         reterr);
-        if (err == PYR_OK) {
-            store->shard_count++;
-            shard_report_add(report, &shard_report);
-        }
+        TRY(shard_open(store->loop, options, &store->shards[store->shard_count], &shard_report,
+                       reterr));
+        store->shard_count++;
+        shard_report_add(report, &shard_report);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Reshard the store if @wanted is neither 0 nor the current number of shards. */
@@ -149,24 +146,14 @@ enum pyr_err store_shards_open(struct pyr_store *store,
     const struct dir_options dir_options = {.path = path,
                                             .must_exist = options->must_exist,
                                             .shards = options->shards};
-    enum pyr_err err = dir_open(store->loop, &dir_options, &store->dir, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(dir_open(store->loop, &dir_options, &store->dir, reterr));
     uint64_t begin_ns = io_now_mono_ns(store->io);
     struct shard_report report = {.was_clean = true};
     uint32_t shards = options->shards > 0 ? options->shards : store->dir.shards;
     struct shard_options shard_options = shard_options_of(store, options, shards);
-    err = reshard_if_needed(store, &shard_options, options->shards, &report, reterr);
-    if (err == PYR_OK) {
-        err = shards_open(store, &shard_options, &report, reterr);
-    }
-    if (err == PYR_OK) {
-        err = dir_set_ready(&store->dir, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(reshard_if_needed(store, &shard_options, options->shards, &report, reterr));
+    TRY(shards_open(store, &shard_options, &report, reterr));
+    TRY(dir_set_ready(&store->dir, reterr));
     reshard_remove_old_wals(&store->dir);
     recovery_fill(store, &report, io_now_mono_ns(store->io) - begin_ns);
     const char *description = shard_describe(store->shards[0]);

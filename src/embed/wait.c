@@ -122,10 +122,7 @@ enum pyr_err pyr_log_wait(struct pyr_log *log,
                           int64_t timeout_ms,
                           struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(log->store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(log->store, reterr));
     uint64_t deadline_ns = store_deadline_ns(log->store, timeout_ms);
     store_lock(log->store);
     if (offset_end > log_offset_next(log)) {
@@ -142,15 +139,12 @@ enum pyr_err pyr_log_wait(struct pyr_log *log,
 
 enum pyr_err pyr_log_sync(struct pyr_log *log, struct pyr_error *reterr)
 {
-    enum pyr_err err = store_check_fork(log->store, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(store_check_fork(log->store, reterr));
     store_lock(log->store);
     int64_t offset_end = log_offset_next(log);
     log_seal_ready(log->store, SEAL_TRIGGER_SYNC);
     shard_sync_start(log->partition->shard);
-    err = log_wait_unlock(log, WAITER_DURABLE, offset_end, IO_TIME_NEVER, reterr);
+    enum pyr_err err = log_wait_unlock(log, WAITER_DURABLE, offset_end, IO_TIME_NEVER, reterr);
     if (err == PYR_ERR_DISK_FULL) {
         store_lock(log->store);
         int64_t first = log->partition->offset_end;

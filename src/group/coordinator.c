@@ -551,14 +551,14 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
             group_destroy(group);
             continue;
         }
-        next_ns = group->deadline_ns < next_ns ? group->deadline_ns : next_ns;
+        next_ns = MIN(group->deadline_ns, next_ns);
     }
     if (next_ns == UINT64_MAX) {
         coordinator->due_ns = next_ns;
         return next_ns;
     }
     uint64_t least_ns = now_ns + GROUP_POLL_NS;
-    coordinator->due_ns = next_ns > least_ns ? next_ns : least_ns;
+    coordinator->due_ns = MAX(next_ns, least_ns);
     return coordinator->due_ns;
 }
 

@@ -225,10 +225,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     if (coordinator_find(coordinator, name)) {
         return PYR_OK;
     }
-    enum pyr_err err = group_record_head(record, &head, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(group_record_head(record, &head, reterr));
     struct group *group = group_create(coordinator, name, owner, now_ns);
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while loading a group");
@@ -237,7 +234,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     group->state = (enum group_state)head.state;
     size_t at = (size_t)(head.type.data - record.data) + head.type.count;
     struct bytes rest = {record.data + at, record.count - at};
-    err = body_get(group, &head, rest, now_ns);
+    enum pyr_err err = body_get(group, &head, rest, now_ns);
     if (err != PYR_OK) {
         group_destroy(group);
         return err_set(reterr, err, "cannot load the record of group '%.*s'", (int)name.count,

@@ -239,11 +239,7 @@ static enum pyr_err set_group(struct offsets *offsets,
     }
     if (before.rows == 0 || after.time_ms != before.time_ms) {
         struct row_key idle = make_idle_key(group, after.time_ms);
-        enum pyr_err err =
-            kv_map_put(&offsets->idle, key_bytes(&idle), (struct bytes){0}, 0, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(kv_map_put(&offsets->idle, key_bytes(&idle), (struct bytes){0}, 0, reterr));
     }
     return kv_map_put(&offsets->groups, group,
                       (struct bytes){(const uint8_t *)&after, sizeof after}, 0, reterr);
@@ -264,9 +260,9 @@ static enum pyr_err apply(struct offsets *offsets,
     const struct kv_entry *older = kv_local_table_get(&offsets->rows, record->key);
     bool is_found = older != NULL;
     after.bytes -= is_found ? counted_bytes(record->key, older->value_bytes) : 0;
-    enum pyr_err err = kv_local_table_apply(&offsets->rows, &change, record->offset, reterr);
-    if (err != PYR_OK || (change.is_deletion && !is_found)) {
-        return err;
+    TRY(kv_local_table_apply(&offsets->rows, &change, record->offset, reterr));
+    if ((change.is_deletion && !is_found)) {
+        return PYR_OK;
     }
     if (change.is_deletion) {
         after.rows--;
@@ -279,7 +275,7 @@ static enum pyr_err apply(struct offsets *offsets,
     }
     after.rows += !is_found;
     after.bytes += counted_bytes(record->key, record->value.count);
-    after.time_ms = record->timestamp > before.time_ms ? record->timestamp : before.time_ms;
+    after.time_ms = MAX(record->timestamp, before.time_ms);
     return set_group(offsets, group, before, after, reterr);
 }
 
@@ -414,10 +410,7 @@ static enum pyr_err check_commit(const struct offsets *offsets,
                                  size_t *ret_added_bytes,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = offsets_group_check(commit->group, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(offsets_group_check(commit->group, reterr));
     uint32_t new_rows = 0;
     size_t added_bytes = 0;
     for (size_t index = 0; index < commit->row_count; index++) {
@@ -500,10 +493,7 @@ enum pyr_err offsets_delete(const struct offsets *offsets,
         }
         struct row_key key = make_key(commit->group, &row);
         struct record record = {.timestamp = commit->now_ms, .key = key_bytes(&key)};
-        enum pyr_err err = builder_add(&builder, &record, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(builder_add(&builder, &record, reterr));
     }
     *ret_batch = (struct offsets_batch){.expected_end = -1};
     if (builder.record_count > 0) {
@@ -568,12 +558,10 @@ enum pyr_err offsets_store_members(const struct group_commit *commit,
     const struct record stored = {.timestamp = commit->now_ms,
                                   .key = key_bytes(&key),
                                   .value = record};
-    enum pyr_err err = add_with_owner(&builder, stored, commit->owner, reterr);
-    if (err == PYR_OK) {
-        *ret_batch = (struct offsets_batch){.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE),
-                                            .expected_end = -1};
-    }
-    return err;
+    TRY(add_with_owner(&builder, stored, commit->owner, reterr));
+    *ret_batch = (struct offsets_batch){.batch = builder_seal(&builder, &BATCH_IDENTITY_NONE),
+                                        .expected_end = -1};
+    return PYR_OK;
 }
 
 enum pyr_err offsets_delete_group(const struct offsets *offsets,

@@ -18,8 +18,8 @@
 void group_schedule(struct group *group, uint64_t due_ns)
 {
     struct coordinator *coordinator = group->coordinator;
-    group->deadline_ns = due_ns < group->deadline_ns ? due_ns : group->deadline_ns;
-    coordinator->due_ns = due_ns < coordinator->due_ns ? due_ns : coordinator->due_ns;
+    group->deadline_ns = MIN(due_ns, group->deadline_ns);
+    coordinator->due_ns = MIN(due_ns, coordinator->due_ns);
 }
 
 void group_save(struct group *group)
@@ -34,7 +34,7 @@ uint64_t group_rebalance_timeout_ns(const struct group *group)
     uint32_t most_ms = 0;
     LIST_FOREACH (node, &group->members) {
         const struct group_member *member = container_of(node, struct group_member, node);
-        most_ms = member->rebalance_ms > most_ms ? member->rebalance_ms : most_ms;
+        most_ms = MAX(member->rebalance_ms, most_ms);
     }
     return most_ms * NS_PER_MS;
 }
@@ -167,8 +167,8 @@ static uint64_t newcomers_deadline_ns(const struct group *group)
     uint64_t until_ns =
         newest ? container_of(newest, struct reserved_id, node)->issued_ns + GROUP_PENDING_NS : 0;
 
-    until_ns = group->join_delay_ns > until_ns ? group->join_delay_ns : until_ns;
-    return until_ns < group->rebalance_deadline_ns ? until_ns : group->rebalance_deadline_ns;
+    until_ns = MAX(group->join_delay_ns, until_ns);
+    return MIN(until_ns, group->rebalance_deadline_ns);
 }
 
 void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
@@ -225,7 +225,7 @@ void group_expire_members(struct group *group, uint64_t now_ns)
             group_member_remove(member, GROUP_UNKNOWN_MEMBER);
             has_removed = true;
         } else if (!member->joining && !member->syncing) {
-            next_ns = member->deadline_ns < next_ns ? member->deadline_ns : next_ns;
+            next_ns = MIN(member->deadline_ns, next_ns);
         }
     }
     LIST_FOREACH (node, &group->reserved_ids) {
@@ -233,7 +233,7 @@ void group_expire_members(struct group *group, uint64_t now_ns)
         if (reserved->deadline_ns <= now_ns) {
             group_release_id(group, reserved);
         } else {
-            next_ns = reserved->deadline_ns < next_ns ? reserved->deadline_ns : next_ns;
+            next_ns = MIN(reserved->deadline_ns, next_ns);
         }
     }
     group->deadline_ns = next_ns > now_ns ? next_ns : now_ns + GROUP_POLL_NS;

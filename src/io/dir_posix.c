@@ -210,7 +210,7 @@ static uint32_t read_block_bytes(uint64_t device)
 {
     static const char *const places[] = {"queue", "../queue"};
 
-    for (size_t index = 0; index < sizeof places / sizeof places[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(places); index++) {
         char path[PATH_BYTES_MAX];
         (void)snprintf(path, sizeof path, "/sys/dev/block/%u:%u/%s/physical_block_size",
                        major(device), minor(device), places[index]);

@@ -406,7 +406,7 @@ bool file_posix_map_is_resident(struct io *io, struct bytes span)
 
     while (begin < end) {
         uint64_t count = (end - begin) / page_bytes;
-        count = count < RESIDENT_PAGES_MAX ? count : RESIDENT_PAGES_MAX;
+        count = MIN(count, RESIDENT_PAGES_MAX);
         const uint8_t *first = span.data - ((uint64_t)(uintptr_t)span.data - begin);
         if (mincore(bytes_unconst(first), count * page_bytes, pages) != 0 ||
             !pages_are_resident(pages, count)) {
@@ -429,7 +429,7 @@ static int64_t lock_holder(int fd)
     if (pread(fd, text, sizeof text - 1, 0) > 0) {
         holder = strtoll(text, NULL, 10);
     }
-    return holder > 0 ? holder : 0;
+    return MAX(holder, 0);
 }
 
 /* Write this process's ID into the lock file, for diagnostics only. */

@@ -96,7 +96,7 @@ static void piece_complete(struct io_op *op)
     if (MUTANT(short_write_as_whole) && transfer->kind == IO_OP_WRITE) {
         reached = transfer->count;
     }
-    transfer->count_done = reached > transfer->count_done ? reached : transfer->count_done;
+    transfer->count_done = MAX(reached, transfer->count_done);
     enum next_step step = STEP_DONE;
     int error = step_after(transfer, from, reached, &transfer->tries_stuck, &step);
     if (error != 0 || step == STEP_DONE) {

@@ -107,7 +107,7 @@ uint64_t loop_sleep_deadline_ns(struct io_loop *loop, uint64_t deadline_ns)
 {
     uint64_t timer_ns = atomic_load(&loop->timer_next_ns);
 
-    return timer_ns < deadline_ns ? timer_ns : deadline_ns;
+    return MIN(timer_ns, deadline_ns);
 }
 
 bool loop_sleep_begin(struct io_loop *loop, uint64_t deadline_ns)

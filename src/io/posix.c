@@ -197,7 +197,7 @@ static int posix_loop_create(struct io *io,
     io_mutex_init(&loop->lock, io, USAGE_SITE_EVENT_LOOP);
     (void)pthread_cond_init(&loop->arrived, NULL);
 
-    uint32_t wanted = options->ops_max < IO_WORKERS_MAX ? options->ops_max : IO_WORKERS_MAX;
+    uint32_t wanted = MIN(options->ops_max, IO_WORKERS_MAX);
     for (uint32_t index = 0; index < wanted; index++) {
         int error = kernel_thread_start(&loop->workers[index], "pyr-io", worker_run, loop);
         if (error != 0) {

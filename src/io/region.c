@@ -14,9 +14,8 @@ struct region_block {
 static bool add_block(struct region *region, size_t needed)
 {
     size_t left = region->bytes_max - region->bytes;
-    size_t bytes = region->bytes < BLOCK_BYTES_FIRST     ? BLOCK_BYTES_FIRST
-                   : region->bytes < BLOCK_BYTES_LARGEST ? region->bytes
-                                                         : BLOCK_BYTES_LARGEST;
+    size_t bytes = region->bytes < BLOCK_BYTES_FIRST ? BLOCK_BYTES_FIRST
+                                                     : MIN(region->bytes, BLOCK_BYTES_LARGEST);
     bytes = bytes < needed || bytes > left ? needed : bytes;
     struct region_block *block =
         bytes <= left ? io_alloc_raw(region->io, sizeof *block + bytes, alignof(max_align_t))

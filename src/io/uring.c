@@ -106,7 +106,7 @@ int uring_probe(void)
     bool is_good = (ring.features & IORING_FEAT_EXT_ARG) != 0;
     struct io_uring_probe *probe = io_uring_get_probe_ring(&ring);
     is_good = is_good && probe;
-    for (size_t index = 0; is_good && index < sizeof opcodes / sizeof opcodes[0]; index++) {
+    for (size_t index = 0; is_good && index < COUNT_OF(opcodes); index++) {
         is_good = io_uring_opcode_supported(probe, opcodes[index]);
     }
     io_uring_free_probe(probe);
@@ -428,7 +428,7 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
     uint64_t until_ns = loop_sleep_deadline_ns(base, deadline_ns);
     if (is_stuck) {
         uint64_t soon_ns = io_now_mono_ns(base->io) + NS_PER_MS;
-        until_ns = soon_ns < until_ns ? soon_ns : until_ns;
+        until_ns = MIN(soon_ns, until_ns);
     }
     if (is_dead) {
         sleep_without_ring(loop, until_ns);
@@ -472,7 +472,7 @@ static int ring_create(struct uring_loop *loop)
     static const unsigned flags[] = {IORING_SETUP_SUBMIT_ALL, 0};
     int result = -EINVAL;
 
-    for (size_t index = 0; index < sizeof flags / sizeof flags[0] && result == -EINVAL; index++) {
+    for (size_t index = 0; index < COUNT_OF(flags) && result == -EINVAL; index++) {
         struct io_uring_params params = {.flags = flags[index] | IORING_SETUP_CLAMP};
         result = io_uring_queue_init_params(loop->slot_count + 2, &loop->ring, &params);
     }

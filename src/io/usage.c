@@ -147,7 +147,7 @@ enum usage_file usage_file_of(const char *path)
 
     const char *slash = strrchr(path, '/');
     const char *name = slash ? slash + 1 : path;
-    for (size_t index = 0; index < sizeof kinds / sizeof *kinds; index++) {
+    for (size_t index = 0; index < COUNT_OF(kinds); index++) {
         if (strstr(name, kinds[index].text)) {
             return kinds[index].file;
         }

@@ -57,7 +57,7 @@ bool kv_table_init_lookups(struct kv_table *table, const char *name)
     if (table->values) {
         return true; /* Keys are never evicted, so a miss needs no explanation. */
     }
-    table->removed_count = count < FINGERPRINTS_MAX ? count : FINGERPRINTS_MAX;
+    table->removed_count = MIN(count, FINGERPRINTS_MAX);
     table->removed = io_alloc(table->io, table->removed_count * sizeof(uint16_t), sizeof(uint16_t));
     return table->removed;
 }
@@ -186,7 +186,7 @@ static void set_memory_target(struct kv_table *table, uint64_t bytes)
 {
     uint64_t most = table->pool.bytes_max;
     uint64_t least = most / TARGET_MIN_DIVISOR;
-    table->pages.bytes_target = bytes < least ? least : bytes < most ? bytes : most;
+    table->pages.bytes_target = bytes < least ? least : MIN(bytes, most);
 }
 
 void kv_table_set_hit_target(struct kv_table *table, uint32_t percent)

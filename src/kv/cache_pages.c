@@ -140,7 +140,7 @@ void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes)
 static struct kv_page *make_page(struct kv_pages *pages, size_t bytes, bool use_reserve)
 {
     size_t total_bytes = bytes + PAGE_HEADER_BYTES;
-    total_bytes = total_bytes < pages->page_bytes ? pages->page_bytes : total_bytes;
+    total_bytes = MAX(pages->page_bytes, total_bytes);
     if (!pages->spare || total_bytes != pages->page_bytes) {
         return alloc_page(pages, total_bytes, use_reserve);
     }

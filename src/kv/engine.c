@@ -77,10 +77,7 @@ static enum pyr_err prepare_definitions(struct kv_engine *engine,
     }
     size_t bytes = 0;
     for (size_t index = 0; index < count; index++) {
-        enum pyr_err err = check_index_definition(indexes, index, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(check_index_definition(indexes, index, reterr));
         const char *field = indexes[index].field;
         bytes += strlen(indexes[index].name) + (field ? strlen(field) : 0) + 2;
     }
@@ -99,22 +96,20 @@ enum pyr_err kv_engine_init(struct kv_engine *engine,
 {
     ASSERT(!engine->table);
     engine->io = options->io;
-    enum pyr_err err = prepare_definitions(engine, indexes, index_count, reterr);
-    if (err == PYR_OK) {
-        err = kv_table_create(options, &engine->table, reterr);
-    }
+    TRY(prepare_definitions(engine, indexes, index_count, reterr));
+    TRY(kv_table_create(options, &engine->table, reterr));
     char *at = engine->strings;
-    while (err == PYR_OK && engine->index_count < index_count) {
+    while (engine->index_count < index_count) {
         struct pyr_kv_index *definition = &engine->definitions[engine->index_count];
         *definition = indexes[engine->index_count];
         definition->name = copy_string(definition->name, &at);
         definition->field = copy_string(definition->field, &at);
         struct kv_secondary *secondary = &engine->indexes[engine->index_count++];
         secondary->field = field_of(definition);
-        err = kv_secondary_init(secondary, engine->io, engine->table, io_random_seed(engine->io),
-                                options->bytes_max, reterr);
+        TRY(kv_secondary_init(secondary, engine->io, engine->table, io_random_seed(engine->io),
+                              options->bytes_max, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 void kv_engine_deinit(struct kv_engine *engine)
@@ -133,11 +128,10 @@ void kv_engine_deinit(struct kv_engine *engine)
 
 enum pyr_err kv_engine_build_indexes(struct kv_engine *engine, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < engine->index_count && err == PYR_OK; index++) {
-        err = kv_secondary_build(&engine->indexes[index], engine->table, reterr);
+    for (uint32_t index = 0; index < engine->index_count; index++) {
+        TRY(kv_secondary_build(&engine->indexes[index], engine->table, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Versions -- */

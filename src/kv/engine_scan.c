@@ -83,7 +83,7 @@ static enum pyr_err resolve_bounds(struct kv_scan *scan,
     }
     enum pyr_err err = PYR_OK;
     struct bytes *bounds[] = {&prefix, &scan->first, &scan->end};
-    size_t count = scan->index ? sizeof bounds / sizeof bounds[0] : 0;
+    size_t count = scan->index ? COUNT_OF(bounds) : 0;
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
         err = encode_bound(scan, bounds[index], bounds[index] == &prefix, &at, reterr);
     }
@@ -246,5 +246,5 @@ uint64_t kv_scan_estimate(const struct kv_scan *scan)
     }
     uint64_t estimate =
         kv_order_estimate(&table->order, table->index.count, scan->first, scan->end);
-    return estimate > count ? estimate : count;
+    return MAX(estimate, count);
 }

@@ -54,7 +54,8 @@ static enum pyr_err stage_change(struct kv_engine *engine,
                                  struct kv_staged *staged,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_table_stage(engine->table, change, &staged->entry, reterr);
+    TRY(kv_table_stage(engine->table, change, &staged->entry, reterr));
+    enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < engine->index_count && err == PYR_OK; index++) {
         err = kv_secondary_stage(&engine->indexes[index], kv_entry_previous(staged->entry), change,
                                  &staged->updates[index], reterr);
@@ -102,7 +103,7 @@ enum pyr_err kv_engine_begin(struct kv_engine *engine,
         return PYR_OK;
     }
     free_buffers(engine);
-    size_t capacity = change_count > KV_SWEEP_MAX ? change_count : KV_SWEEP_MAX;
+    size_t capacity = MAX(change_count, KV_SWEEP_MAX);
     size_t bytes = 0;
     if (!__builtin_mul_overflow(capacity, sizeof *write->records + sizeof *write->staged, &bytes)) {
         write->records = io_alloc_raw(engine->io, bytes, _Alignof(struct pyr_record));
@@ -278,9 +279,9 @@ static enum pyr_err check_condition(struct kv_engine *engine,
                                     const struct kv_entry **ret_live,
                                     struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_change_validate(change, reterr);
-    if (err != PYR_OK || change->is_event) {
-        return err;
+    TRY(kv_change_validate(change, reterr));
+    if (change->is_event) {
+        return PYR_OK;
     }
     struct bytes key = {change->key, change->key_bytes};
     const struct kv_entry *newest = kv_table_newest(engine->table, key);
@@ -322,9 +323,8 @@ static enum pyr_err stage_record(struct kv_engine *engine,
                                      .is_deletion = !change->value,
                                      .expiry_ms = ttl_ms > 0 ? write->now_ms + ttl_ms : 0};
     staged->entry = NULL;
-    enum pyr_err err = change->is_event ? PYR_OK : stage_change(engine, &wanted, staged, reterr);
-    if (err != PYR_OK) {
-        return err;
+    if (!change->is_event) {
+        TRY(stage_change(engine, &wanted, staged, reterr));
     }
     struct pyr_record *record = &write->records[write->record_count++];
     *record = (struct pyr_record){.timestamp_ms = write->now_ms,
@@ -367,10 +367,7 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     put.value_bytes = 0;
     const struct kv_entry *newest = NULL;
     const struct kv_entry *live = NULL;
-    enum pyr_err err = check_condition(engine, &put, &newest, &live, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_condition(engine, &put, &newest, &live, reterr));
     if (live && kv_entry_value_bytes(live) != sizeof(int64_t)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "the value is not a counter: it has %zu bytes instead of 8",
@@ -393,11 +390,9 @@ enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
     } else if (live) {
         put.ttl_ms = 0;
     }
-    err = stage_record(engine, &put, reterr);
-    if (err == PYR_OK) {
-        *ret_sum = sum;
-    }
-    return err;
+    TRY(stage_record(engine, &put, reterr));
+    *ret_sum = sum;
+    return PYR_OK;
 }
 
 bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void *arg), void *arg)
@@ -441,11 +436,9 @@ enum pyr_err kv_engine_apply(struct kv_engine *engine,
     }
     kv_values_make_space(engine->table, 0);
     struct kv_staged staged;
-    enum pyr_err err = stage_change(engine, &change, &staged, reterr);
-    if (err == PYR_OK) {
-        confirm_change(engine, &staged, version);
-    }
-    return err;
+    TRY(stage_change(engine, &change, &staged, reterr));
+    confirm_change(engine, &staged, version);
+    return PYR_OK;
 }
 
 static void publish_and_prune(struct kv_engine *engine, int64_t version_end)

@@ -237,7 +237,7 @@ static size_t encode_text(struct bytes source, uint8_t *out)
     while (cursor.at < cursor.end && taken < KV_TEXT_BYTES_MAX) {
         uint8_t ch[4];
         size_t count = decode_char(&cursor, ch);
-        count = count < KV_TEXT_BYTES_MAX - taken ? count : KV_TEXT_BYTES_MAX - taken;
+        count = MIN(count, KV_TEXT_BYTES_MAX - taken);
         bytes += text_put(ch, count, out + bytes);
         taken += count;
     }
@@ -365,7 +365,7 @@ enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                    size_t *ret_bytes,
                                    struct pyr_error *reterr)
 {
-    size_t count = bound.count < KV_TEXT_BYTES_MAX ? bound.count : KV_TEXT_BYTES_MAX;
+    size_t count = MIN(bound.count, KV_TEXT_BYTES_MAX);
     if (field->kind == KV_FIELD_TEXT) {
         *ret_bytes = text_put(bound.data, count, out);
         *ret_bytes += is_prefix ? 0 : text_end(out + *ret_bytes);

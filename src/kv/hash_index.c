@@ -352,7 +352,7 @@ static const struct kv_bucket *subtable_for_prefix(const struct kv_index *index,
         number++;
     } while (number < directory->count && number << shift < *end &&
              atomic_load_explicit(&directory->subtables[number], memory_order_acquire) == subtable);
-    *end = number << shift < *end ? number << shift : *end;
+    *end = MIN(number << shift, *end);
     return subtable;
 }
 

@@ -39,9 +39,8 @@ enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
     if (change->is_deletion && !older) {
         return PYR_OK;
     }
-    enum pyr_err err = rows->table ? PYR_OK : kv_table_create(&rows->options, &rows->table, reterr);
-    if (err != PYR_OK) {
-        return err;
+    if (!rows->table) {
+        TRY(kv_table_create(&rows->options, &rows->table, reterr));
     }
     /* Make the changes from earlier log records visible. The current record may change several
      * keys, so its changes become visible only when a later record is applied. */
@@ -49,10 +48,7 @@ enum pyr_err kv_local_table_apply(struct kv_local_table *rows,
     kv_table_prune(rows->table);
 
     struct kv_entry *entry = NULL;
-    err = kv_table_stage(rows->table, change, &entry, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(kv_table_stage(rows->table, change, &entry, reterr));
     kv_table_confirm(rows->table, entry, version);
     ASSERT(rows->bytes >= row_bytes(older));
     rows->bytes = rows->bytes - row_bytes(older) + row_bytes(entry);

@@ -84,7 +84,7 @@ static uint64_t oldest_reader_epoch(const struct kv_epochs *epochs)
     uint64_t held = atomic_load_explicit(&epochs->now, memory_order_relaxed);
     for (uint32_t index = 0; index < epochs->slots_used; index++) {
         uint64_t epoch = atomic_load_explicit(&epochs->slots[index].epoch, memory_order_seq_cst);
-        held = epoch < held ? epoch : held;
+        held = MIN(epoch, held);
     }
     return held;
 }

@@ -75,11 +75,8 @@ static enum pyr_err consume_batch(struct kv_replay *replay, const struct batch_h
     if (batch_end > replay->offset_end && !batch_is_control(header)) {
         struct bytes records = batch_records(replay->batches, header);
         enum batch_codec codec = batch_codec(header);
-        enum pyr_err err = codec == BATCH_CODEC_NONE
-                               ? PYR_OK
-                               : decompress_records(replay, codec, records, &records);
-        if (err != PYR_OK) {
-            return err;
+        if (codec != BATCH_CODEC_NONE) {
+            TRY(decompress_records(replay, codec, records, &records));
         }
         record_iter_init(&replay->iter, header, records);
         replay->is_in_batch = true;

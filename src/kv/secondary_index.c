@@ -71,16 +71,15 @@ enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
     if (old_key.data && new_key.data && bytes_equal(old_key, new_key)) {
         return PYR_OK;
     }
-    enum pyr_err err = PYR_OK;
     if (old_key.data && !MUTANT(kv_keeps_old_fields)) {
         const struct kv_change update = {.key = old_key, .is_deletion = true};
-        err = kv_table_stage(secondary->table, &update, &ret_staged->removed, reterr);
+        TRY(kv_table_stage(secondary->table, &update, &ret_staged->removed, reterr));
     }
-    if (err == PYR_OK && new_key.data) {
+    if (new_key.data) {
         const struct kv_change update = {.key = new_key, .value = {heads[1], sizeof heads[1]}};
-        err = kv_table_stage(secondary->table, &update, &ret_staged->added, reterr);
+        TRY(kv_table_stage(secondary->table, &update, &ret_staged->added, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 void kv_secondary_confirm(struct kv_secondary *secondary,
@@ -112,11 +111,9 @@ static enum pyr_err index_entry(struct kv_secondary *secondary,
     ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
     const struct kv_change change = change_of(entry);
     struct kv_secondary_staged staged;
-    enum pyr_err err = kv_secondary_stage(secondary, NULL, &change, &staged, reterr);
-    if (err == PYR_OK) {
-        kv_secondary_confirm(secondary, &staged, kv_entry_version(entry));
-    }
-    return err;
+    TRY(kv_secondary_stage(secondary, NULL, &change, &staged, reterr));
+    kv_secondary_confirm(secondary, &staged, kv_entry_version(entry));
+    return PYR_OK;
 }
 
 enum pyr_err kv_secondary_build(struct kv_secondary *secondary,

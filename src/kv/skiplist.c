@@ -51,7 +51,7 @@ static struct kv_view node_view(const struct kv_node *node)
 
 static int compare(struct bytes left, struct bytes right)
 {
-    size_t shared = left.count < right.count ? left.count : right.count;
+    size_t shared = MIN(left.count, right.count);
     int order = shared == 0 ? 0 : memcmp(left.data, right.data, shared);
     if (order != 0) {
         return order;

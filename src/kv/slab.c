@@ -171,7 +171,7 @@ void kv_pool_prefault(struct kv_pool *pool, uint64_t bytes)
     const struct kv_pool *parent = pool->parent ? pool->parent : pool;
     uint64_t held = parent->bytes + parent->bytes_children;
     uint64_t space = held < parent->bytes_max ? parent->bytes_max - held : 0;
-    size_t total_bytes = (size_t)align_up(bytes < space ? bytes : space, IO_LARGE_PAGE_BYTES);
+    size_t total_bytes = (size_t)align_up(MIN(bytes, space), IO_LARGE_PAGE_BYTES);
     total_bytes -= total_bytes > space ? IO_LARGE_PAGE_BYTES : 0;
     for (; pool->fresh_bytes > 0; pool->fresh_bytes -= KV_UNIT_BYTES) {
         /* Before allocating a new chunk of memory, move the unused rest of the current one to the

@@ -114,7 +114,7 @@ enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
     enum pyr_err err = PYR_OK;
     struct row rows[KV_GROUP];
     for (uint32_t done = 0; done < count && err == PYR_OK; done += KV_GROUP) {
-        uint32_t group = count - done < KV_GROUP ? count - done : KV_GROUP;
+        uint32_t group = MIN(count - done, KV_GROUP);
         err = decode_group(table, &data, group, offset, rows) ? PYR_OK : PYR_ERR_CORRUPT;
         for (uint32_t index = 0; index < group && err == PYR_OK; index++) {
             const struct row *row = &rows[index];
@@ -182,7 +182,7 @@ static enum pyr_err block_read(const struct kv_snapshot_reader *reader,
         return PYR_ERR_CORRUPT;
     }
     if (buffer->count < bytes) {
-        size_t wanted = bytes > KV_SAVED_BLOCK_BYTES ? bytes : KV_SAVED_BLOCK_BYTES;
+        size_t wanted = MAX(bytes, KV_SAVED_BLOCK_BYTES);
         io_free(reader->io, buffer->data);
         *buffer = (struct bytes_mut){.data = io_alloc_raw(reader->io, wanted, BLOCK_BYTES),
                                      .count = wanted};

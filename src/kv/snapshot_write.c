@@ -70,9 +70,11 @@ static enum pyr_err create_file(struct kv_snapshot_writer *writer, struct pyr_er
 
 enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
-    enum pyr_err err = writer->file ? PYR_OK : create_file(writer, reterr);
-    if (err != PYR_OK || writer->block_entries == 0) {
-        return err;
+    if (!writer->file) {
+        TRY(create_file(writer, reterr));
+    }
+    if (writer->block_entries == 0) {
+        return PYR_OK;
     }
     uint8_t *data = writer->block.data;
     put_le32(data + 8, (uint32_t)(writer->block_used - KV_SNAPSHOT_BLOCK_HEADER_BYTES));
@@ -122,10 +124,7 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
     ASSERT(!entry->is_deleted);
     size_t both = (size_t)entry->key_bytes + entry->value_bytes;
     size_t end_bytes = entry->has_expiry ? sizeof(uint64_t) : 0;
-    enum pyr_err err = block_reserve(writer, KV_SNAPSHOT_ENTRY_BYTES + end_bytes + both, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(block_reserve(writer, KV_SNAPSHOT_ENTRY_BYTES + end_bytes + both, reterr));
     uint8_t *data = writer->block.data + writer->block_used;
     put_le64(data, (uint64_t)kv_entry_version(entry));
     put_le32(data + 8, entry->value_bytes);
@@ -183,18 +182,19 @@ static enum pyr_err fill_in_key_order(struct kv_snapshot_writer *writer, struct 
 static enum pyr_err fill_in_hash_order(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
     struct kv_entry *entries[KV_ITER_STEP_MAX];
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && writer->block_used < writer->block_bytes && !writer->iter.is_done) {
+    while (writer->block_used < writer->block_bytes && !writer->iter.is_done) {
         size_t count = kv_index_iter_next(&writer->table->index, &writer->iter, entries);
         for (size_t index = 0; index < count; index++) {
             __builtin_prefetch(entries[index]);
         }
-        for (size_t index = 0; index < count && err == PYR_OK; index++) {
+        for (size_t index = 0; index < count; index++) {
             const struct kv_entry *entry = version_to_write(writer, entries[index]);
-            err = entry ? entry_put(writer, entry, reterr) : PYR_OK;
+            if (entry) {
+                TRY(entry_put(writer, entry, reterr));
+            }
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err kv_snapshot_writer_fill(struct kv_snapshot_writer *writer,
@@ -214,8 +214,8 @@ enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
                                      bool *ret_is_done,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = kv_snapshot_writer_fill(writer, ret_is_done, reterr);
-    return err == PYR_OK ? kv_snapshot_writer_flush(writer, reterr) : err;
+    TRY(kv_snapshot_writer_fill(writer, ret_is_done, reterr));
+    return kv_snapshot_writer_flush(writer, reterr);
 }
 
 /* -- Finishing -- */

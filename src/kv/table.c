@@ -272,10 +272,7 @@ enum pyr_err kv_table_stage(struct kv_table *table,
                             struct kv_entry **ret_entry,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = check_change(table, change, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_change(table, change, reterr));
     kv_epochs_collect(&table->epochs, false);
     struct kv_entry *entry = stage(table, change);
     if (!entry) {
@@ -409,7 +406,7 @@ int64_t kv_table_horizon(const struct kv_table *table)
         table->pinned > 0 && !MUTANT(kv_settles_pinned) ? table->epochs.slots_used : 0;
     for (uint32_t index = 0; index < slot_count; index++) {
         const struct kv_reader_slot *slot = &table->epochs.slots[index];
-        offset = slot->limit < offset ? slot->limit : offset;
+        offset = MIN(slot->limit, offset);
     }
     return offset;
 }

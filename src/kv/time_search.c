@@ -15,7 +15,7 @@ enum {
 
 static void skip_to(struct time_search *search, int64_t offset)
 {
-    search->offset = offset > search->offset ? offset : search->offset;
+    search->offset = MAX(offset, search->offset);
 }
 
 void time_search_begin(struct time_search *search,

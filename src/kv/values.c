@@ -161,8 +161,7 @@ void kv_values_set_frequency(const struct kv_table *table,
                              uint32_t frequency)
 {
     uint32_t period = atomic_load_explicit(&table->period, memory_order_relaxed);
-    uint8_t uses = (uint8_t)(period << FREQUENCY_BITS |
-                             (frequency < KV_FREQUENCY_MAX ? frequency : KV_FREQUENCY_MAX));
+    uint8_t uses = (uint8_t)(period << FREQUENCY_BITS | MIN(frequency, KV_FREQUENCY_MAX));
     /* Readers of a hot key must not write to its cache line. A race may lose an increment. */
     if (atomic_load_explicit(kv_entry_uses(entry), memory_order_relaxed) != uses) {
         atomic_store_explicit(kv_entry_uses(entry), uses, memory_order_relaxed);
@@ -296,7 +295,7 @@ static bool is_victim(const struct kv_table *table, const struct kv_entry *entry
         (*victim)++;
         return false;
     }
-    *victim -= *victim < KEPT_PER_EVICTED ? *victim : KEPT_PER_EVICTED;
+    *victim -= MIN(*victim, KEPT_PER_EVICTED);
     return true;
 }
 
@@ -361,7 +360,7 @@ bool kv_values_shrink(struct kv_table *table)
     }
     table->values->allocated_bytes += SHRINK_SCAN_BYTES / SCAN_FACTOR;
     /* Evicting a value allocates its summary first, which the lowered limit would forbid. */
-    table->pool.bytes_max = held > bytes_max ? held : bytes_max;
+    table->pool.bytes_max = MAX(held, bytes_max);
     kv_values_make_space(table, 0);
     table->pool.bytes_max = bytes_max;
     kv_epochs_collect(&table->epochs, true);

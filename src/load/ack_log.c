@@ -118,10 +118,7 @@ enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *
         if (data.data[index] != '\n') {
             continue;
         }
-        enum pyr_err err = line_add(acks, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(line_add(acks, reterr));
     }
     return PYR_OK;
 }
@@ -265,12 +262,12 @@ enum pyr_err acks_add(struct acks *acks, const struct ack *ack, struct pyr_error
                        ", expected %" PRIu64,
                        ack->stream, ack->run, ack->sequence, stream->acked_end);
     }
-    enum pyr_err err = ack->offset < 0 ? PYR_OK : range_add(stream, ack, reterr);
-    if (err == PYR_OK) {
-        stream->acked_end += ack->count;
-        acks->acked += ack->count;
+    if (ack->offset >= 0) {
+        TRY(range_add(stream, ack, reterr));
     }
-    return err;
+    stream->acked_end += ack->count;
+    acks->acked += ack->count;
+    return PYR_OK;
 }
 
 /* -- Verification -- */
@@ -326,10 +323,10 @@ uint64_t acks_missing(const struct ack_stream *stream, int64_t offset_start)
     /* Records before the log start offset were deleted on purpose and are not missing. */
     for (size_t index = 0; index < stream->range_count; index++) {
         const struct ack_range *range = &stream->ranges[index];
-        uint64_t first = range->sequence > stream->seen_end ? range->sequence : stream->seen_end;
+        uint64_t first = MAX(range->sequence, stream->seen_end);
         int64_t below = offset_start - range->offset;
         uint64_t end = below > 0 ? range->sequence + (uint64_t)below : range->sequence;
-        end = end < range->sequence_end ? end : range->sequence_end;
+        end = MIN(end, range->sequence_end);
         missing -= end > first ? end - first : 0;
     }
     return missing;

@@ -97,8 +97,6 @@ static const struct figure figures[] = {
 
 static const char *const roles[] = {"append", "read"};
 
-#define COUNT_OF(list) (sizeof(list) / sizeof *(list))
-
 /* Return the metric @figure (such as records/s) of the writers or readers (@role) in the saved
  * result @kept, or a negative number if it is absent. */
 static double figure_value(const struct saved_result *kept,

@@ -195,11 +195,8 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
 
 static enum pyr_err step_verify(struct demo *demo, struct pyr_error *reterr)
 {
-    enum pyr_err err = verify_target(&demo->options, &demo->acks, demo->signal_fd, &demo->recovery,
-                                     &demo->verify, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(verify_target(&demo->options, &demo->acks, demo->signal_fd, &demo->recovery, &demo->verify,
+                      reterr));
     demo->signal = demo->verify.signal;
     ASSERT(demo->verify.records > 0 || demo->acks.acked == 0 || demo->verify.missing > 0 ||
            demo->signal);

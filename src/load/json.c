@@ -40,7 +40,7 @@ static void print_latency(FILE *out, const struct histogram *latency)
 
     (void)fprintf(out, "\"latency_ns\":{\"count\":%" PRIu64 ",\"min\":%" PRIu64 ",\"mean\":%.0f",
                   latency->count, latency->min, histogram_mean(latency));
-    for (size_t index = 0; index < sizeof rows / sizeof *rows; index++) {
+    for (size_t index = 0; index < COUNT_OF(rows); index++) {
         (void)fprintf(out, ",\"%s\":%" PRIu64, rows[index].name,
                       histogram_percentile(latency, rows[index].percent));
     }

@@ -24,7 +24,7 @@ const struct load_mix load_mixes[] = {
 static double zeta_of(uint64_t count)
 {
     double sum = 0;
-    uint64_t summed = count < SUMMED_MAX ? count : SUMMED_MAX;
+    uint64_t summed = MIN(count, SUMMED_MAX);
     for (uint64_t number = 1; number <= summed; number++) {
         sum += 1 / pow((double)number, THETA);
     }

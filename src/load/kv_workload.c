@@ -153,11 +153,11 @@ static enum pyr_err scan(struct worker *worker, uint64_t number)
     load_key_put(number, key);
     const struct pyr_kv_range range = {.first = {key, sizeof key},
                                        .limit = 1 + prng_below(&worker->draw.prng, LOAD_SCAN_MAX)};
-    enum pyr_err err = pyr_kv_scan(worker->reader, &range, &worker->error);
-    while (err == PYR_OK && pyr_kv_next(worker->reader, NULL)) {
+    TRY(pyr_kv_scan(worker->reader, &range, &worker->error));
+    while (pyr_kv_next(worker->reader, NULL)) {
         worker->scanned++;
     }
-    return err ? err : pyr_kv_scan_error(worker->reader, &worker->error);
+    return pyr_kv_scan_error(worker->reader, &worker->error);
 }
 
 /* Transaction body: increment the first byte of the value at key @arg. */

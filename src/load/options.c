@@ -42,7 +42,7 @@ static const char *const acks_names[] = {"all", "leader", "none"};
 static const char *const level_names[] = {"leader", "local", "quorum"};
 
 #define FIELD(name) .field = offsetof(struct load_options, name)
-#define NAMES(list) .names = (list), .name_count = sizeof(list) / sizeof *(list)
+#define NAMES(list) .names = (list), .name_count = COUNT_OF(list)
 
 static const struct args_option load_table[] = {
     {"embedded", "DIR", NULL, "use an embedded store in this directory, creating it if needed",
@@ -219,7 +219,7 @@ static const struct args_command load_program = {
     .usage = load_usage,
     .about = load_about,
     .options = load_table,
-    .option_count = sizeof load_table / sizeof *load_table,
+    .option_count = COUNT_OF(load_table),
     .operand = "A.json",
     .operands_max = 2,
     .examples = load_examples,
@@ -228,12 +228,10 @@ static const struct args_command load_program = {
 
 const struct args_command *load_command(void)
 {
-    ASSERT_STATIC(sizeof mode_names / sizeof *mode_names == LOAD_MODE_COUNT + 2,
+    ASSERT_STATIC(COUNT_OF(mode_names) == LOAD_MODE_COUNT + 2,
                   "one name per mode, and two aliases");
-    ASSERT_STATIC(sizeof skew_names / sizeof *skew_names == LOAD_SKEW_COUNT,
-                  "one name per distribution");
-    ASSERT_STATIC(sizeof order_names / sizeof *order_names == LOAD_ORDER_RANDOM + 1,
-                  "one name per read order");
+    ASSERT_STATIC(COUNT_OF(skew_names) == LOAD_SKEW_COUNT, "one name per distribution");
+    ASSERT_STATIC(COUNT_OF(order_names) == LOAD_ORDER_RANDOM + 1, "one name per read order");
     return &load_program;
 }
 
@@ -351,11 +349,8 @@ static enum pyr_err check_table_options(const struct load_options *options,
 /* Reject options that contradict each other. */
 static enum pyr_err check_combinations(const struct load_options *options, struct pyr_error *reterr)
 {
-    enum pyr_err err = check_target(options, reterr);
-    err = err == PYR_OK ? check_table_options(options, reterr) : err;
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_target(options, reterr));
+    TRY(check_table_options(options, reterr));
     if (options->verify_against && options->ack_file) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--verify-against does not append; remove --ack-file");
@@ -385,7 +380,7 @@ enum load_report_kind load_report_kind(const char *path)
 {
     static const char *const endings[] = {".html", ".json", ".csv"};
     size_t bytes = strlen(path);
-    for (size_t index = 0; index < sizeof endings / sizeof *endings; index++) {
+    for (size_t index = 0; index < COUNT_OF(endings); index++) {
         size_t ending = strlen(endings[index]);
         if (bytes > ending && strcmp(path + bytes - ending, endings[index]) == 0) {
             return (enum load_report_kind)index;
@@ -500,19 +495,14 @@ enum pyr_err load_options_validate(struct load_options *options,
                                    struct pyr_error *reterr)
 {
     options->mode -= options->mode >= LOAD_MODE_COUNT ? LOAD_MODE_COUNT : 0;
-    enum pyr_err err = check_result_options(options, found, reterr);
-    if (err != PYR_OK || options->is_compare) {
-        return err;
+    TRY(check_result_options(options, found, reterr));
+    if (options->is_compare) {
+        return PYR_OK;
     }
-    err = check_combinations(options, reterr);
-    if (err == PYR_OK) {
-        err = parse_sync(options, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_combinations(options, reterr));
+    TRY(parse_sync(options, reterr));
     const struct parse_range range = {LOAD_RECORD_BYTES_MIN, BATCH_BYTES_MAX};
-    err = load_sizes_parse(options->sizes_text, range, &options->sizes, reterr);
+    enum pyr_err err = load_sizes_parse(options->sizes_text, range, &options->sizes, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "--size");
         return err;

@@ -83,11 +83,11 @@ static enum pyr_err put(struct preset *preset,
                         struct pyr_error *reterr)
 {
     size_t row = 0;
-    while (row < sizeof rows / sizeof *rows &&
+    while (row < COUNT_OF(rows) &&
            (strcmp(rows[row].section, section) != 0 || strcmp(rows[row].name, item->string) != 0)) {
         row++;
     }
-    if (row == sizeof rows / sizeof *rows) {
+    if (row == COUNT_OF(rows)) {
         return err_set(reterr, PYR_ERR_INVALID, "unknown key '%s.%s'", section, item->string);
     }
     uint8_t *field = (uint8_t *)preset + rows[row].at;

@@ -51,10 +51,7 @@ static enum pyr_err read_seek(struct load_worker *worker,
 {
     const struct target_ops *ops = reading->target->ops;
     struct target_bounds bounds = {.first = 0};
-    enum pyr_err err = ops->bounds(reading->target, reading->partition, &bounds, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ops->bounds(reading->target, reading->partition, &bounds, reterr));
     ASSERT(bounds.first < bounds.committed);
     int64_t offset = prng_between(&worker->prng, bounds.first, bounds.committed - 1);
     return ops->reader_seek(reading->reader, offset, reterr);

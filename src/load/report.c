@@ -96,7 +96,7 @@ static struct load_sample samples_join(const struct load_totals *tally,
         joined.end_ns = sample->end_ns;
         joined.duration_ns += sample->duration_ns;
         joined.records += sample->records;
-        joined.max_ns = sample->max_ns > joined.max_ns ? sample->max_ns : joined.max_ns;
+        joined.max_ns = MAX(sample->max_ns, joined.max_ns);
     }
     return joined;
 }
@@ -110,18 +110,16 @@ void report_over_time(const struct load_totals *tally, const char *indent)
     uint64_t step = (count + ROWS_MAX - 1) / ROWS_MAX;
     double best = 0;
     for (uint64_t first = 0; first < count; first += step) {
-        struct load_sample row =
-            samples_join(tally, first, first + step < count ? first + step : count);
+        struct load_sample row = samples_join(tally, first, MIN(first + step, count));
         double rate = (double)row.records / (double)row.duration_ns;
         if (row.duration_ns < SAMPLE_NS_MIN) {
             continue;
         }
-        best = rate > best ? rate : best;
+        best = MAX(rate, best);
     }
     (void)printf("%sover time\n", indent);
     for (uint64_t first = 0; first < count; first += step) {
-        struct load_sample row =
-            samples_join(tally, first, first + step < count ? first + step : count);
+        struct load_sample row = samples_join(tally, first, MIN(first + step, count));
         double rate = (double)row.records / (double)row.duration_ns;
         if (row.duration_ns < SAMPLE_NS_MIN) {
             continue;

@@ -112,10 +112,7 @@ static enum pyr_err page_write(const char *path,
                                struct pyr_error *reterr)
 {
     FILE *file = NULL;
-    enum pyr_err err = file_open(path, &file, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(file_open(path, &file, reterr));
     page_put(results, count, file);
     return file_close(path, file, reterr);
 }
@@ -174,11 +171,10 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
 enum pyr_err results_write(const struct load_report *report, struct pyr_error *reterr)
 {
     const struct args_list *paths = &report->options->reports;
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < paths->count && err == PYR_OK; index++) {
-        err = report_write(report, paths->texts[index], reterr);
+    for (size_t index = 0; index < paths->count; index++) {
+        TRY(report_write(report, paths->texts[index], reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Comparing -- */

@@ -21,11 +21,9 @@ static enum pyr_err bytes_parse(char *text,
     if (dots) {
         *dots = '\0';
     }
-    enum pyr_err err = parse_bytes(text, range, &bytes.min, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(parse_bytes(text, range, &bytes.min, reterr));
     bytes.max = bytes.min;
+    enum pyr_err err = PYR_OK;
     if (dots) {
         range.min = bytes.min;
         err = parse_bytes(dots + 2, range, &bytes.max, reterr);
@@ -43,25 +41,19 @@ static enum pyr_err part_parse(char *text,
 {
     const struct parse_range weights = {1, WEIGHT_MAX};
     int64_t weight = 1;
-    enum pyr_err err = PYR_OK;
     char *colon = strchr(text, ':');
     ASSERT(sizes->count < LOAD_SIZES_MAX);
     if (colon) {
         *colon = '\0';
-        err = parse_number(colon + 1, weights, &weight, reterr);
+        TRY(parse_number(colon + 1, weights, &weight, reterr));
     }
     struct parse_range bytes = range;
-    if (err == PYR_OK) {
-        err = bytes_parse(text, range, &bytes, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(bytes_parse(text, range, &bytes, reterr));
     uint64_t before = sizes->count > 0 ? sizes->parts[sizes->count - 1].weight_end : 0;
     sizes->parts[sizes->count].bytes = bytes;
     sizes->parts[sizes->count].weight_end = before + (uint64_t)weight;
     sizes->count++;
-    sizes->bytes_max = bytes.max > sizes->bytes_max ? bytes.max : sizes->bytes_max;
+    sizes->bytes_max = MAX(bytes.max, sizes->bytes_max);
     return PYR_OK;
 }
 

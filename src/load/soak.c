@@ -59,9 +59,8 @@ enum pyr_err soak_start(struct soak *soak,
     soak->options = *options;
     soak->options.timeout_ns = TIMEOUT_MS * NS_PER_MS;
     soak->options.threads = 1;
-    enum pyr_err err = options->cluster ? target_open(&soak->options, &target, reterr) : PYR_OK;
-    if (err != PYR_OK) {
-        return err;
+    if (options->cluster) {
+        TRY(target_open(&soak->options, &target, reterr));
     }
     soak->stats = stats;
     soak->scan =

@@ -148,8 +148,8 @@ static void merge_samples(struct load_totals *tally)
             .records = first->records + second->records,
             .bytes = first->bytes + second->bytes,
             .p50_ns = records > 0 ? (uint64_t)(medians / records) : 0,
-            .p99_ns = first->p99_ns > second->p99_ns ? first->p99_ns : second->p99_ns,
-            .max_ns = first->max_ns > second->max_ns ? first->max_ns : second->max_ns,
+            .p99_ns = MAX(first->p99_ns, second->p99_ns),
+            .max_ns = MAX(first->max_ns, second->max_ns),
         };
     }
     tally->sample_seconds = 2 * (tally->sample_seconds > 0 ? tally->sample_seconds : 1);
@@ -215,7 +215,7 @@ static void lane_collect(struct load_lane *lane, struct load_totals *tally)
     lock_acquire(&lane->lock);
     tally->second_records += lane->records;
     tally->second_bytes += lane->bytes;
-    tally->end_ns = lane->end_ns > tally->end_ns ? lane->end_ns : tally->end_ns;
+    tally->end_ns = MAX(lane->end_ns, tally->end_ns);
     if (lane->latency.count > 0) {
         histogram_merge(&tally->second_latency, &lane->latency);
         histogram_clear(&lane->latency);

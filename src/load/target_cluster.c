@@ -94,7 +94,8 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
                                       .value = {one->value, one->value_bytes}};
         bytes += builder_record_bytes_max(&record);
     }
-    enum pyr_err err = client_batch_begin(cluster->reach.client, bytes, ret_batch, reterr);
+    TRY(client_batch_begin(cluster->reach.client, bytes, ret_batch, reterr));
+    enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < wanted->count && err == PYR_OK; index++) {
         const struct pyr_record *one = &wanted->records[index];
         const struct record record = {.timestamp = now_ms,
@@ -132,7 +133,7 @@ static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
     struct timespec until;
     int error = clock_gettime(CLOCK_REALTIME, &until);
     ASSERT(error == 0);
-    int64_t until_ns = until.tv_nsec + (timeout_ns > 0 ? timeout_ns : 0);
+    int64_t until_ns = until.tv_nsec + MAX(timeout_ns, 0);
     until.tv_sec += until_ns / NS_PER_S;
     until.tv_nsec = until_ns % NS_PER_S;
     do {
@@ -208,13 +209,8 @@ static enum pyr_err cluster_append(struct load_target *target,
     struct client_batch made;
     ASSERT(batch->lane < cluster->lane_count);
 
-    enum pyr_err err = get_producer(cluster, batch->lane, batch->partition, &producer, reterr);
-    if (err == PYR_OK) {
-        err = batch_make(cluster, batch, &made, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(get_producer(cluster, batch->lane, batch->partition, &producer, reterr));
+    TRY(batch_make(cluster, batch, &made, reterr));
     if (lane->workspace.data) {
         client_batch_compress(cluster->reach.client, &made, &lane->adaptive, lane->workspace);
     }
@@ -223,10 +219,7 @@ static enum pyr_err cluster_append(struct load_target *target,
                                          .partition = batch->partition,
                                          .offset = -1,
                                          .state = next};
-    err = client_produce_start(producer, &made, &next->append, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(client_produce_start(producer, &made, &next->append, reterr));
     lane->started++;
     return batch->is_async ? PYR_OK : cluster_wait(target, ret_append, -1, reterr);
 }
@@ -268,10 +261,7 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
     struct cluster_target *cluster = reader->cluster;
     struct client *client = cluster->reach.client;
     struct target_bounds bounds = {.first = 0};
-    enum pyr_err err = cluster_bounds(&cluster->target, reader->partition, &bounds, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(cluster_bounds(&cluster->target, reader->partition, &bounds, reterr));
     struct client_reader_options options = {
         .partition = client_topic_partition(client, cluster->topic, reader->partition),
         .level = (enum client_level)cluster->options->level,
@@ -568,13 +558,8 @@ static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_e
     uint32_t threads = load_writer_count(options) + load_reader_count(options);
     struct connect_options reach = options->reach;
     reach.timeout_ns = options->timeout_ns;
-    enum pyr_err err =
-        connect_try(&reach, threads < CONNECTIONS_PER_NODE_MAX ? threads : CONNECTIONS_PER_NODE_MAX,
-                    &cluster->reach, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = topic_describe(cluster, reterr);
+    TRY(connect_try(&reach, MIN(threads, CONNECTIONS_PER_NODE_MAX), &cluster->reach, reterr));
+    enum pyr_err err = topic_describe(cluster, reterr);
     if (err == PYR_ERR_NOT_FOUND && options->mode != LOAD_MODE_READ && !options->must_exist) {
         err = topic_make(cluster, reterr);
         err = err == PYR_OK ? topic_describe(cluster, reterr) : err;

@@ -42,18 +42,18 @@ static enum pyr_err store_append(struct load_target *target,
     struct pyr_log *log = store_of(target)->logs[batch->partition];
     struct pyr_receipt receipt;
 
-    enum pyr_err err =
-        batch->is_async ? pyr_log_append_start(log, batch->records, batch->count, &receipt, reterr)
-        : batch->count == 1
-            ? pyr_log_append(log, batch->records, &receipt, reterr)
-            : pyr_log_append_batch(log, batch->records, batch->count, &receipt, reterr);
-    if (err == PYR_OK) {
-        *ret_append = (struct target_append){.lane = batch->lane,
-                                             .partition = batch->partition,
-                                             .offset = receipt.offset,
-                                             .offset_end = receipt.offset_end};
+    if (batch->is_async) {
+        TRY(pyr_log_append_start(log, batch->records, batch->count, &receipt, reterr));
+    } else if (batch->count == 1) {
+        TRY(pyr_log_append(log, batch->records, &receipt, reterr));
+    } else {
+        TRY(pyr_log_append_batch(log, batch->records, batch->count, &receipt, reterr));
     }
-    return err;
+    *ret_append = (struct target_append){.lane = batch->lane,
+                                         .partition = batch->partition,
+                                         .offset = receipt.offset,
+                                         .offset_end = receipt.offset_end};
+    return PYR_OK;
 }
 
 static enum pyr_err store_wait(struct load_target *target,
@@ -65,7 +65,7 @@ static enum pyr_err store_wait(struct load_target *target,
     int64_t timeout_ms = timeout_ns < 0 ? -1 : timeout_ns / NS_PER_MS;
     ASSERT(append->offset_end > append->offset);
     if (timeout_ms == 0 && timeout_ns > 0) { /* pyr_log_wait() has millisecond resolution. */
-        const struct timespec nap = {.tv_nsec = timeout_ns < NAP_NS ? timeout_ns : NAP_NS};
+        const struct timespec nap = {.tv_nsec = MIN(timeout_ns, NAP_NS)};
         (void)nanosleep(&nap, NULL);
     }
     /* A poll usually times out, so do not spend time formatting an error for it. */
@@ -122,11 +122,9 @@ static enum pyr_err store_reader_next(struct target_reader *reader,
                                       struct pyr_record *ret_record,
                                       struct pyr_error *reterr)
 {
-    enum pyr_err err = pyr_reader_next(reader->reader, timeout_ms, ret_record, reterr);
-    if (err == PYR_OK) {
-        reader->offset = ret_record->offset + 1;
-    }
-    return err;
+    TRY(pyr_reader_next(reader->reader, timeout_ms, ret_record, reterr));
+    reader->offset = ret_record->offset + 1;
+    return PYR_OK;
 }
 
 static enum pyr_err store_reader_seek(struct target_reader *reader,
@@ -178,12 +176,11 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
 {
     const struct load_options *options = store->options;
     struct pyr_log_options log_options = load_log_options(options);
-    enum pyr_err err = PYR_OK;
-    for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
-        err = pyr_store_log(store->store, options->topic, (uint32_t)index, &log_options,
-                            &store->logs[index], reterr);
+    for (int64_t index = 0; index < options->partitions; index++) {
+        TRY(pyr_store_log(store->store, options->topic, (uint32_t)index, &log_options,
+                          &store->logs[index], reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Describe the store and its acknowledgement guarantee for the report. */

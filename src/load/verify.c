@@ -135,11 +135,9 @@ static enum pyr_err scan_partition(const struct verify_scan *scan,
     const struct target_ops *ops = scan->target->ops;
     struct verify_report *report = scan->report;
     struct target_reader *reader = NULL;
-    enum pyr_err err = ops->reader_open(scan->target, partition, *next, &reader, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ops->reader_open(scan->target, partition, *next, &reader, reterr));
     ASSERT(report->signal == 0);
+    enum pyr_err err = PYR_OK;
     while (err == PYR_OK && report->signal == 0) {
         struct pyr_record record;
         err = *next < bounds->committed ? ops->reader_next(reader, 0, &record, reterr)
@@ -175,7 +173,7 @@ enum pyr_err verify_log(const struct verify_scan *scan,
             struct ack_stream *stream = &scan->acks->rows[index];
             stream->is_seen &= stream->stream % (uint64_t)scan->options->partitions != partition;
         }
-        *next = *next < bounds.first ? bounds.first : *next;
+        *next = MAX(bounds.first, *next);
         err = scan_partition(scan, partition, &bounds, next, reterr);
     } while (err == PYR_ERR_OUT_OF_RANGE);
     if (err == PYR_ERR_NO_MEMORY) {
@@ -230,12 +228,9 @@ enum pyr_err verify_target(const struct load_options *options,
     struct load_options reopened = *options;
     struct load_target *target = NULL;
     reopened.must_exist = true;
-    enum pyr_err err = target_open(&reopened, &target, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(target_open(&reopened, &target, reterr));
     *ret_recovery = target->recovery;
-    err = verify_logs(&reopened, target, acks, signal_fd, ret_report, reterr);
+    enum pyr_err err = verify_logs(&reopened, target, acks, signal_fd, ret_report, reterr);
     target->ops->close(target);
     return err;
 }

@@ -39,7 +39,7 @@ uint64_t worker_claim_records(struct load_worker *worker)
     }
     long long taken = atomic_fetch_add(&worker->workers->stats->records_taken, options->batch);
     long long left = options->count - taken;
-    return left <= 0 ? 0 : (uint64_t)(left < options->batch ? left : options->batch);
+    return left <= 0 ? 0 : (uint64_t)MIN(left, options->batch);
 }
 
 uint64_t worker_due_ns(const struct load_worker *worker)

@@ -10,7 +10,6 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
     struct metadata_record record = {.kind = METADATA_RECORD_REQUEST};
     bool has_id = memcmp(id, &(struct request_id){0}, sizeof *id) != 0;
     uint32_t count = metadata_image_counts(ctx->meta).access_entries;
-    enum pyr_err err = PYR_OK;
 
     controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
     if (has_id && metadata_image_request(ctx->meta, id, &record.as.request)) {
@@ -20,25 +19,24 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
         record.as.request = (struct cluster_request){.id = *id,
                                                      .action = CLUSTER_ACTION_ALTER,
                                                      .time_ms = ret_result->time_ms};
-        err = controller_result_add(ret_result, &record, reterr);
+        TRY(controller_result_add(ret_result, &record, reterr));
     }
-    for (uint32_t index = 0; err == PYR_OK && index < changes.count; index++) {
+    for (uint32_t index = 0; index < changes.count; index++) {
         const struct wire_access *entry = &changes.entries[index];
         record = (struct metadata_record){.kind = METADATA_RECORD_ACCESS,
                                           .is_tombstone = entry->is_deletion,
                                           .as.access = *entry};
-        err = access_check(entry, reterr);
-        if (err == PYR_OK && !entry->is_deletion && !metadata_image_has_access(ctx->meta, entry) &&
+        TRY(access_check(entry, reterr));
+        if (!entry->is_deletion && !metadata_image_has_access(ctx->meta, entry) &&
             ++count > WIRE_ACCESS_ENTRIES_MAX) {
-            err = err_set(reterr, PYR_ERR_TOO_LARGE,
-                          "a cluster can have at most %d credentials, quotas and ACLs; delete some",
-                          WIRE_ACCESS_ENTRIES_MAX);
+            return err_set(
+                reterr, PYR_ERR_TOO_LARGE,
+                "a cluster can have at most %d credentials, quotas and ACLs; delete some",
+                WIRE_ACCESS_ENTRIES_MAX);
         }
-        err = err ? err : controller_result_add(ret_result, &record, reterr);
+        TRY(controller_result_add(ret_result, &record, reterr));
     }
-    err = err ? err : cluster_expire_requests(ctx, ret_result, reterr);
-    if (err == PYR_OK) {
-        controller_result_finish(ret_result);
-    }
-    return err;
+    TRY(cluster_expire_requests(ctx, ret_result, reterr));
+    controller_result_finish(ret_result);
+    return PYR_OK;
 }

@@ -48,14 +48,13 @@ static enum pyr_err check_record(const struct metadata_image *meta,
     ASSERT(kv_entry_version(entry) < meta->offset_end);
     struct metadata_record record = metadata_image_decode_entry(entry);
     struct cluster_topic topic;
-    enum pyr_err err = PYR_OK;
     if (record.kind == METADATA_RECORD_TOPIC) {
-        err = check_topic(meta, &record.as.topic, reterr);
+        TRY(check_topic(meta, &record.as.topic, reterr));
     } else if (record.kind == METADATA_RECORD_PARTITION &&
                !metadata_image_topic(meta, &record.as.partition.topic, &topic)) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "a partition record refers to an unknown topic");
+        return err_set(reterr, PYR_ERR_CORRUPT, "a partition record refers to an unknown topic");
     }
-    return err == PYR_OK ? index_put(index, &record, reterr) : err;
+    return index_put(index, &record, reterr);
 }
 
 static enum pyr_err check_maps_equal(const struct kv_map *left,

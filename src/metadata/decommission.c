@@ -305,16 +305,13 @@ enum pyr_err cluster_topic_apply_replication_factor(const struct controller_ctx 
     struct drain drain = {.ctx = ctx};
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                      .as.partition = {.topic = topic->id, .number = -1}};
-    enum pyr_err err = PYR_OK;
 
-    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, &record.as.partition) &&
+    while (metadata_image_next_partition(ctx->meta, &record.as.partition) &&
            record.as.partition.replica_count != topic->rules.voter_count) {
-        err = partition_resize(&drain, &record.as.partition, topic->rules.voter_count, reterr);
-        if (err == PYR_OK) {
-            err = controller_result_add(result, &record, reterr);
-        }
+        TRY(partition_resize(&drain, &record.as.partition, topic->rules.voter_count, reterr));
+        TRY(controller_result_add(result, &record, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ctx,
@@ -327,9 +324,8 @@ enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ct
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                      .as.partition = {.topic = topic->id, .number = -1}};
     struct cluster_partition *partition = &record.as.partition;
-    enum pyr_err err = PYR_OK;
 
-    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, partition)) {
+    while (metadata_image_next_partition(ctx->meta, partition)) {
         int32_t left = rules->voter_count -
                        count_lost(ctx->meta, partition->replicas, partition->replica_count);
         if (cluster_partition_is_reassigning(partition)) { /* Outgoing replicas may still vote. */
@@ -344,10 +340,8 @@ enum pyr_err cluster_topic_replace_lost_replicas(const struct controller_ctx *ct
                            "removed from the cluster; use a backup instead",
                            partition->number);
         }
-        err = partition_resize(&drain, partition, rules->voter_count, reterr);
-        if (err == PYR_OK) {
-            err = controller_result_add(result, &record, reterr);
-        }
+        TRY(partition_resize(&drain, partition, rules->voter_count, reterr));
+        TRY(controller_result_add(result, &record, reterr));
     }
-    return err;
+    return PYR_OK;
 }

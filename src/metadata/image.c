@@ -146,14 +146,14 @@ static enum pyr_err replace(struct metadata_image *meta,
     const struct metadata_record before =
         entry ? metadata_image_decode_entry(entry) : (struct metadata_record){0};
     bool is_unchanged = entry && !record->is_tombstone && bytes_equal(kv_entry_value(entry), value);
-    enum pyr_err err = kv_local_table_apply(&meta->records, &change, meta->offset_end, reterr);
+    TRY(kv_local_table_apply(&meta->records, &change, meta->offset_end, reterr));
     /* Rewriting a topic's record changes the topic's version even if the value is the same, so
      * readers of the image must be told. */
-    if (err == PYR_OK && is_unchanged && record->kind == METADATA_RECORD_TOPIC) {
+    if (is_unchanged && record->kind == METADATA_RECORD_TOPIC) {
         record_change(meta, record);
     }
-    if (err != PYR_OK || is_unchanged) {
-        return err;
+    if (is_unchanged) {
+        return PYR_OK;
     }
     if (before.kind != METADATA_RECORD_UNKNOWN) {
         index_delete(&meta->index, &before);
@@ -161,12 +161,10 @@ static enum pyr_err replace(struct metadata_image *meta,
     }
     if (!record->is_tombstone) {
         count(meta, record, 1);
-        err = index_put(&meta->index, record, reterr);
+        TRY(index_put(&meta->index, record, reterr));
     }
-    if (err == PYR_OK) {
-        record_change(meta, record);
-    }
-    return err;
+    record_change(meta, record);
+    return PYR_OK;
 }
 
 /* The results of controller requests are stored to deduplicate retries. The controller normally
@@ -174,8 +172,7 @@ static enum pyr_err replace(struct metadata_image *meta,
  * dropping the oldest results once there are twice as many as the limit. */
 static enum pyr_err expire_requests(struct metadata_image *meta, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && meta->counts.requests > 2 * CLUSTER_REQUESTS_MAX) {
+    while (meta->counts.requests > 2 * CLUSTER_REQUESTS_MAX) {
         struct cluster_request request = {0};
         bool is_found = metadata_image_next_request(meta, &request);
         ASSERT(is_found);
@@ -184,10 +181,10 @@ static enum pyr_err expire_requests(struct metadata_image *meta, struct pyr_erro
                                          .as.request = request};
         struct metadata_encoded_record raw;
         metadata_record_encode(&record, &raw);
-        err = replace(meta, &record, (struct bytes){raw.key, raw.key_bytes}, (struct bytes){0},
-                      reterr);
+        TRY(replace(meta, &record, (struct bytes){raw.key, raw.key_bytes}, (struct bytes){0},
+                    reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err metadata_image_apply(struct metadata_image *meta,
@@ -220,7 +217,7 @@ enum pyr_err metadata_image_apply(struct metadata_image *meta,
         return err;
     }
     meta->offset_end = offset + 1;
-    meta->time_ms = time_ms > meta->time_ms ? time_ms : meta->time_ms;
+    meta->time_ms = MAX(time_ms, meta->time_ms);
     return PYR_OK;
 }
 

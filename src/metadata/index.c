@@ -147,11 +147,11 @@ static enum pyr_err put_topic(struct kv_map *index,
         return kv_map_put(index, index_key_bytes(&key),
                           (struct bytes){topic->id.value, TOPIC_ID_BYTES}, 0, reterr);
     }
-    enum pyr_err err = put_row(index, inactive_key(topic), reterr);
-    if (err == PYR_OK && topic->state == CLUSTER_TOPIC_DELETED) {
-        err = put_row(index, deleted_key(topic), reterr);
+    TRY(put_row(index, inactive_key(topic), reterr));
+    if (topic->state == CLUSTER_TOPIC_DELETED) {
+        TRY(put_row(index, deleted_key(topic), reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err put_partition(struct kv_map *index,

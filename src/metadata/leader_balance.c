@@ -49,7 +49,7 @@ static void check_round(struct balance *balance, size_t left_count, uint64_t now
     balance->moves_failed += left_count;
     balance->succeeded = balance->log_count - left_count;
     balance->failures = balance->succeeded > 0 ? 0 : balance->failures + 1;
-    uint32_t doublings = balance->failures < DOUBLINGS_MAX ? balance->failures : DOUBLINGS_MAX;
+    uint32_t doublings = MIN(balance->failures, DOUBLINGS_MAX);
     balance->next_ns = now_ns + (balance->timing.pause_ns << doublings);
 }
 

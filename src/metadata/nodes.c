@@ -19,12 +19,12 @@ static enum pyr_err build_result(const struct controller_ctx *ctx,
 {
     struct controller_result result;
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    enum pyr_err err = is_known ? PYR_OK : controller_result_add(&result, record, reterr);
-    if (err == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
+    if (!is_known) {
+        TRY(controller_result_add(&result, record, reterr));
     }
-    return err;
+    controller_result_finish(&result);
+    *ret_result = result;
+    return PYR_OK;
 }
 
 enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
@@ -149,9 +149,9 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     bool is_found = metadata_image_node(ctx->meta, node->id, &known);
     /* A new node may have the id of a removed one, which deleted topics still refer to. */
     if (!storage_id_equal(&known.storage, &node->storage)) {
-        enum pyr_err err = reassign_to_new_disk(ctx, node, &known.storage, ret_result, reterr);
-        if (err != PYR_OK || ret_result->batch.count > 0) {
-            return err;
+        TRY(reassign_to_new_disk(ctx, node, &known.storage, ret_result, reterr));
+        if (ret_result->batch.count > 0) {
+            return PYR_OK;
         }
     }
     bool is_known = is_found && node_equal(&known, node);

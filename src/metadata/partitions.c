@@ -21,11 +21,8 @@ static enum pyr_err make_placement(const struct controller_ctx *ctx,
                                    struct pyr_error *reterr)
 {
     struct placement *placement = NULL;
-    enum pyr_err err = placement_create(metadata_image_io(ctx->meta), replica_count,
-                                        ctx->scatter_width, &placement, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(placement_create(metadata_image_io(ctx->meta), replica_count, ctx->scatter_width,
+                         &placement, reterr));
     struct cluster_node node = {0};
     int32_t missing = replica_count;
     while (metadata_image_next_node(ctx->meta, &node)) {
@@ -106,8 +103,8 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
     for (; index < assignment->partition_count && count < assignment->replica_count; count++) {
         nodes[count] = assignment->nodes[index * assignment->replica_count + count];
     }
-    enum pyr_err err = placement_choose(placement, ctx->prng, chosen, reterr);
-    for (int32_t position = 0; position < partition->replica_count && err == PYR_OK; position++) {
+    TRY(placement_choose(placement, ctx->prng, chosen, reterr));
+    for (int32_t position = 0; position < partition->replica_count; position++) {
         if (!has_node(nodes, count, chosen[position])) {
             nodes[count++] = chosen[position];
         }
@@ -116,7 +113,7 @@ static enum pyr_err choose_replicas(const struct controller_ctx *ctx,
         ASSERT(is_found);
         partition->replicas[position] = (struct replica_id){node.id, node.storage};
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Move the replicas of @partition that are on live nodes to the front. */
@@ -167,7 +164,7 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
 {
     int32_t first_count = topic->initial_rules.voter_count;
     int32_t count = topic->rules.voter_count;
-    int32_t most = first_count > count ? first_count : count;
+    int32_t most = MAX(first_count, count);
     struct placement *placement = NULL;
     ASSERT(topic->state == CLUSTER_TOPIC_ACTIVE);
     enum pyr_err err = PYR_OK;
@@ -211,13 +208,11 @@ enum pyr_err cluster_partitions_reassign(const struct controller_ctx *ctx,
     struct cluster_partition *partition = &record.as.partition;
     int32_t count = topic->rules.voter_count;
 
-    enum pyr_err err = check_assignment(ctx, topic, topic->partition_count, assignment, reterr);
-    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, partition)) {
+    TRY(check_assignment(ctx, topic, topic->partition_count, assignment, reterr));
+    while (metadata_image_next_partition(ctx->meta, partition)) {
         const struct node_id *nodes = &assignment->nodes[(size_t)partition->number * (size_t)count];
-        err = cluster_partition_assign(ctx->meta, nodes, count, partition, reterr);
-        if (err == PYR_OK) {
-            err = controller_result_add(result, &record, reterr);
-        }
+        TRY(cluster_partition_assign(ctx->meta, nodes, count, partition, reterr));
+        TRY(controller_result_add(result, &record, reterr));
     }
-    return err;
+    return PYR_OK;
 }

@@ -41,16 +41,16 @@ static enum pyr_err add_purge_records(const struct controller_ctx *ctx,
     topic->state = CLUSTER_TOPIC_PURGED;
     topic->since_ms = result->time_ms;
     struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
-    enum pyr_err err = controller_result_add(result, &record, reterr);
+    TRY(controller_result_add(result, &record, reterr));
 
     struct cluster_partition partition = {.topic = topic->id, .number = -1};
-    while (err == PYR_OK && metadata_image_next_partition(ctx->meta, &partition)) {
+    while (metadata_image_next_partition(ctx->meta, &partition)) {
         record = (struct metadata_record){.kind = METADATA_RECORD_PARTITION,
                                           .is_tombstone = true,
                                           .as.partition = partition};
-        err = controller_result_add(result, &record, reterr); /* TOP-3 */
+        TRY(controller_result_add(result, &record, reterr)); /* TOP-3 */
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
@@ -62,22 +62,19 @@ enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
 
     struct controller_result result;
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    enum pyr_err err = PYR_OK;
     struct cluster_topic *topic = &result.topic;
     if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_DELETED, topic) &&
         topic->since_ms <= ctx->now_ms - grace_ms) {
-        err = add_purge_records(ctx, &result, reterr);
+        TRY(add_purge_records(ctx, &result, reterr));
     } else if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_PURGED, topic) &&
                (topic->since_ms <= ctx->now_ms - CLUSTER_TOMBSTONE_MS ||
                 metadata_image_counts(ctx->meta).topics_purged > CLUSTER_TOMBSTONES_MAX)) {
         struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
                                          .is_tombstone = true,
                                          .as.topic = *topic};
-        err = controller_result_add(&result, &record, reterr);
+        TRY(controller_result_add(&result, &record, reterr));
     }
-    if (err == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
-    }
-    return err;
+    controller_result_finish(&result);
+    *ret_result = result;
+    return PYR_OK;
 }

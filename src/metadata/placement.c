@@ -112,7 +112,7 @@ static int32_t rack_nodes_max(const struct placement *placement)
     for (int32_t most = 1; most < placement->replica_count; most++) {
         int32_t possible = 0;
         for (int32_t rack = 0; rack < placement->node_count; rack++) {
-            possible += counts[rack] < most ? counts[rack] : most;
+            possible += MIN(counts[rack], most);
         }
         if (possible >= placement->replica_count) {
             return most;

@@ -136,7 +136,7 @@ enum pyr_err cluster_partition_check_reassignment(const struct controller_ctx *c
 {
     const struct quorum_rules *rules = &topic->rules;
     int32_t election = quorum_election(rules);
-    int32_t least = election > rules->write_quorum ? election : rules->write_quorum;
+    int32_t least = MAX(election, rules->write_quorum);
     int32_t alive = 0;
     ASSERT(rules->voter_count == partition->replica_count);
 
@@ -180,13 +180,8 @@ static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
 {
     const struct cluster_partition before = *partition;
 
-    enum pyr_err err = cluster_partition_check_reassignment(ctx, topic, partition, move, reterr);
-    if (err == PYR_OK) {
-        err = cluster_partition_assign(ctx->meta, move->nodes, move->node_count, partition, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(cluster_partition_check_reassignment(ctx, topic, partition, move, reterr));
+    TRY(cluster_partition_assign(ctx->meta, move->nodes, move->node_count, partition, reterr));
     struct controller_result result;
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     result.topic = *topic;
@@ -196,13 +191,11 @@ static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
         memcmp(before.replicas, partition->replicas, sizeof before.replicas) != 0) {
         const struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                                .as.partition = *partition};
-        err = controller_result_add(&result, &record, reterr);
+        TRY(controller_result_add(&result, &record, reterr));
     }
-    if (err == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
-    }
-    return err;
+    controller_result_finish(&result);
+    *ret_result = result;
+    return PYR_OK;
 }
 
 /* Return whether @partition already has the replicas of @move, as it does when a request is
@@ -264,10 +257,9 @@ enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
                                             struct pyr_error *reterr)
 {
     struct controller_result result;
-    enum pyr_err err = PYR_OK;
 
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+    for (uint32_t index = 0; index < count; index++) {
         struct metadata_record record = {.kind = METADATA_RECORD_PARTITION};
         struct cluster_partition *partition = &record.as.partition;
         bool is_current =
@@ -275,12 +267,10 @@ enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
             partition->reassignments == reports[index].move && !partition->is_reassignment_done;
         if (is_current) {
             partition->is_reassignment_done = true;
-            err = controller_result_add(&result, &record, reterr);
+            TRY(controller_result_add(&result, &record, reterr));
         }
     }
-    if (err == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
-    }
-    return err;
+    controller_result_finish(&result);
+    *ret_result = result;
+    return PYR_OK;
 }

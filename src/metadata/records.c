@@ -505,7 +505,7 @@ static bool take_access_key(struct reader *reader, struct wire_access *ret_entry
     uint8_t *numbers[] = {&ret_entry->kind, &ret_entry->type, &ret_entry->pattern,
                           &ret_entry->operation, &ret_entry->permission};
     ret_entry->user = take_until_nul(reader);
-    for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
+    for (size_t index = 0; index < COUNT_OF(numbers); index++) {
         *numbers[index] = take_8(reader);
     }
     ret_entry->name = take_until_nul(reader);

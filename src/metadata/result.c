@@ -16,7 +16,7 @@ void controller_result_init(struct controller_result *result,
     *result = (struct controller_result){.expected_end = MUTANT(stale_controller)
                                                              ? CONDITION_NONE
                                                              : metadata_image_end(meta), /* DCN-1 */
-                                         .time_ms = now_ms > least_ms ? now_ms : least_ms};
+                                         .time_ms = MAX(now_ms, least_ms)};
     builder_init(&result->builder, memory);
 }
 

@@ -438,9 +438,12 @@ static enum pyr_err change_override(struct cluster_topic *topic,
         return err_set(reterr, PYR_ERR_INVALID, "'%.*s' is too long or contains a NUL byte",
                        QUOTED_BYTES_MAX, value.text);
     }
-    enum pyr_err err = is_indexes ? table_indexes_parse(bytes_of_text(value.text), &indexes, reterr)
-                                  : parse_value(&infos[key], value.text, &number, reterr);
-    return err == PYR_OK ? put_override(topic, key, value.text, reterr) : err;
+    if (is_indexes) {
+        TRY(table_indexes_parse(bytes_of_text(value.text), &indexes, reterr));
+    } else {
+        TRY(parse_value(&infos[key], value.text, &number, reterr));
+    }
+    return put_override(topic, key, value.text, reterr);
 }
 
 /* Apply @changes to the overrides of @topic, and add the keys that they name to *@changed. */
@@ -487,7 +490,7 @@ static enum pyr_err derive_write_quorum(struct cluster_topic *topic,
 
     if (!topic_config_override(topic, TOPIC_CONFIG_WRITE_QUORUM)) {
         int32_t usual = defaults->rules.write_quorum;
-        rules->write_quorum = usual > majority ? usual : majority; /* TCF-2 */
+        rules->write_quorum = MAX(usual, majority); /* TCF-2 */
     } else if (least > rules->write_quorum) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "min.insync.replicas (%" PRId32 ") must not be greater than "
@@ -510,9 +513,9 @@ enum pyr_err topic_configs_change(struct cluster_topic *topic,
         changed |= topic_config_override(topic, key) ? KEY_BIT(key) : 0;
         remove_override(topic, key);
     }
-    enum pyr_err err = change_overrides(topic, changes, &changed, reterr);
-    if (err != PYR_OK || changed == 0) {
-        return err;
+    TRY(change_overrides(topic, changes, &changed, reterr));
+    if (changed == 0) {
+        return PYR_OK;
     }
     /* Kafka keeps a topic's retention limits even if cleanup.policy lacks `delete`, but
      * topic->settings does not. Restore the limits here. They are cleared again below if the policy
@@ -571,19 +574,17 @@ enum pyr_err topic_configs_record(struct cluster_topic *topic,
                                   const struct cluster_topic *before,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-
     /* A native client that lowers the write quorum asks for fewer acknowledgements. */
     if (topic->rules.voter_count == before->rules.voter_count &&
         topic->rules.write_quorum < before->rules.write_quorum &&
         topic->rules.write_quorum < topic_config_quorum_min(topic)) {
         remove_override(topic, TOPIC_CONFIG_MIN_IN_SYNC);
     }
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT && err == PYR_OK; key++) {
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         int64_t number = 0;
         if (get_setting(topic, key, &number) && !is_described(topic, before, key, number)) {
-            err = put_override(topic, key, format_value(&infos[key], number).text, reterr);
+            TRY(put_override(topic, key, format_value(&infos[key], number).text, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }

@@ -110,7 +110,7 @@ bool cluster_topic_is_internal(struct bytes name)
                                         "__share_group_state",
                                         "__cluster_metadata"};
     bool is_internal = false;
-    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
         is_internal |= bytes_equal(name, bytes_of_text(names[index]));
     }
     return is_internal;
@@ -238,8 +238,8 @@ static struct cluster_topic default_topic(const struct controller_ctx *ctx, int3
 static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic,
                                                struct pyr_error *reterr)
 {
-    enum pyr_err err = quorum_rules_check(&topic->rules, reterr);
-    return err == PYR_OK ? check_settings(&topic->settings, reterr) : err;
+    TRY(quorum_rules_check(&topic->rules, reterr));
+    return check_settings(&topic->settings, reterr);
 }
 
 /* Check the table options of @topic, which were @before until now. */
@@ -345,10 +345,9 @@ static enum pyr_err check_new_topic(const struct controller_ctx *ctx,
                        "that can still be restored",
                        CLUSTER_TOPICS_MAX);
     }
-    enum pyr_err err = check_replication_factor(ctx, topic->rules.voter_count, reterr);
-    return err != PYR_OK ? err
-                         : blame(ctx, REQUEST_PART_PARTITIONS,
-                                 check_partitions(ctx, topic, topic->partition_count, reterr));
+    TRY(check_replication_factor(ctx, topic->rules.voter_count, reterr));
+    return blame(ctx, REQUEST_PART_PARTITIONS,
+                 check_partitions(ctx, topic, topic->partition_count, reterr));
 }
 
 /* Add the records of the partitions of @topic numbered @first and up (TOP-3). */
@@ -384,19 +383,12 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
                                   struct pyr_error *reterr)
 {
     ASSERT(!creation->is_internal || cluster_topic_is_internal(bytes_of_text(creation->name)));
-    enum pyr_err err = PYR_OK;
     if (!creation->is_internal) {
-        err = blame(ctx, REQUEST_PART_NAME, cluster_topic_name_check(creation->name, reterr));
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(blame(ctx, REQUEST_PART_NAME, cluster_topic_name_check(creation->name, reterr)));
     }
     struct controller_result result;
     struct cluster_topic_selector selector = {.request = creation->request, .name = creation->name};
-    err = check_retry(ctx, &selector, CLUSTER_ACTION_CREATE, &result, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_retry(ctx, &selector, CLUSTER_ACTION_CREATE, &result, reterr));
     if (result.is_retry && !MUTANT(create_twice)) {
         *ret_result = result;
         return PYR_OK;
@@ -407,7 +399,7 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists", creation->name);
     }
     topic = topic_with_defaults(creation, cluster_active_node_count(ctx->meta));
-    err = check_new_topic(ctx, &topic, reterr);
+    enum pyr_err err = check_new_topic(ctx, &topic, reterr);
     if (err == PYR_OK) {
         err = configure(ctx, &topic, NULL, &creation->configs, reterr);
         raise_quorum_for_old_nodes(ctx, &topic);
@@ -476,15 +468,13 @@ static enum pyr_err change_state(const struct controller_ctx *ctx,
     struct controller_result result;
     init_result(ctx, &result);
     topic->since_ms = result.time_ms;
-    enum pyr_err err = add_topic(ctx, &result, topic, id, action, reterr);
-    if (err == PYR_OK && action == CLUSTER_ACTION_RESTORE) {
-        err = cluster_topic_replace_lost_replicas(ctx, topic, &result, reterr);
+    TRY(add_topic(ctx, &result, topic, id, action, reterr));
+    if (action == CLUSTER_ACTION_RESTORE) {
+        TRY(cluster_topic_replace_lost_replicas(ctx, topic, &result, reterr));
     }
-    if (err == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
-    }
-    return err;
+    controller_result_finish(&result);
+    *ret_result = result;
+    return PYR_OK;
 }
 
 /* Return whether the requested value @wanted differs from @before. 0 means unchanged. */
@@ -622,25 +612,19 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
 {
     const struct cluster_topic_selector *selector = &alteration->selector;
     struct controller_result result;
-    enum pyr_err err = check_retry(ctx, selector, CLUSTER_ACTION_ALTER, &result, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_retry(ctx, selector, CLUSTER_ACTION_ALTER, &result, reterr));
     if (result.is_retry) {
         *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    err = find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr));
     if (alteration->version != 0 && alteration->version != topic.version) {
         return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was modified concurrently",
                        topic.name);
     }
     const struct cluster_topic before = topic;
-    err = alter_topic(ctx, alteration, &before, &topic, reterr);
+    enum pyr_err err = alter_topic(ctx, alteration, &before, &topic, reterr);
     if (err == PYR_OK) {
         err = add_topic(ctx, &result, &topic, &selector->request, CLUSTER_ACTION_ALTER, reterr);
     }
@@ -688,19 +672,13 @@ enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
                                   struct pyr_error *reterr)
 {
     struct controller_result result;
-    enum pyr_err err = check_retry(ctx, selector, CLUSTER_ACTION_DELETE, &result, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_retry(ctx, selector, CLUSTER_ACTION_DELETE, &result, reterr));
     if (result.is_retry && !MUTANT(delete_twice)) {
         *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    err = find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr));
     topic.state = CLUSTER_TOPIC_DELETED;
     return change_state(ctx, &topic, &selector->request, CLUSTER_ACTION_DELETE, ret_result, reterr);
 }
@@ -711,19 +689,13 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
                                    struct pyr_error *reterr)
 {
     struct controller_result result;
-    enum pyr_err err = check_retry(ctx, selector, CLUSTER_ACTION_RESTORE, &result, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_retry(ctx, selector, CLUSTER_ACTION_RESTORE, &result, reterr));
     if (result.is_retry) {
         *ret_result = result;
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
-    err = find_topic(ctx, selector, CLUSTER_TOPIC_DELETED, &topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(find_topic(ctx, selector, CLUSTER_TOPIC_DELETED, &topic, reterr));
     struct cluster_topic existing = {0};
     if (metadata_image_topic_by_name(ctx->meta, topic.name, &existing)) { /* TOP-1 */
         return err_set(

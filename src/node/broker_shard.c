@@ -342,11 +342,11 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     }
     bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
-    poll_ns = poll_ns < routing_ns ? poll_ns : routing_ns;
-    poll_ns = poll_ns < broker->groups_ns ? poll_ns : broker->groups_ns;
-    poll_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
-    poll_ns = poll_ns < broker->outbox_ns ? poll_ns : broker->outbox_ns;
-    return poll_ns < broker->heartbeat_ns ? poll_ns : broker->heartbeat_ns;
+    poll_ns = MIN(poll_ns, routing_ns);
+    poll_ns = MIN(poll_ns, broker->groups_ns);
+    poll_ns = MIN(poll_ns, broker->next_timer_ns);
+    poll_ns = MIN(poll_ns, broker->outbox_ns);
+    return MIN(poll_ns, broker->heartbeat_ns);
 }
 
 struct io_loop *broker_loop(const struct broker_shard *broker)
@@ -376,8 +376,10 @@ enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *
                        "out of memory while applying a change to the cluster metadata; "
                        "free some memory and restart the node");
     }
-    enum pyr_err err = broker->manager ? bootstrap_check_alone(broker, reterr) : PYR_OK;
-    return err == PYR_OK ? shard_health(broker->shard, reterr) : err;
+    if (broker->manager) {
+        TRY(bootstrap_check_alone(broker, reterr));
+    }
+    return shard_health(broker->shard, reterr);
 }
 
 /* -- Open and close -- */

@@ -164,7 +164,7 @@ static uint32_t collect_group(const struct groups *groups,
         rows->summary.group_lag += lag;
         if (row) {
             row->lag += lag;
-            row->lag_max = lag > row->lag_max ? lag : row->lag_max;
+            row->lag_max = MAX(lag, row->lag_max);
         }
     }
     return count;
@@ -212,7 +212,7 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
                                .link_count = broker->peer_count};
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
-        uint64_t trip_ns = peer->round_trip_ns < UINT32_MAX ? peer->round_trip_ns : UINT32_MAX;
+        uint64_t trip_ns = MIN(peer->round_trip_ns, UINT32_MAX);
         cluster->links[index] = (struct stats_link){(uint16_t)peer->member.node.value,
                                                     peer_is_alive(peer), (uint32_t)trip_ns};
         cluster->live_nodes += view_node_is_alive(view, peer->member.node);

@@ -23,7 +23,7 @@
 
 static int64_t smaller(int64_t a, int64_t b)
 {
-    return a < b ? a : b;
+    return MIN(a, b);
 }
 
 int64_t disk_space_default_reserve(uint64_t total_bytes)
@@ -34,7 +34,7 @@ int64_t disk_space_default_reserve(uint64_t total_bytes)
 int64_t disk_space_free_bytes(const struct disk_space *space)
 {
     int64_t bytes = space->limit_bytes - space->appended_bytes;
-    return bytes > 0 ? bytes : 0;
+    return MAX(bytes, 0);
 }
 
 /* Return the free space at which a full node accepts produces again. */
@@ -266,7 +266,7 @@ enum disk_state disk_space_state(const struct broker_shard *broker, struct node_
 {
     enum disk_state state =
         epoch_node_is_valid(node) ? broker->node->disk->states[node.value] : DISK_OK;
-    return state < DISK_FULL ? state : DISK_FULL;
+    return MIN(state, DISK_FULL);
 }
 
 uint64_t disk_space_full_ns(const struct broker_shard *broker)

@@ -93,7 +93,7 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
     }
     *first = hosted;
     uint64_t poll_ns = slot * BROKER_POLL_NS;
-    broker->next_timer_ns = poll_ns < broker->next_timer_ns ? poll_ns : broker->next_timer_ns;
+    broker->next_timer_ns = MIN(poll_ns, broker->next_timer_ns);
 }
 
 /* Wake the partitions in timer wheel @slot whose timers have expired. The others are due in a later
@@ -501,13 +501,10 @@ enum pyr_err hosted_append(struct hosted_partition *hosted,
     struct bytes_mut space;
     ASSERT(batch.count > 0);
 
-    enum pyr_err err = replica_reserve(replica, batch.count, &space, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(replica_reserve(replica, batch.count, &space, reterr));
     memcpy(space.data, batch.data, batch.count);
     const struct replica_request wanted = {.token = CONDITION_NONE, .expected_end = expected_end};
-    err = replica_append_if(replica, batch.count, &wanted, ret_response, reterr);
+    enum pyr_err err = replica_append_if(replica, batch.count, &wanted, ret_response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(replica);
         return err;
@@ -545,9 +542,9 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
     }
     /* Wait half an election timeout, which is long enough for a leadership transfer to finish. */
     uint64_t lost_ns = hosted->last_leader == 0 ? hosted->leader_ns : hosted->broker->now_ns;
-    uint64_t since_ns = lost_ns > op->since_ns ? lost_ns : op->since_ns;
+    uint64_t since_ns = MAX(lost_ns, op->since_ns);
     uint64_t end_ns = since_ns + hosted->broker->node->timeout_ns / 2;
-    return end_ns < op->deadline_ns ? end_ns : op->deadline_ns;
+    return MIN(end_ns, op->deadline_ns);
 }
 
 /* Record when the partition's leader changes. If this replica gained or lost the leadership, tell

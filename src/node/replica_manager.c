@@ -45,10 +45,7 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
         if (hosted && hosted_close(hosted) != PYR_OK) {
             return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
         }
-        enum pyr_err err = shard_partition_delete(broker->shard, msg->name, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(shard_partition_delete(broker->shard, msg->name, reterr));
     }
     enum pyr_err err = shard_partition_restore(broker->shard, msg->name, &msg->log, reterr);
     if (err == PYR_ERR_NOT_FOUND && deleted_has(broker->shard, &msg->log)) {
@@ -79,14 +76,11 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
     if (msg->creation) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
     }
-    enum pyr_err err = clear_name_conflict(broker, msg, reterr);
-    if (err != PYR_OK || shard_partition_find(broker->shard, msg->name)) {
-        return err;
+    TRY(clear_name_conflict(broker, msg, reterr));
+    if (shard_partition_find(broker->shard, msg->name)) {
+        return PYR_OK;
     }
-    err = shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr));
     return err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
 }
 
@@ -104,11 +98,9 @@ static enum pyr_err delete_old_assignment(struct broker_shard *broker,
     if (hosted && hosted_close(hosted) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", name);
     }
-    enum pyr_err err = shard_partition_delete(broker->shard, name, reterr);
-    if (err == PYR_OK) {
-        shard_deleted_expire(broker->shard, &log, msg->options.assignment_epoch - 1);
-    }
-    return err;
+    TRY(shard_partition_delete(broker->shard, name, reterr));
+    shard_deleted_expire(broker->shard, &log, msg->options.assignment_epoch - 1);
+    return PYR_OK;
 }
 
 /* Before starting the replica that @msg describes, remove any local replica left from an earlier
@@ -132,10 +124,9 @@ static enum pyr_err prepare_assignment(struct broker_shard *broker,
         return PYR_OK;
     }
     if (is_there && partition->assignment_epoch < msg->options.assignment_epoch) {
-        enum pyr_err err = delete_old_assignment(broker, msg, partition, reterr);
-        return err == PYR_OK ? err_set(reterr, PYR_ERR_BUSY,
-                                       "removing the previous replica of log '%s'", msg->name)
-                             : err;
+        TRY(delete_old_assignment(broker, msg, partition, reterr));
+        return err_set(reterr, PYR_ERR_BUSY, "removing the previous replica of log '%s'",
+                       msg->name);
     }
     return PYR_OK;
 }
@@ -145,12 +136,12 @@ static enum pyr_err start_replica(struct broker_shard *broker,
                                   struct pyr_error *reterr)
 {
     bool is_due = true;
-    enum pyr_err err = prepare_assignment(broker, msg, &is_due, reterr);
-    if (err != PYR_OK || !is_due) {
-        return err;
+    TRY(prepare_assignment(broker, msg, &is_due, reterr));
+    if (!is_due) {
+        return PYR_OK;
     }
     struct hosted_partition *hosted = hosted_find(broker, &msg->log);
-    err = hosted ? PYR_OK : ensure_log(broker, msg, reterr);
+    enum pyr_err err = hosted ? PYR_OK : ensure_log(broker, msg, reterr);
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     if (err == PYR_OK && !hosted && partition->assignment_epoch != msg->options.assignment_epoch) {
         err = err_set(reterr, PYR_ERR_BUSY,
@@ -197,19 +188,18 @@ static enum pyr_err stop_replica(struct broker_shard *broker,
     if (hosted && hosted_close(hosted) != PYR_OK) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
     }
-    enum pyr_err err = PYR_OK;
     if (is_there) {
-        err = shard_partition_delete(broker->shard, msg->name, reterr);
+        TRY(shard_partition_delete(broker->shard, msg->name, reterr));
     }
-    if (err == PYR_OK && is_there && msg->has_moved) {
+    if (is_there && msg->has_moved) {
         broker_log(broker, "replica_left",
                    "log '%s' was reassigned to other nodes; deleting the local replica", msg->name);
     }
-    if (err == PYR_OK && msg->is_gone) {
+    if (msg->is_gone) {
         shard_deleted_expire(broker->shard, &msg->log,
                              msg->has_moved ? msg->options.assignment_epoch : UINT32_MAX);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Return whether an operation on the same log id or name is queued between @first and @msg. */

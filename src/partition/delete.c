@@ -119,12 +119,11 @@ void shard_moves_stop(struct shard *shard)
 /* Return PYR_ERR_BUSY while the shard is writing a file that lists its logs. */
 static enum pyr_err check_can_move(const struct shard *shard, struct pyr_error *reterr)
 {
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err == PYR_OK &&
-        (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE || shard->hints.is_running)) {
+    TRY(shard_health(shard, reterr));
+    if ((shard->checkpoint_state != SHARD_CHECKPOINT_IDLE || shard->hints.is_running)) {
         return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err move_remove_hints(struct log_move *move, struct pyr_error *reterr)
@@ -161,18 +160,12 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
     ASSERT(!partition->is_deleted);
 
     struct shard *shard = partition->shard;
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_health(shard, reterr));
     bool is_synced = partition->offset_durable == partition->offset_end &&
                      partition->offset_synced == flush_end(partition) &&
                      partition->pending_count == 0;
     if (!is_synced) {
-        err = shard_space(shard, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(shard_space(shard, reterr));
     }
     bool is_busy = cache_is_reserved(&partition->cached) || !is_synced || partition->wants_dir ||
                    shard->hints.is_running || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE ||
@@ -212,24 +205,19 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
 static enum pyr_err delete_run(struct io_task *task, struct pyr_error *reterr)
 {
     struct log_move *move = task->job.ctx;
-    enum pyr_err err = move_remove_hints(move, reterr);
-    if (err == PYR_OK && move->inline_log) {
-        err = inline_create_dir(move->inline_log, reterr);
+    TRY(move_remove_hints(move, reterr));
+    if (move->inline_log) {
+        TRY(inline_create_dir(move->inline_log, reterr));
     }
-    if (err == PYR_OK) {
-        err = segment_file_replace(move->shard->io, move->path, DELETED_STATE_FILE_NAME,
-                                   (struct bytes){move->state.data, move->state.count}, reterr);
-    }
-    return err == PYR_OK ? move_rename(move, move->path, move->trash_path, reterr) : err;
+    TRY(segment_file_replace(move->shard->io, move->path, DELETED_STATE_FILE_NAME,
+                             (struct bytes){move->state.data, move->state.count}, reterr));
+    return move_rename(move, move->path, move->trash_path, reterr);
 }
 
 static enum pyr_err delete_start(struct partition *partition, struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
-    enum pyr_err err = delete_quiesce(partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(delete_quiesce(partition, reterr));
     compaction_stop(partition);
     if (list_is_linked(&partition->inline_link)) {
         list_remove(&partition->inline_link); /* No WAL entry may follow the saved state. */
@@ -352,8 +340,8 @@ static enum pyr_err restore_undo(struct io_task *task, struct pyr_error *reterr)
 {
     struct log_move *move = task->job.ctx;
     *reterr = move->load.error;
-    enum pyr_err err = move_rename(move, move->path, move->trash_path, reterr);
-    return err == PYR_OK ? move->load.err : err;
+    TRY(move_rename(move, move->path, move->trash_path, reterr));
+    return move->load.err;
 }
 
 static enum pyr_err restore_run(struct io_task *task, struct pyr_error *reterr)
@@ -364,17 +352,10 @@ static enum pyr_err restore_run(struct io_task *task, struct pyr_error *reterr)
     if (io_stat(io, move->path, &stat) != ENOENT) {
         return err_set(reterr, PYR_ERR_EXISTS, "'%s' already exists", move->path);
     }
-    enum pyr_err err = move_remove_hints(move, reterr);
-    if (err == PYR_OK) {
-        err = deleted_state_read(io, move->trash_path, &move->id, &move->state, &move->load.state,
-                                 reterr);
-    }
-    if (err == PYR_OK) {
-        err = move_rename(move, move->trash_path, move->path, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(move_remove_hints(move, reterr));
+    TRY(deleted_state_read(io, move->trash_path, &move->id, &move->state, &move->load.state,
+                           reterr));
+    TRY(move_rename(move, move->trash_path, move->path, reterr));
     log_load_run(&move->load);
     return move->load.err == PYR_OK ? PYR_OK : restore_undo(task, reterr);
 }
@@ -385,21 +366,13 @@ static enum pyr_err restore_start(struct shard *shard,
                                   struct pyr_error *reterr)
 {
     struct deleted *deleted = NULL;
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err == PYR_OK) {
-        err = restore_find(shard, name, id, &deleted, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_health(shard, reterr));
+    TRY(restore_find(shard, name, id, &deleted, reterr));
     ASSERT(deleted);
     if (logs_find_by_name(shard, name)) {
         return err_set(reterr, PYR_ERR_EXISTS, "another log named '%s' already exists", name);
     }
-    err = check_can_move(shard, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_can_move(shard, reterr));
     struct log_move *move = move_create(shard, name, &deleted->id);
     if (!move) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory restoring log '%s'", name);
@@ -441,10 +414,7 @@ enum pyr_err shard_partition_restore(struct shard *shard,
     }
     move = move_find(shard, name);
     if (io_task_result(&move->task, NULL) == PYR_OK) {
-        err = check_can_move(shard, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(check_can_move(shard, reterr));
         if (!restore_has_space(shard, &move->load.state)) {
             return err_set(reterr, PYR_ERR_BUSY,
                            "the write cache is full of unflushed data; retry");

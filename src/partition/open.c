@@ -132,10 +132,7 @@ enum pyr_err shard_create_log_start(struct shard *shard,
 {
     ASSERT(!logs_find_by_name(shard, name));
 
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_health(shard, reterr));
     if (!name_is_valid(name)) {
         return err_set(reterr, PYR_ERR_INVALID, "invalid log name '%s'", name);
     }
@@ -256,10 +253,7 @@ enum pyr_err shard_partition_open(struct shard *shard,
                                   struct partition **ret_partition,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_health(shard, reterr));
     if (!name_is_valid(name)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid log name '%s': use a-z, A-Z, digits, '.', '_' and '-', followed by "
@@ -274,17 +268,13 @@ enum pyr_err shard_partition_open(struct shard *shard,
         return err_set(reterr, PYR_ERR_LOCKED, "log '%s' is open already", name);
     }
     if (!partition) {
-        err = log_create(shard, name, options, &partition, reterr);
+        TRY(log_create(shard, name, options, &partition, reterr));
     }
-    if (err == PYR_OK) {
-        err = options_check(partition, options, reterr);
-    }
-    if (err == PYR_OK) {
-        err = options->is_replicated ? promise_write_initial(partition, reterr)
-                                     : log_begin_epoch(partition, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+    TRY(options_check(partition, options, reterr));
+    if (options->is_replicated) {
+        TRY(promise_write_initial(partition, reterr));
+    } else {
+        TRY(log_begin_epoch(partition, reterr));
     }
     partition->options = *options;
     segment_log_configure(partition->segments, retention_limit(options->segment_bytes),

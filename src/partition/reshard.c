@@ -100,16 +100,13 @@ static enum pyr_err collect_shard(struct reshard *reshard,
     struct shard *shard = NULL;
     struct shard_report found;
     reshard->options.index = index;
-    enum pyr_err err = shard_open(reshard->loop, &reshard->options, &shard, &found, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_open(reshard->loop, &reshard->options, &shard, &found, reterr));
     ASSERT(shard->pending_count == 0);
     /* Do not report these logs twice: the new shards count them when they open them. */
     found.partitions = 0;
     found.segments = 0;
     shard_report_add(report, &found);
-    err = shard_save(shard, reterr);
+    enum pyr_err err = shard_save(shard, reterr);
     for (struct partition *at = shard->partitions; err == PYR_OK && at; at = at->next) {
         err = collect_entry(reshard, at, reterr);
     }
@@ -138,10 +135,7 @@ static enum pyr_err collect_shards(struct reshard *reshard,
         checkpoint_body->bytes = checkpoint_header_bytes();
     }
     for (uint32_t index = 0; index < reshard->options.dir->shards; index++) {
-        enum pyr_err err = collect_shard(reshard, index, report, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(collect_shard(reshard, index, report, reterr));
     }
     return PYR_OK;
 }
@@ -179,12 +173,12 @@ static bool is_wal_file(const char *name)
     static const char *const names[] = {"checkpoint", "checkpoint.new", "run",
                                         "run.new",    HINTS_FILE_NAME,  HINTS_NEW_FILE_NAME};
     size_t digits = strspn(name, "0123456789");
-    for (size_t index = 0; digits > 0 && index < sizeof endings / sizeof *endings; index++) {
+    for (size_t index = 0; digits > 0 && index < COUNT_OF(endings); index++) {
         if (strcmp(name + digits, endings[index]) == 0) {
             return true;
         }
     }
-    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
         if (strcmp(name, names[index]) == 0) {
             return true;
         }
@@ -301,18 +295,13 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
     ASSERT(checkpoint_body->rows <= SHARD_PARTITIONS_MAX);
 
     const struct wal_replay_entry *entry = NULL;
-    enum pyr_err err = wal_replay_next(wal, &entry, reterr);
-    if (err == PYR_OK && entry) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "a newly created WAL is not empty");
+    TRY(wal_replay_next(wal, &entry, reterr));
+    if (entry) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "a newly created WAL is not empty");
     }
-    if (err == PYR_OK) {
-        err = wal_start(wal, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wal_start(wal, reterr));
     struct bytes body = {checkpoint_body->data, checkpoint_body->bytes};
-    err = wal_checkpoint_begin(wal, body, wal_durable_position(wal), reterr);
+    enum pyr_err err = wal_checkpoint_begin(wal, body, wal_durable_position(wal), reterr);
     if (err == PYR_OK) {
         run_until(reshard, wal, checkpoint_is_done);
         err = wal_state(wal, reterr) == WAL_STATE_FAILED ? PYR_ERR_FAILED
@@ -337,12 +326,9 @@ static enum pyr_err create_wal(struct reshard *reshard, uint32_t index, struct p
     checkpoint_header_encode(checkpoint_body->data, checkpoint_body->rows);
     struct wal *wal = NULL;
     reshard->options.index = index;
-    enum pyr_err err = shard_wal_open(reshard->loop, &reshard->options, reshard->wal_generation,
-                                      true, &wal, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = write_first_checkpoint(reshard, wal, checkpoint_body, reterr);
+    TRY(shard_wal_open(reshard->loop, &reshard->options, reshard->wal_generation, true, &wal,
+                       reterr));
+    enum pyr_err err = write_first_checkpoint(reshard, wal, checkpoint_body, reterr);
     wal_destroy(wal);
     return err;
 }
@@ -369,17 +355,12 @@ static enum pyr_err reshard_prepare(struct reshard *reshard,
 
     reshard->tables = io_alloc(reshard->io, reshard->shards * sizeof *reshard->tables,
                                _Alignof(struct checkpoint_body));
-    enum pyr_err err = reshard->tables ? PYR_OK
-                                       : err_set(reterr, PYR_ERR_NO_MEMORY,
-                                                 "out of memory for the checkpoint entries");
-    if (err == PYR_OK) {
-        err = collect_shards(reshard, report, reterr);
+    if (!reshard->tables) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the checkpoint entries");
     }
-    if (err == PYR_OK) {
-        reshard_remove_old_wals(dir);
-        err = choose_wal_generation(reshard, reterr);
-    }
-    return err;
+    TRY(collect_shards(reshard, report, reterr));
+    reshard_remove_old_wals(dir);
+    return choose_wal_generation(reshard, reterr);
 }
 
 /* Step 3. */

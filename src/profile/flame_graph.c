@@ -85,7 +85,7 @@ void profile_write_svg(const struct profile_report *report, FILE *out)
     uint32_t depth = 0;
     for (size_t index = 0; index < report->sample_count; index++) {
         total += report->samples[index].values[info->shown];
-        depth = report->samples[index].depth > depth ? report->samples[index].depth : depth;
+        depth = MAX(report->samples[index].depth, depth);
     }
     (void)fprintf(out,
                   "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 %d %u' "

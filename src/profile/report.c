@@ -55,7 +55,7 @@ static void add_sample(struct profile_report *report, const struct profile_row *
     bool has_value = false;
     for (size_t index = 0; index < PROFILE_VALUES_MAX; index++) {
         int64_t value = atomic_load(&row->values[index]);
-        sample.values[index] = value > 0 ? value : 0;
+        sample.values[index] = MAX(value, 0);
         has_value = has_value || value > 0;
     }
     if (!has_value || !atomic_load(&row->is_ready)) {

@@ -404,9 +404,13 @@ static enum pyr_err write_profile(struct run *run, struct pyr_error *reterr)
 {
     const struct profile_request *request = run->request;
     enum pyr_profile_format format = request->format;
-    enum pyr_err err = format == PYR_PROFILE_CSV ? trace_caches(run, reterr) : measure(run, reterr);
-    if (err != PYR_OK || format == PYR_PROFILE_CSV) {
-        return err;
+    if (format == PYR_PROFILE_CSV) {
+        TRY(trace_caches(run, reterr));
+    } else {
+        TRY(measure(run, reterr));
+    }
+    if (format == PYR_PROFILE_CSV) {
+        return PYR_OK;
     }
     if (format == PYR_PROFILE_JSON) {
         (void)fprintf(request->out, "{\"duration_ns\":%" PRIu64, run->duration_ns);
@@ -423,9 +427,9 @@ static enum pyr_err write_profile(struct run *run, struct pyr_error *reterr)
                !request->is_flame_graph) {
         profile_write_heat_map(&run->before, &run->after, request->out);
     } else {
-        err = write_stacks(run, reterr);
+        TRY(write_stacks(run, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err profile_resources(const struct profile_request *request, struct pyr_error *reterr)

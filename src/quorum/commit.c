@@ -29,7 +29,7 @@ int64_t quorum_durable_offset(const struct quorum_set *set, const int64_t *durab
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
         int64_t end = reached_by(half, durable_ends, half->write_quorum);
-        lowest = end < lowest ? end : lowest; /* QUO-7: joint consensus needs both quorums. */
+        lowest = MIN(end, lowest); /* QUO-7: joint consensus needs both quorums. */
     }
     ASSERT(lowest >= QUORUM_END_UNKNOWN);
     return lowest;
@@ -45,7 +45,7 @@ static int64_t commit_quorum_offset(const struct quorum_set *set, const int64_t 
         const struct quorum_half *half = &set->halves[index];
         ASSERT(half->commit >= half->write_quorum); /* QUO-15 */
         int64_t end = reached_by(half, durable_ends, half->commit);
-        lowest = end < lowest ? end : lowest; /* QUO-7 */
+        lowest = MIN(end, lowest); /* QUO-7 */
     }
     return lowest;
 }
@@ -60,13 +60,13 @@ static int64_t durable_of_three(const struct quorum_half *half, const int64_t *d
     ASSERT(half->voter_count == 3);
     ASSERT(half->commit <= 3);
 
-    int64_t low = first < second ? first : second;
-    int64_t high = first < second ? second : first;
+    int64_t low = MIN(first, second);
+    int64_t high = MAX(second, first);
     if (half->commit == 2) {
-        int64_t lower = high < third ? high : third;
-        return low > lower ? low : lower;
+        int64_t lower = MIN(high, third);
+        return MAX(low, lower);
     }
-    return half->commit == 1 ? (high > third ? high : third) : (low < third ? low : third);
+    return half->commit == 1 ? MAX(high, third) : MIN(low, third);
 }
 
 /* Return the highest offset that is durable on a commit quorum of every configuration. Returns

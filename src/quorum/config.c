@@ -53,11 +53,8 @@ static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_
 
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
         const struct replica_id *voter = &config->voters[index];
-        enum pyr_err err = check_member(voter, "voter", reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
-        err = check_unique(voter, config->voters, index, true, reterr);
+        TRY(check_member(voter, "voter", reterr));
+        enum pyr_err err = check_unique(voter, config->voters, index, true, reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "voters");
             return err;
@@ -72,11 +69,8 @@ static enum pyr_err check_learners(const struct quorum_config *config, struct py
 
     for (int32_t index = 0; index < config->learner_count; index++) {
         const struct replica_id *learner = &config->learners[index];
-        enum pyr_err err = check_member(learner, "learner", reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
-        err = check_unique(learner, config->learners, index, true, reterr);
+        TRY(check_member(learner, "learner", reterr));
+        enum pyr_err err = check_unique(learner, config->learners, index, true, reterr);
         if (err == PYR_OK) {
             err = check_unique(learner, config->voters, config->rules.voter_count, false, reterr);
         }
@@ -90,18 +84,12 @@ static enum pyr_err check_learners(const struct quorum_config *config, struct py
 
 enum pyr_err quorum_config_check(const struct quorum_config *config, struct pyr_error *reterr)
 {
-    enum pyr_err err = quorum_rules_check(&config->rules, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(quorum_rules_check(&config->rules, reterr));
     if (config->learner_count < 0 || config->learner_count > QUORUM_LEARNERS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "%" PRId32 " learners: the count must be between 0 and %d",
                        config->learner_count, QUORUM_LEARNERS_MAX);
     }
-    err = check_voters(config, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_voters(config, reterr));
     return check_learners(config, reterr);
 }

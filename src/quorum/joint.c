@@ -93,7 +93,7 @@ static bool half_exclude_voters(struct quorum_half *half, uint32_t excluded)
     if (count == 0 || (count >= half->prevote && !MUTANT(force_shrinks_quorum))) { /* max(E, W) */
         return false;
     }
-    int32_t write = half->write_quorum < count ? half->write_quorum : count;
+    int32_t write = MIN(half->write_quorum, count);
     *half = half_of(&(struct quorum_rules){.voter_count = count,
                                            .write_quorum = write,
                                            .read_quorum = count - write + 1});

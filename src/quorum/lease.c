@@ -28,7 +28,7 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
         uint64_t since = confirmed_by(half, confirmed_ns, half->lease);
-        earliest = since < earliest ? since : earliest; /* QUO-7 */
+        earliest = MIN(since, earliest); /* QUO-7 */
     }
     return earliest;
 }
@@ -41,7 +41,7 @@ uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *co
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
         uint64_t since = confirmed_by(half, confirmed_ns, half->check_quorum);
-        earliest = since < earliest ? since : earliest; /* QUO-7 */
+        earliest = MIN(since, earliest); /* QUO-7 */
     }
     return earliest;
 }

@@ -9,12 +9,12 @@
 
 static int32_t min_of(int32_t left, int32_t right)
 {
-    return left < right ? left : right;
+    return MIN(left, right);
 }
 
 static int32_t max_of(int32_t left, int32_t right)
 {
-    return left > right ? left : right;
+    return MAX(left, right);
 }
 
 /* Settings from a message or a file must be validated before they are used here. */
@@ -58,14 +58,8 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
         return err_set(reterr, PYR_ERR_INVALID, "%" PRId32 " voters: at most %d are supported",
                        voters, QUORUM_VOTERS_MAX);
     }
-    enum pyr_err err = check_quorum("write_quorum", rules->write_quorum, voters, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = check_quorum("read_quorum", rules->read_quorum, voters, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_quorum("write_quorum", rules->write_quorum, voters, reterr));
+    TRY(check_quorum("read_quorum", rules->read_quorum, voters, reterr));
     assert_valid(rules);
     return PYR_OK;
 }

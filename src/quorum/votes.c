@@ -102,7 +102,7 @@ static enum quorum_decision combine_decisions(enum quorum_decision left, enum qu
         QUORUM_DECISION_OPEN,
     };
 
-    for (size_t index = 0; index < sizeof worst_first / sizeof worst_first[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(worst_first); index++) {
         if (left == worst_first[index] || right == worst_first[index]) {
             return worst_first[index];
         }

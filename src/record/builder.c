@@ -31,7 +31,7 @@ void builder_init(struct builder *builder, struct bytes_mut memory)
 
     *builder = (struct builder){
         .data = memory.data,
-        .capacity = memory.count < BATCH_BYTES_MAX ? memory.count : BATCH_BYTES_MAX,
+        .capacity = MIN(memory.count, BATCH_BYTES_MAX),
         .used = BATCH_HEADER_BYTES,
         .max_timestamp = -1,
         .last_offset_delta = -1,
@@ -216,11 +216,9 @@ enum pyr_err builder_add_control(struct builder *builder,
         .key = {.data = key, .count = sizeof key},
         .value = value,
     };
-    enum pyr_err err = builder_add(builder, &record, reterr);
-    if (err == PYR_OK) {
-        builder->attributes |= BATCH_ATTRIBUTE_CONTROL;
-    }
-    return err;
+    TRY(builder_add(builder, &record, reterr));
+    builder->attributes |= BATCH_ATTRIBUTE_CONTROL;
+    return PYR_OK;
 }
 
 struct bytes builder_records(const struct builder *builder)

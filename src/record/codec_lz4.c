@@ -197,7 +197,7 @@ static int block_decompress(const struct frame *frame,
     if (frame->flags & FLG_INDEPENDENT) {
         return LZ4_decompress_safe(source, target, (int)block->data.count, (int)capacity);
     }
-    size_t window = used < WINDOW_BYTES ? used : WINDOW_BYTES;
+    size_t window = MIN(used, WINDOW_BYTES);
     return LZ4_decompress_safe_usingDict(source, target, (int)block->data.count, (int)capacity,
                                          target - window, (int)window);
 }
@@ -213,10 +213,7 @@ static enum pyr_err lz4_bytes_max(struct bytes compressed,
                                   struct pyr_error *reterr)
 {
     struct frame frame = {.position = 0};
-    enum pyr_err err = frame_open(compressed, &frame, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_open(compressed, &frame, reterr));
     if (frame.flags & FLG_CONTENT_BYTES) {
         *ret_bytes = frame.content_bytes;
         *ret_is_exact = true;
@@ -224,10 +221,11 @@ static enum pyr_err lz4_bytes_max(struct bytes compressed,
     }
     uint64_t bytes = 0;
     struct block block = {.is_end = false};
+    enum pyr_err err = PYR_OK;
     for (err = frame_next(&frame, &block, reterr); err == PYR_OK && !block.is_end;
          err = frame_next(&frame, &block, reterr)) {
         uint64_t most = (uint64_t)block.data.count * (block.is_stored ? 1 : EXPANSION_MAX);
-        bytes += most < frame.block_bytes_max ? most : frame.block_bytes_max;
+        bytes += MIN(most, frame.block_bytes_max);
     }
     if (err != PYR_OK) {
         return err;
@@ -247,10 +245,7 @@ static enum pyr_err lz4_decompress(struct bytes compressed,
     (void)workspace;
     ASSERT(out.data);
     struct frame frame = {.position = 0};
-    enum pyr_err err = frame_open(compressed, &frame, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_open(compressed, &frame, reterr));
     bool is_declared = (frame.flags & FLG_CONTENT_BYTES) != 0;
     if (is_declared) {
         if (frame.content_bytes > out.count) {
@@ -261,6 +256,7 @@ static enum pyr_err lz4_decompress(struct bytes compressed,
     size_t used = 0;
     struct block block = {.is_end = false};
     /* Terminates because each iteration consumes at least four input bytes. */
+    enum pyr_err err = PYR_OK;
     for (err = frame_next(&frame, &block, reterr); err == PYR_OK && !block.is_end;
          err = frame_next(&frame, &block, reterr)) {
         bool is_output_short = out.count - used < frame.block_bytes_max;
@@ -278,11 +274,9 @@ static enum pyr_err lz4_decompress(struct bytes compressed,
     if (err != PYR_OK) {
         return err;
     }
-    err = frame_close(&frame, (struct bytes){.data = out.data, .count = used}, reterr);
-    if (err == PYR_OK) {
-        *ret_bytes = used;
-    }
-    return err;
+    TRY(frame_close(&frame, (struct bytes){.data = out.data, .count = used}, reterr));
+    *ret_bytes = used;
+    return PYR_OK;
 }
 
 static size_t lz4_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
@@ -368,7 +362,7 @@ enum pyr_err compress_encode(struct bytes records,
     for (size_t position = 0; position < records.count; position += COMPRESS_BLOCK_BYTES) {
         size_t rest = records.count - position;
         struct bytes data = {.data = records.data + position,
-                             .count = rest < COMPRESS_BLOCK_BYTES ? rest : COMPRESS_BLOCK_BYTES};
+                             .count = MIN(rest, COMPRESS_BLOCK_BYTES)};
         size_t bytes = block_compress(
             data, workspace, (struct bytes_mut){.data = out.data + used, .count = out_end - used});
         if (bytes == 0) {

@@ -99,10 +99,7 @@ static enum pyr_err snappy_bytes_max(struct bytes compressed,
     while (blocks.rest.count > 0) {
         struct bytes block = {.data = NULL};
         size_t uncompressed_bytes = 0;
-        enum pyr_err err = blocks_next(&blocks, &block, &uncompressed_bytes, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(blocks_next(&blocks, &block, &uncompressed_bytes, reterr));
         bytes += uncompressed_bytes;
     }
     *ret_bytes = bytes;
@@ -126,10 +123,7 @@ static enum pyr_err snappy_decompress(struct bytes compressed,
     while (blocks.rest.count > 0) {
         struct bytes block = {.data = NULL};
         size_t bytes = 0;
-        enum pyr_err err = blocks_next(&blocks, &block, &bytes, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(blocks_next(&blocks, &block, &bytes, reterr));
         if (bytes > out.count - used) {
             return err_set(reterr, PYR_ERR_TOO_LARGE, "declared size exceeds %zu bytes", out.count);
         }
@@ -161,8 +155,7 @@ static size_t java_compress(struct bytes records, struct bytes_mut workspace, st
     put_be32(out.data + sizeof java_magic + sizeof(uint32_t), 1);
     size_t used = JAVA_HEADER_BYTES;
     for (size_t at = 0; at < records.count; at += JAVA_BLOCK_BYTES) {
-        size_t count =
-            records.count - at < JAVA_BLOCK_BYTES ? records.count - at : JAVA_BLOCK_BYTES;
+        size_t count = MIN(records.count - at, JAVA_BLOCK_BYTES);
         size_t bytes = workspace.count;
         if (snappy_compress((const char *)records.data + at, count, (char *)workspace.data,
                             &bytes) != SNAPPY_OK ||

@@ -52,10 +52,7 @@ static enum pyr_err zstd_bytes_max(struct bytes compressed,
                                    bool *ret_is_exact,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = frame_check(compressed, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_check(compressed, reterr));
     unsigned long long bytes = ZSTD_getFrameContentSize(compressed.data, compressed.count);
     if (bytes == ZSTD_CONTENTSIZE_ERROR) {
         return corrupt(reterr, "not a zstd frame");
@@ -74,10 +71,7 @@ static enum pyr_err zstd_decompress(struct bytes compressed,
                                     size_t *ret_bytes,
                                     struct pyr_error *reterr)
 {
-    enum pyr_err err = frame_check(compressed, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_check(compressed, reterr));
     ASSERT(out.data);
     ZSTD_DCtx *decoder = ZSTD_initStaticDCtx(workspace.data, workspace.count);
     ASSERT(decoder);

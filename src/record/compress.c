@@ -68,10 +68,7 @@ enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
     }
     uint64_t bytes = 0;
     bool is_exact = false;
-    enum pyr_err err = ops->bytes_max(compressed, &bytes, &is_exact, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ops->bytes_max(compressed, &bytes, &is_exact, reterr));
     if (bytes > BATCH_DECOMPRESSED_BYTES_MAX) {
         if (is_exact) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,

@@ -229,7 +229,7 @@ __attribute__((flatten)) enum pyr_err records_check_produced(struct batch_header
                            "record %" PRId32 " has no key, but a compacted topic requires one",
                            index);
         }
-        max_timestamp = view.timestamp > max_timestamp ? view.timestamp : max_timestamp;
+        max_timestamp = MAX(view.timestamp, max_timestamp);
     }
     if (walk.state == RECORD_ITER_FAILED && walk.next == walk.end) {
         return err_set(reterr, PYR_ERR_INVALID,

@@ -31,7 +31,7 @@ static enum pyr_err parse_definition(char *name,
         return err_set(reterr, PYR_ERR_INVALID,
                        "a name must consist of letters, digits, '_', '-' and '.'");
     }
-    enum pyr_err err = parse_choice(kind, kinds, sizeof kinds / sizeof *kinds, &choice, reterr);
+    enum pyr_err err = parse_choice(kind, kinds, COUNT_OF(kinds), &choice, reterr);
     if (err == PYR_OK && choice == PYR_KV_INDEX_BYTES) {
         const char *count = split_at(field, ':');
         err = parse_number(field, (struct parse_range){0, BATCH_BYTES_MAX}, &first, reterr);

@@ -47,15 +47,15 @@ static enum pyr_err read_header(struct bytes batch,
 
 static enum pyr_err check_produced(const struct batch_header *header, struct pyr_error *reterr)
 {
-    enum pyr_err err = batch_check_produced(header, reterr);
-    if (err == PYR_OK && batch_is_transactional(header)) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                      "the batch has the transactional flag, but transactions are not supported");
+    TRY(batch_check_produced(header, reterr));
+    if (batch_is_transactional(header)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "the batch has the transactional flag, but transactions are not supported");
     }
-    if (err == PYR_OK && batch_has_append_time(header)) {
-        err = err_set(reterr, PYR_ERR_INVALID, "a producer must not set the LogAppendTime flag");
+    if (batch_has_append_time(header)) {
+        return err_set(reterr, PYR_ERR_INVALID, "a producer must not set the LogAppendTime flag");
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err check_restored(const struct batch_header *header,
@@ -107,9 +107,9 @@ enum pyr_err batch_validate_header(struct bytes batch,
                                    struct pyr_error *reterr)
 {
     struct batch_validation validation = {.is_restored = false};
-    enum pyr_err err = read_header(batch, &validation.header, reterr);
-    err = err == PYR_OK ? check_produced(&validation.header, reterr) : err;
-    return err == PYR_OK ? plan_validation(batch, validation, ret_validation, reterr) : err;
+    TRY(read_header(batch, &validation.header, reterr));
+    TRY(check_produced(&validation.header, reterr));
+    return plan_validation(batch, validation, ret_validation, reterr);
 }
 
 enum pyr_err batch_validate_restored(struct bytes batch,
@@ -118,9 +118,9 @@ enum pyr_err batch_validate_restored(struct bytes batch,
                                      struct pyr_error *reterr)
 {
     struct batch_validation validation = {.is_restored = true};
-    enum pyr_err err = read_header(batch, &validation.header, reterr);
-    err = err == PYR_OK ? check_restored(&validation.header, offset, reterr) : err;
-    return err == PYR_OK ? plan_validation(batch, validation, ret_validation, reterr) : err;
+    TRY(read_header(batch, &validation.header, reterr));
+    TRY(check_restored(&validation.header, offset, reterr));
+    return plan_validation(batch, validation, ret_validation, reterr);
 }
 
 int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_end)
@@ -128,7 +128,7 @@ int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_e
     ASSERT(batch.count == BATCH_HEADER_BYTES);
     ASSERT(offset < offset_end);
 
-    int64_t count = offset_end - offset < GAP_OFFSETS_MAX ? offset_end - offset : GAP_OFFSETS_MAX;
+    int64_t count = MIN(offset_end - offset, GAP_OFFSETS_MAX);
     batch_seal(batch, &(struct batch_header){.base_offset = offset,
                                              .epoch = -1,
                                              .last_offset_delta = (int32_t)(count - 1),
@@ -156,7 +156,7 @@ static enum pyr_err check_restored_records(struct batch_validation *validation,
                            "record %" PRId32 " has no key, but a compacted topic requires one",
                            view.offset_delta);
         }
-        max_timestamp = view.timestamp > max_timestamp ? view.timestamp : max_timestamp;
+        max_timestamp = MAX(view.timestamp, max_timestamp);
     }
     validation->header.max_timestamp = max_timestamp;
     return record_iter_end(&walk, reterr);

@@ -35,8 +35,7 @@ static void choose_jitter(struct consensus *consensus)
     uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
     uint64_t drawn_ns = slot_ns / 2;
     if (consensus->failures > 0) {
-        uint32_t doublings =
-            consensus->failures < BACK_OFF_MAX ? consensus->failures : BACK_OFF_MAX;
+        uint32_t doublings = MIN(consensus->failures, BACK_OFF_MAX);
         drawn_ns = consensus->timeout_ns << doublings;
     }
     consensus->jitter_ns =
@@ -351,8 +350,7 @@ static void on_confirmed(struct consensus *consensus, const struct consensus_eve
     if (consensus->role == CONSENSUS_LEADER && event->epoch > consensus->promised_epoch &&
         event->member < consensus->peer_count &&
         epoch_is_plausible(event->epoch, consensus->promised_epoch)) {
-        consensus->epoch_seen =
-            event->epoch > consensus->epoch_seen ? event->epoch : consensus->epoch_seen;
+        consensus->epoch_seen = MAX(event->epoch, consensus->epoch_seen);
         consensus_become(consensus, CONSENSUS_FOLLOWER, event->now_ns);
         return;
     }
@@ -529,8 +527,8 @@ void consensus_append_shortened(struct consensus *consensus, int64_t offset_end)
     ASSERT(offset_end <= consensus->epochs.offset_end);
 
     epochs_truncate(&consensus->epochs, offset_end);
-    consensus->matched = consensus->matched < offset_end ? consensus->matched : offset_end;
-    consensus->durable = consensus->durable < offset_end ? consensus->durable : offset_end;
-    consensus->buffered = consensus->buffered < offset_end ? consensus->buffered : offset_end;
-    consensus->committed = consensus->committed < offset_end ? consensus->committed : offset_end;
+    consensus->matched = MIN(consensus->matched, offset_end);
+    consensus->durable = MIN(consensus->durable, offset_end);
+    consensus->buffered = MIN(consensus->buffered, offset_end);
+    consensus->committed = MIN(consensus->committed, offset_end);
 }

@@ -60,7 +60,7 @@ static int64_t already_present_end(const struct consensus *consensus,
     ASSERT(start <= epochs->offset_end);
     ASSERT(batches->offset_end >= start);
 
-    start = start > consensus->log_start.end ? start : consensus->log_start.end;
+    start = MAX(start, consensus->log_start.end);
     if (batches->offset_end <= start) {
         return batches->offset_end;
     }
@@ -68,7 +68,7 @@ static int64_t already_present_end(const struct consensus *consensus,
         return start;
     }
     int64_t end = epochs_end_of(epochs, batches->epoch).end;
-    return end < batches->offset_end ? end : batches->offset_end;
+    return MIN(end, batches->offset_end);
 }
 
 /* Truncate the log at @offset. If that would remove committed data, stop the replica and return
@@ -84,8 +84,8 @@ static bool truncate_log(struct consensus *consensus, int64_t offset)
     }
     effect_add(consensus, CONSENSUS_EFFECT_TRUNCATE)->offset = offset;
     epochs_truncate(&consensus->epochs, offset);
-    consensus->durable = consensus->durable < offset ? consensus->durable : offset;
-    consensus->buffered = consensus->buffered < offset ? consensus->buffered : offset;
+    consensus->durable = MIN(consensus->durable, offset);
+    consensus->buffered = MIN(consensus->buffered, offset);
     return true;
 }
 
@@ -105,8 +105,7 @@ static void accept_batches(struct consensus *consensus, const struct consensus_b
         effect_add(consensus, CONSENSUS_EFFECT_APPEND)->offset = present;
         epochs_append(&consensus->epochs, batches->epoch, batches->offset_end);
     }
-    consensus->matched =
-        consensus->matched > batches->offset_end ? consensus->matched : batches->offset_end;
+    consensus->matched = MAX(consensus->matched, batches->offset_end);
     consensus->is_ack_pending |= consensus->durable >= batches->offset_end;
     follower_update_commit(consensus, batches->committed);
 }
@@ -128,8 +127,7 @@ static void follow(struct consensus *consensus, int32_t epoch, int32_t member, u
     consensus->is_vote_pending = false;
     consensus_reset_backoff(consensus);
     consensus->is_removed = false;
-    consensus->leader_contact_ns =
-        received_ns > consensus->leader_contact_ns ? received_ns : consensus->leader_contact_ns;
+    consensus->leader_contact_ns = MAX(received_ns, consensus->leader_contact_ns);
     consensus->timer_start_ns = consensus->leader_contact_ns;
 }
 
@@ -237,8 +235,7 @@ void follower_on_install_snapshot(struct consensus *consensus,
     consensus->prev_offset = snapshot->position.end;
     consensus->prev_epoch = snapshot->position.epoch;
     if (log_has_position(consensus, snapshot->position)) { /* A duplicate or delayed message. */
-        consensus->matched = consensus->matched > snapshot->position.end ? consensus->matched
-                                                                         : snapshot->position.end;
+        consensus->matched = MAX(consensus->matched, snapshot->position.end);
         consensus->is_ack_pending |= consensus->durable >= snapshot->position.end;
     } else if (snapshot->position.end <= consensus->committed) {
         consensus_stop(consensus, message->epoch, snapshot->position.end - 1);
@@ -282,8 +279,7 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
  * up from outrunning its disk. */
 static int64_t relaxed_ack_offset(const struct consensus *consensus, int64_t durable)
 {
-    int64_t buffered = consensus->matched < consensus->buffered ? consensus->matched
-                                                                : consensus->buffered; /* RPL-3 */
+    int64_t buffered = MIN(consensus->matched, consensus->buffered); /* RPL-3 */
     ASSERT(consensus->buffered <= consensus->epochs.offset_end);
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
@@ -322,8 +318,7 @@ void follower_send_responses(struct consensus *consensus)
                                                .durable = QUORUM_END_UNKNOWN};
         consensus->is_unknown_pending = false;
     }
-    int64_t durable =
-        consensus->matched < consensus->durable ? consensus->matched : consensus->durable;
+    int64_t durable = MIN(consensus->matched, consensus->durable);
     if (MUTANT(ack_own_length) && consensus->matched >= 0) {
         durable = consensus->durable;
     }

@@ -149,7 +149,7 @@ static int64_t apply_exclusion(struct consensus *consensus,
         }
     }
     int64_t known_end = rollback_check_read_position(consensus).end;
-    known_end = consensus->leader_commit > known_end ? consensus->leader_commit : known_end;
+    known_end = MAX(consensus->leader_commit, known_end);
     consensus->set = *set;
     consensus->previous_log_end = (struct quorum_position){0};
     consensus->highest_peer_log = (struct quorum_position){0};
@@ -180,10 +180,7 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
     if (consensus->number == QUORUM_NO_MEMBER && !consensus_is_recovering(consensus)) {
         return err_set(reterr, PYR_ERR_CONDITION, "this replica is not a voter");
     }
-    enum pyr_err err = find_lost_voters(consensus, request, &lost, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(find_lost_voters(consensus, request, &lost, reterr));
     bool are_needed =
         consensus->number != QUORUM_NO_MEMBER && quorum_set_exclude_voters(&set, lost | before);
     struct node_id rival = find_rival(consensus, request);

@@ -174,7 +174,7 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
                                    : consensus_voter_buffered_offset(consensus, voter);
     }
     int64_t end = quorum_durable_offset(&consensus->set, buffered_ends);
-    return end < consensus->buffered ? end : consensus->buffered;
+    return MIN(end, consensus->buffered);
 }
 
 static uint64_t last_quorum_contact_ns(struct consensus *consensus, uint64_t now_ns)
@@ -186,7 +186,7 @@ static uint64_t last_quorum_contact_ns(struct consensus *consensus, uint64_t now
         consensus->confirmed_ns[consensus->number] = now_ns;
     }
     uint64_t since_ns = quorum_last_contact_ns(&consensus->set, consensus->confirmed_ns);
-    return since_ns > consensus->leader_since_ns ? since_ns : consensus->leader_since_ns;
+    return MAX(since_ns, consensus->leader_since_ns);
 }
 
 /* Return whether the leader has been without a quorum for so long that it must step down. Up to one
@@ -203,8 +203,7 @@ static bool check_quorum_lost(struct consensus *consensus, const struct consensu
     if (consensus->quorum_lost_ns < expiry_ns) {
         consensus->quorum_lost_ns = now_ns;
     }
-    uint64_t wait_ns =
-        event->grace_ns < consensus->timeout_ns ? event->grace_ns : consensus->timeout_ns;
+    uint64_t wait_ns = MIN(event->grace_ns, consensus->timeout_ns);
     return now_ns > expiry_ns + event->grace_ns && now_ns >= consensus->quorum_lost_ns + wait_ns;
 }
 

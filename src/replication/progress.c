@@ -81,7 +81,7 @@ static void describe_batches(const struct consensus *consensus,
         int32_t epoch = epochs_before(&consensus->epochs, next + 1);
         int64_t epoch_end = epochs_end_of(&consensus->epochs, epoch).end;
         message->as.batches.epoch = epoch;
-        message->as.batches.offset_end = epoch_end < offset_end ? epoch_end : offset_end;
+        message->as.batches.offset_end = MIN(epoch_end, offset_end);
     }
 }
 
@@ -278,8 +278,7 @@ static void on_matched(struct consensus *consensus,
         progress->buffered = response->buffered;
         progress->last_activity_ns = now_ns;
     }
-    int64_t arrived =
-        response->buffered > response->durable ? response->buffered : response->durable;
+    int64_t arrived = MAX(response->buffered, response->durable);
     while (progress->inflight_count > 0 &&
            progress->inflight[progress->inflight_first].offset_end <= arrived) {
         progress->bytes -= progress->inflight[progress->inflight_first].bytes;
@@ -320,7 +319,7 @@ static void on_diverged(struct consensus *consensus,
     }
     int64_t next =
         epochs_next_probe_offset(&consensus->epochs, response->epoch_end, response->position);
-    probe_from(progress, next > matched ? next : matched, now_ns);
+    probe_from(progress, MAX(next, matched), now_ns);
 }
 
 /* Probe a restarted follower whose log has not been compared with the leader's yet. The follower

@@ -40,7 +40,7 @@ void recovering_start(struct consensus *consensus)
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
     ASSERT(consensus->possible_log_end.end == 0);
 
-    epoch = consensus->previous_log_end.epoch > epoch ? consensus->previous_log_end.epoch : epoch;
+    epoch = MAX(consensus->previous_log_end.epoch, epoch);
     if (epoch_is_valid(epoch) && !MUTANT(unsynced_votes)) {
         consensus->recovering_epoch = epoch;
         consensus->possible_log_end = (struct quorum_position){epoch, RECOVERING_END_UNKNOWN};

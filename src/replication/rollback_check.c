@@ -89,7 +89,7 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
     /* The check compares this log end with the one that peers remember. If recovery dropped corrupt
      * records, use the log end from before that. Otherwise this known loss, which the leader will
      * repair, would look like a disk rollback and stop the replica. */
-    end = consensus->previous_log_end.end > end ? consensus->previous_log_end.end : end;
+    end = MAX(consensus->previous_log_end.end, end);
     consensus->state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
     rollback_check_restart(consensus);
@@ -297,7 +297,7 @@ void rollback_check_record_report(struct consensus *consensus,
         return;
     }
     int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
-    reported->end = durable > reported->end ? durable : reported->end;
+    reported->end = MAX(durable, reported->end);
 }
 
 void consensus_restore_peer_report(struct consensus *consensus,

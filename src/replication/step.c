@@ -47,7 +47,7 @@ static bool try_fast_append(struct consensus *consensus, const struct consensus_
     struct quorum_position *reported = &consensus->progress[consensus->leader].reported;
     if (reported->epoch ==
         consensus->promised_epoch) { /* Inlined from rollback_check_record_report. */
-        reported->end = batches->durable > reported->end ? batches->durable : reported->end;
+        reported->end = MAX(batches->durable, reported->end);
     } else {
         rollback_check_record_report(consensus, event->message, consensus->leader);
     }

@@ -27,7 +27,7 @@ static bool is_any(struct bytes text)
 
 static bool sorts_before(struct bytes left, struct bytes right)
 {
-    size_t count = left.count < right.count ? left.count : right.count;
+    size_t count = MIN(left.count, right.count);
     int order = count > 0 ? memcmp(left.data, right.data, count) : 0;
     return order != 0 ? order < 0 : left.count < right.count;
 }

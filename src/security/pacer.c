@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/macros.h"
+
 /* A connection includes this much CPU time for its handshake, which is enough for X25519. */
 #define CHEAP_HANDSHAKE_NS (2 * NS_PER_MS)
 /* This much further CPU time costs as much as a connection: 0.5% of a core at ten per second. */
@@ -18,7 +20,7 @@ void pacer_init(struct pacer *pacer, uint32_t rate, uint64_t burst_ns)
 
 static uint64_t later_ns(uint64_t left_ns, uint64_t right_ns)
 {
-    return left_ns > right_ns ? left_ns : right_ns;
+    return MAX(left_ns, right_ns);
 }
 
 static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
@@ -33,7 +35,7 @@ static struct pacer_host *lock_host(struct pacer *pacer, const char *address, ui
     struct pacer_host added = {.slowdown = 1};
     const char *colon = strrchr(address, ':');
     size_t count = colon ? (size_t)(colon - address) : strlen(address);
-    memcpy(added.name, address, count < sizeof added.name ? count : sizeof added.name);
+    memcpy(added.name, address, MIN(count, sizeof added.name));
 
     (void)pthread_mutex_lock(&pacer->lock);
     struct pacer_host *least = pacer->hosts;
@@ -62,7 +64,7 @@ static void add_debt(const struct pacer *pacer, struct pacer_host *host, int cou
     double debt_ns = (double)(host->connections_paid_ns - host->updated_ns);
     /* The debt if all unpaid connections were cheap. Any work belongs to at least one of them. */
     double cheap_ns = debt_ns / host->slowdown + count * connection_ns;
-    cheap_ns = cheap_ns > connection_ns ? cheap_ns : connection_ns;
+    cheap_ns = MAX(cheap_ns, connection_ns);
     debt_ns += (count + work_ns / WORK_NS_PER_CONNECTION) * connection_ns;
     host->connections_paid_ns = host->updated_ns + (debt_ns > 0 ? (uint64_t)debt_ns : 0);
     host->slowdown = debt_ns > cheap_ns && cheap_ns > 0 ? debt_ns / cheap_ns : 1;

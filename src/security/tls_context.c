@@ -154,11 +154,11 @@ static enum pyr_err load_files(const struct tls_context *context,
         return err_set(reterr, PYR_ERR_INVALID, "cannot load the certificate '%s': %s", files->cert,
                        tls_take_error());
     }
-    enum pyr_err err = load_key(ssl, files->key, reterr);
-    if (err != PYR_OK || !options->cluster_name) {
-        return err;
+    TRY(load_key(ssl, files->key, reterr));
+    if (!options->cluster_name) {
+        return PYR_OK;
     }
-    err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, ret_expiry_s, reterr);
+    enum pyr_err err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, ret_expiry_s, reterr);
     if (err == PYR_OK && options->node != 0) {
         err = verify_own(ssl, X509_PURPOSE_SSL_CLIENT, ret_expiry_s, reterr);
         err = err ? err

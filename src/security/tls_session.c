@@ -408,8 +408,8 @@ static int encrypt_range(struct tls_session *session,
             skip -= parts->iov_len;
         }
         const uint8_t *data = (const uint8_t *)parts->iov_base + skip;
-        size_t step = parts->iov_len - skip < bytes ? parts->iov_len - skip : bytes;
-        step = step < RECORD_BYTES - used ? step : RECORD_BYTES - used;
+        size_t step = MIN(parts->iov_len - skip, bytes);
+        step = MIN(step, RECORD_BYTES - used);
         skip += step;
         bytes -= step;
         if (used > 0 || (step < RECORD_BYTES && bytes > 0)) {
@@ -431,17 +431,17 @@ int tls_write(struct tls_session *session, const struct iovec *parts, int count,
     for (int index = 0; index < count; index++) {
         left += parts[index].iov_len;
     }
-    left = !session->is_established ? 0 : left < WRITE_BYTES_MAX ? left : WRITE_BYTES_MAX;
+    left = !session->is_established ? 0 : MIN(left, WRITE_BYTES_MAX);
     *ret_bytes = 0;
     int error = session->error[0] != '\0' ? TLS_FAILED : flush(session);
     while (error == 0 && left > 0 && session->output_end == 0) {
         if (session->uncounted_bytes == 0) {
-            session->uncounted_bytes = left < CHUNK_BYTES ? left : CHUNK_BYTES;
+            session->uncounted_bytes = MIN(left, CHUNK_BYTES);
             session->data_bytes += session->uncounted_bytes;
             error = encrypt_range(session, parts, *ret_bytes, session->uncounted_bytes);
             error = error != 0 ? error : flush(session);
         } else {
-            size_t bytes = left < session->uncounted_bytes ? left : session->uncounted_bytes;
+            size_t bytes = MIN(left, session->uncounted_bytes);
             session->uncounted_bytes -= bytes;
             *ret_bytes += bytes;
             left -= bytes;

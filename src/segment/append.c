@@ -52,14 +52,11 @@ enum pyr_err segment_append_plan(struct segment_log *log,
 {
     ASSERT(parts || part_count == 0);
 
-    enum pyr_err err = segment_log_check(log, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_log_check(log, reterr));
     if (log->is_appending || log->is_truncating) {
         return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
     }
-    err = segment_log_reserve(log, 1);
+    enum pyr_err err = segment_log_reserve(log, 1);
     if (err == PYR_OK) {
         err = segment_log_reserve_epochs(log, SEGMENT_APPEND_EPOCHS_MAX);
     }
@@ -241,17 +238,15 @@ static enum pyr_err index_parts(struct segment_append *job)
 
     struct segment_writer writer = {0};
     bool is_done = false;
-    enum pyr_err err = segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
-                                           &job->info, &job->error);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->info,
+                            &job->error));
     writer.allocates = true;
     writer.allocate_bytes_max = job->allocate_bytes_max;
     writer.allocates_early = job->expects_bypass;
     writer.bytes_max = job->bytes_max;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
+    enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < job->part_count && !is_done && err == PYR_OK; index++) {
         err = add_part(job, &writer, job->parts[index], &is_done);
     }
@@ -420,7 +415,7 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
     *job = (struct segment_prepare){
         .io = log->io,
         .dir = log->dir,
-        .bytes = bytes > step ? step : bytes,
+        .bytes = MIN(step, bytes),
     };
     log->is_preparing = true;
     return true;

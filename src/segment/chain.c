@@ -47,14 +47,14 @@ const char *segment_batch_peek(const uint8_t *header,
 }
 
 /* Return why @batch does not follow the log state in @point, or NULL if it does (SEG-4). */
-static const char *check_continuity(const struct segment_info *shape,
+static const char *check_continuity(const struct segment_info *info,
                                     const struct digest_entry *point,
                                     const struct segment_batch *batch)
 {
-    ASSERT(point->offset >= shape->identity.offset_base);
+    ASSERT(point->offset >= info->identity.offset_base);
     ASSERT(batch->offset_end > batch->offset_base);
 
-    if (!shape->is_cleaned && batch->offset_base != point->offset) {
+    if (!info->is_cleaned && batch->offset_base != point->offset) {
         return "the batch's offset does not continue from the previous batch";
     }
     if (batch->offset_base < point->offset) {
@@ -63,7 +63,7 @@ static const char *check_continuity(const struct segment_info *shape,
     if (batch->epoch < 0 || batch->epoch < point->epoch) {
         return "the batch's epoch is lower than the previous batch's";
     }
-    if (batch->offset_end - 1 - shape->identity.offset_base > INT32_MAX) {
+    if (batch->offset_end - 1 - info->identity.offset_base > INT32_MAX) {
         return "the batch's offset is too far from the segment's base";
     }
     if ((int64_t)point->position + batch->bytes > SEGMENT_BYTES_MAX) {
@@ -115,19 +115,19 @@ enum pyr_err segment_chain_step(const struct segment_info *info,
 /* Return the reasons (a bitmask) to add an entry to the segment's checksum index before @batch:
  * enough bytes were written since the last entry, a new leader epoch starts, or the offset crossed
  * a multiple of SEGMENT_STRIDE_OFFSETS. */
-static uint16_t entry_kinds_due(const struct segment_info *shape, const struct segment_batch *batch)
+static uint16_t entry_kinds_due(const struct segment_info *info, const struct segment_batch *batch)
 {
-    ASSERT(shape->end.position >= shape->index_position);
-    ASSERT(batch->epoch >= shape->end.epoch);
+    ASSERT(info->end.position >= info->index_position);
+    ASSERT(batch->epoch >= info->end.epoch);
 
     unsigned kind = 0;
-    if (shape->end.position - shape->index_position > SEGMENT_INDEX_INTERVAL_BYTES) {
+    if (info->end.position - info->index_position > SEGMENT_INDEX_INTERVAL_BYTES) {
         kind |= DIGEST_ENTRY_INDEX;
     }
-    if (batch->epoch != shape->end.epoch) {
+    if (batch->epoch != info->end.epoch) {
         kind |= DIGEST_ENTRY_EPOCH;
     }
-    if (shape->is_stride_due) {
+    if (info->is_stride_due) {
         kind |= DIGEST_ENTRY_STRIDE;
     }
     return (uint16_t)kind;
@@ -166,11 +166,7 @@ enum pyr_err segment_info_add_batch(struct segment_info *info,
 
     struct digest_entry next = info->end;
     struct segment_batch batch;
-    enum pyr_err err =
-        segment_chain_step(info, data.data, (int64_t)data.count, &next, &batch, ret_why);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_chain_step(info, data.data, (int64_t)data.count, &next, &batch, ret_why));
 
     struct digest_entry point = info->end;
     point.kind = entry_kinds_due(info, &batch);

@@ -37,7 +37,7 @@ struct group {
     uint32_t count;
     /* The merged segment. Allocated early, so that adding it to the log cannot fail. */
     struct segment *output;
-    struct segment_info shape;
+    struct segment_info info;
     struct segment_writer writer;
     bool is_writing; /* The writer is open. */
     uint32_t input;  /* Index of the input being read. */
@@ -243,13 +243,9 @@ static enum pyr_err collect_history(struct segment_compact *compact,
         segment_info_after(&view->info.identity.log, &view->info.start, view->info.start.clock_ms);
     struct digest_index points = {.io = compact->io,
                                   .digest = view->handle->digest,
-                                  .shape = &start};
+                                  .info = &start};
     struct segment_restored restored;
-    enum pyr_err err =
-        digest_index_restore(&points, INT64_MAX, &history.visit, &restored, &compact->error);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(digest_index_restore(&points, INT64_MAX, &history.visit, &restored, &compact->error));
     if (!restored.is_valid || !restored.has_end) {
         return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
                        compact->dir);
@@ -317,11 +313,11 @@ static enum pyr_err open_group(struct segment_compact *compact)
         err = add_history_entry(compact, &end, DIGEST_ENTRY_END);
     }
     const struct segment_info *first = &group->views[0].info;
-    group->shape = segment_info_after(&first->identity.log, &first->start, first->start.clock_ms);
-    group->shape.is_cleaned = true;
-    group->shape.history_digest = last->history_digest;
-    group->shape.history_count = compact->history_count;
-    group->shape.entry_count = compact->history_count + 1;
+    group->info = segment_info_after(&first->identity.log, &first->start, first->start.clock_ms);
+    group->info.is_cleaned = true;
+    group->info.history_digest = last->history_digest;
+    group->info.history_count = compact->history_count;
+    group->info.entry_count = compact->history_count + 1;
     return err;
 }
 
@@ -331,24 +327,18 @@ static enum pyr_err start_output(struct segment_compact *compact)
 {
     ASSERT(!compact->group.is_writing);
     ASSERT(compact->history_count > 0);
-    ASSERT(compact->group.shape.is_cleaned);
+    ASSERT(compact->group.info.is_cleaned);
 
     struct group *group = &compact->group;
-    enum pyr_err err = segment_writer_open(&group->writer, compact->io, compact->dir,
-                                           SEGMENT_SUFFIX_CLEANED, &group->shape, &compact->error);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_writer_open(&group->writer, compact->io, compact->dir, SEGMENT_SUFFIX_CLEANED,
+                            &group->info, &compact->error));
     group->is_writing = true;
     group->writer.writes_log = true;
     group->offset = group->views[0].info.identity.offset_base;
     group->dropped_before = dropped_count(compact);
-    err = segment_writer_create_files(&group->writer, &compact->error);
-    if (err == PYR_OK) {
-        err = segment_writer_history(&group->writer, compact->history, compact->history_count,
-                                     &compact->error);
-    }
-    return err;
+    TRY(segment_writer_create_files(&group->writer, &compact->error));
+    return segment_writer_history(&group->writer, compact->history, compact->history_count,
+                                  &compact->error);
 }
 
 static enum pyr_err write_run(struct segment_compact *compact, struct segment_run *run)
@@ -401,7 +391,7 @@ static enum pyr_err finish_output(struct segment_compact *compact)
 
     struct group *group = &compact->group;
     const struct segment_info *last = &group->views[group->count - 1].info;
-    int64_t offset_base = group->shape.identity.offset_base;
+    int64_t offset_base = group->info.identity.offset_base;
     group->is_done = true;
     group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before;
     if (group->is_unchanged) {
@@ -411,10 +401,10 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     }
     enum pyr_err err = segment_writer_pad(&group->writer, last->end.offset,
                                           last->end.internal_count, &compact->error);
-    ASSERT(group->shape.end.offset <= last->end.offset);
-    group->shape.end.offset = last->end.offset;
-    group->shape.end.epoch = last->end.epoch;
-    group->shape.end.clock_ms = last->end.clock_ms;
+    ASSERT(group->info.end.offset <= last->end.offset);
+    group->info.end.offset = last->end.offset;
+    group->info.end.epoch = last->end.epoch;
+    group->info.end.clock_ms = last->end.clock_ms;
     err = err == PYR_OK ? segment_writer_seal(&group->writer, &compact->error) : err;
     if (err == PYR_OK) {
         err = segment_writer_sync(&group->writer, &compact->error);
@@ -462,7 +452,7 @@ static enum pyr_err write_group(struct segment_compact *compact)
     if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
         segment_writer_close(&group->writer);
         group->is_writing = false;
-        (void)!segment_cleaned_remove(compact->io, compact->dir, group->shape.identity.offset_base,
+        (void)!segment_cleaned_remove(compact->io, compact->dir, group->info.identity.offset_base,
                                       NULL);
     }
     return err;
@@ -662,7 +652,7 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
         return SEGMENT_COMPACT_WAIT; /* SEG-3 */
     }
     if (!group->output) {
-        group->output = segment_create(compact->io, &group->shape, SEGMENT_STATE_CLEANED);
+        group->output = segment_create(compact->io, &group->info, SEGMENT_STATE_CLEANED);
     }
     if (!group->output) {
         compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory for a segment");
@@ -692,7 +682,7 @@ static void install_output(struct segment_compact *compact)
     int64_t offset_base = group->inputs[0]->info.identity.offset_base;
     release_group(compact);
     if (group->is_unchanged) {
-        compact->report.bytes_after += group->shape.end.position;
+        compact->report.bytes_after += group->info.end.position;
         segment_destroy(compact->io, group->output);
     } else {
         size_t first = 0;
@@ -700,10 +690,10 @@ static void install_output(struct segment_compact *compact)
             first++;
             ASSERT(first < log->count);
         }
-        group->output->info = group->shape;
+        group->output->info = group->info;
         segment_log_replace(log, first, first + count, group->output);
         compact->report.segments_made++;
-        compact->report.bytes_after += group->shape.end.position;
+        compact->report.bytes_after += group->info.end.position;
     }
     group->output = NULL;
 }
@@ -778,10 +768,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     ASSERT(options->offset_clean >= 0);
     ASSERT(options->offset_limit >= 0);
 
-    enum pyr_err err = segment_log_check(log, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_log_check(log, reterr));
     if (log->is_compacting || log->is_truncating) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }

@@ -63,13 +63,8 @@ static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
     if (!*ret_is_readable) {
         return PYR_OK;
     }
-    enum pyr_err err = ensure_scratch(rewrite, &rewrite->decompressed, count);
-    if (err == PYR_OK) {
-        err = ensure_scratch(rewrite, &rewrite->workspace, compress_decode_workspace_bytes(codec));
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ensure_scratch(rewrite, &rewrite->decompressed, count));
+    TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_decode_workspace_bytes(codec)));
     size_t got = 0;
     rewrite->work_bytes += count;
     *ret_is_readable = compress_decode(codec, packed, rewrite->workspace, rewrite->decompressed,
@@ -137,10 +132,7 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
     struct bytes records = {0};
     bool must_keep = false;
     uint8_t memory[sizeof(uint64_t)];
-    enum pyr_err err = decode_batch(rewrite, data, &header, &records, &must_keep);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(decode_batch(rewrite, data, &header, &records, &must_keep));
     if (header.producer_id >= 0) {
         offset_map_put(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(&header, memory),
                        header.base_offset);
@@ -207,19 +199,13 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
 {
     struct record_iter walk;
     struct record_view view;
-    enum pyr_err err = ensure_scratch(rewrite, &rewrite->built, BATCH_HEADER_BYTES + records.count);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ensure_scratch(rewrite, &rewrite->built, BATCH_HEADER_BYTES + records.count));
     builder_init_from(builder, rewrite->built, header);
     record_iter_init(&walk, header, records);
     while (record_iter_next(&walk, &view)) {
         if (keep_record(rewrite, header, &view)) {
-            err =
-                builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp, NULL);
-        }
-        if (err != PYR_OK) {
-            return err;
+            TRY(builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp,
+                                    NULL));
         }
     }
     ASSERT(builder->record_count <= header->record_count);
@@ -250,15 +236,9 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
     if (codec != BATCH_CODEC_NONE && records.count > 0) {
         /* No codec expands data by more than a quarter plus a small header. */
         size_t space = BLOCK_BYTES + records.count + records.count / 4;
-        space = space < BATCH_BYTES_MAX ? space : BATCH_BYTES_MAX;
-        enum pyr_err err = ensure_scratch(rewrite, &rewrite->compressed, space);
-        if (err == PYR_OK) {
-            err =
-                ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec));
-        }
-        if (err != PYR_OK) {
-            return err;
-        }
+        space = MIN(space, BATCH_BYTES_MAX);
+        TRY(ensure_scratch(rewrite, &rewrite->compressed, space));
+        TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_copy_workspace_bytes(codec)));
         struct bytes_mut out = {rewrite->compressed.data + BATCH_HEADER_BYTES,
                                 space - BATCH_HEADER_BYTES};
         count = compress_records(codec, records, rewrite->workspace, out);

@@ -12,7 +12,7 @@
 
 static size_t smaller(size_t left, size_t right)
 {
-    return left < right ? left : right;
+    return MIN(left, right);
 }
 
 /* Advance by up to @count bytes that are adjacent in memory, and return them. */

@@ -48,7 +48,7 @@ static enum pyr_err read_block(const struct digest_index *points,
         digest_entry_position(first), &bytes);
     if (number != 0) {
         return err_set_errno(reterr, number, "read %020lld.digest",
-                             (long long)points->shape->identity.offset_base);
+                             (long long)points->info->identity.offset_base);
     }
     block->first = first;
     block->count = (uint32_t)(bytes / DIGEST_ENTRY_BYTES);
@@ -68,7 +68,7 @@ static bool block_entry(const struct digest_index *points,
         return false;
     }
     const uint8_t *data = block->data + (size_t)(slot - block->first) * DIGEST_ENTRY_BYTES;
-    return digest_entry_get(data, &points->shape->identity, slot, ret_point);
+    return digest_entry_get(data, &points->info->identity, slot, ret_point);
 }
 
 static bool is_before(const struct digest_entry *point, enum segment_key key, int64_t value)
@@ -164,10 +164,7 @@ static enum pyr_err interpolate(const struct digest_index *points,
         uint32_t slot = estimate_slot(search);
         slot = slot - search->low > INTERPOLATION_ENTRIES / 2 ? slot - INTERPOLATION_ENTRIES / 2
                                                               : search->low + 1;
-        enum pyr_err err = read_block(points, slot, INTERPOLATION_ENTRIES, block, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(read_block(points, slot, INTERPOLATION_ENTRIES, block, reterr));
         narrow_by_block(points, search, block);
     }
     return PYR_OK;
@@ -184,10 +181,7 @@ static enum pyr_err bisect(const struct digest_index *points,
     struct digest_entry point;
     while (search->high - search->low > BLOCK_ENTRIES && search->bad_count <= BAD_ENTRIES_MAX) {
         uint32_t middle = search->low + (search->high - search->low) / 2;
-        enum pyr_err err = read_block(points, middle, PROBE_ENTRIES, block, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(read_block(points, middle, PROBE_ENTRIES, block, reterr));
         uint32_t slot = middle;
         while (slot < middle + PROBE_ENTRIES && !block_entry(points, block, slot, &point)) {
             slot++;
@@ -212,19 +206,18 @@ static enum pyr_err search_from(const struct digest_index *points,
 
     struct block block;
     bool is_offset = search->key == SEGMENT_KEY_OFFSET || search->key == SEGMENT_KEY_RECORD;
-    enum pyr_err err = is_offset ? interpolate(points, search, &block, reterr) : PYR_OK;
-    err = err == PYR_OK ? bisect(points, search, &block, reterr) : err;
-    if (err != PYR_OK) {
-        return err;
+    if (is_offset) {
+        TRY(interpolate(points, search, &block, reterr));
     }
+    TRY(bisect(points, search, &block, reterr));
     block.count = 0;
     uint32_t first = search->low + 1;
     if (first < search->high && search->bad_count <= BAD_ENTRIES_MAX) {
         uint32_t count = search->high - first;
-        count = count > BLOCK_ENTRIES ? BLOCK_ENTRIES : count;
-        err = read_block(points, first, count, &block, reterr);
+        count = MIN(BLOCK_ENTRIES, count);
+        TRY(read_block(points, first, count, &block, reterr));
     }
-    for (uint32_t slot = first; slot < first + block.count && err == PYR_OK; slot++) {
+    for (uint32_t slot = first; slot < first + block.count; slot++) {
         struct digest_entry point;
         bool is_good = block_entry(points, &block, slot, &point);
         narrow_search(search, is_good, slot, &point);
@@ -232,12 +225,12 @@ static enum pyr_err search_from(const struct digest_index *points,
             break;
         }
     }
-    if (err == PYR_OK && search->bad_count > BAD_ENTRIES_MAX) {
+    if (search->bad_count > BAD_ENTRIES_MAX) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "%020lld.digest: too many entries of this segment index are corrupt",
-                       (long long)points->shape->identity.offset_base);
+                       (long long)points->info->identity.offset_base);
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err digest_index_floor(const struct digest_index *points,
@@ -246,23 +239,20 @@ enum pyr_err digest_index_floor(const struct digest_index *points,
                                 struct digest_range *ret_range,
                                 struct pyr_error *reterr)
 {
-    const struct segment_info *shape = points->shape;
-    ASSERT(shape->entry_count > shape->history_count);
+    const struct segment_info *info = points->info;
+    ASSERT(info->entry_count > info->history_count);
     struct search search = {
         .key = key,
         .value = value,
-        .low = shape->history_count,
-        .high = shape->entry_count,
-        .point = shape->start,
-        .slot = shape->history_count,
-        .after = shape->end,
-        .after_slot = shape->entry_count,
+        .low = info->history_count,
+        .high = info->entry_count,
+        .point = info->start,
+        .slot = info->history_count,
+        .after = info->end,
+        .after_slot = info->entry_count,
     };
-    enum pyr_err err = search_from(points, &search, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    ASSERT(search.slot >= shape->history_count && search.slot < shape->entry_count);
+    TRY(search_from(points, &search, reterr));
+    ASSERT(search.slot >= info->history_count && search.slot < info->entry_count);
     ASSERT(search.slot < search.after_slot);
     *ret_range = (struct digest_range){
         .before = search.point,
@@ -283,21 +273,17 @@ static enum pyr_err scan_block_from(const struct digest_index *points,
                                     bool *ret_found,
                                     struct pyr_error *reterr)
 {
-    const struct segment_info *shape = points->shape;
-    ASSERT(*slot > shape->history_count); /* START is stored separately. */
-    ASSERT(position <= shape->end.position);
+    const struct segment_info *info = points->info;
+    ASSERT(*slot > info->history_count); /* START is stored separately. */
+    ASSERT(position <= info->end.position);
 
     struct block block;
-    uint32_t left = *slot < shape->entry_count ? shape->entry_count - *slot : 0;
+    uint32_t left = *slot < info->entry_count ? info->entry_count - *slot : 0;
     *ret_found = false;
     if (left == 0) {
         return PYR_OK;
     }
-    enum pyr_err err =
-        read_block(points, *slot, left > BLOCK_ENTRIES ? BLOCK_ENTRIES : left, &block, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(read_block(points, *slot, MIN(BLOCK_ENTRIES, left), &block, reterr));
     for (uint32_t at = block.first; at < block.first + block.count && !*ret_found; at++) {
         struct digest_entry point;
         if (block_entry(points, &block, at, &point) && point.position >= position) {
@@ -307,8 +293,8 @@ static enum pyr_err scan_block_from(const struct digest_index *points,
         }
     }
     if (!*ret_found && left <= BLOCK_ENTRIES) {
-        *slot = shape->entry_count; /* No more entries. */
-        *ret_point = shape->end;
+        *slot = info->entry_count; /* No more entries. */
+        *ret_point = info->end;
         *ret_found = true;
     }
     return PYR_OK;
@@ -320,30 +306,27 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
                                   struct digest_entry *ret_point,
                                   struct pyr_error *reterr)
 {
-    const struct segment_info *shape = points->shape;
+    const struct segment_info *info = points->info;
     bool is_found = false;
     uint32_t guess = *slot > GUESS_SLOTS ? *slot - GUESS_SLOTS : 0;
-    *slot = guess > shape->history_count ? guess : shape->history_count + 1;
-    enum pyr_err err = scan_block_from(points, position, slot, ret_point, &is_found, reterr);
-    if (err != PYR_OK || is_found) {
-        return err;
+    *slot = guess > info->history_count ? guess : info->history_count + 1;
+    TRY(scan_block_from(points, position, slot, ret_point, &is_found, reterr));
+    if (is_found) {
+        return PYR_OK;
     }
     struct digest_range stretch;
-    err = digest_index_floor(points, SEGMENT_KEY_POSITION, position, &stretch, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(digest_index_floor(points, SEGMENT_KEY_POSITION, position, &stretch, reterr));
     *slot = stretch.slot + 1;
     if (stretch.has_after) {
         *ret_point = stretch.after;
         return PYR_OK;
     }
-    err = scan_block_from(points, position, slot, ret_point, &is_found, reterr);
-    if (err == PYR_OK && !is_found) {
-        *slot = shape->entry_count;
-        *ret_point = shape->end; /* No entry was found, so use the segment's end. */
+    TRY(scan_block_from(points, position, slot, ret_point, &is_found, reterr));
+    if (!is_found) {
+        *slot = info->entry_count;
+        *ret_point = info->end; /* No entry was found, so use the segment's end. */
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Restoring segment metadata -- */
@@ -351,7 +334,7 @@ enum pyr_err digest_index_ceiling(const struct digest_index *points,
 /* State of a sequential scan of a segment's sparse index (its .digest file). */
 struct pass {
     /* The segment metadata, built from all index entries read so far except the newest, `last`. */
-    struct segment_info shape;
+    struct segment_info info;
     struct digest_entry last;
     bool has_last;
     bool is_done;
@@ -362,7 +345,7 @@ static bool is_in_order(const struct pass *pass, const struct digest_entry *poin
 {
     ASSERT(!pass->is_done);
 
-    const struct digest_entry *before = pass->has_last ? &pass->last : &pass->shape.start;
+    const struct digest_entry *before = pass->has_last ? &pass->last : &pass->info.start;
     return point->offset >= before->offset && point->position >= before->position &&
            point->epoch >= before->epoch && point->timestamp_max >= before->timestamp_max &&
            (point->kind & DIGEST_ENTRY_START) == 0;
@@ -393,7 +376,7 @@ static void scan_entry(struct pass *pass,
         return;
     }
     if (pass->has_last) {
-        (void)segment_info_count_entry(&pass->shape, &pass->last);
+        (void)segment_info_count_entry(&pass->info, &pass->last);
     }
     pass->last = *point;
     pass->has_last = true;
@@ -415,7 +398,7 @@ static enum pyr_err ensure_block(const struct digest_index *points,
         return PYR_OK;
     }
     uint32_t left = slots - slot;
-    return read_block(points, slot, left > BLOCK_ENTRIES ? BLOCK_ENTRIES : left, block, reterr);
+    return read_block(points, slot, MIN(BLOCK_ENTRIES, left), block, reterr);
 }
 
 enum pyr_err digest_index_restore(const struct digest_index *points,
@@ -431,22 +414,19 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
     int number = io_bytes(points->io, points->digest, &bytes);
     if (number != 0) {
         return err_set_errno(reterr, number, "cannot get the size of %020lld.digest",
-                             (long long)points->shape->identity.offset_base);
+                             (long long)points->info->identity.offset_base);
     }
-    struct segment_restored restored = {.shape = *points->shape, .is_valid = true};
+    struct segment_restored restored = {.info = *points->info, .is_valid = true};
     restored.slots = digest_entry_slots(bytes);
-    struct pass pass = {.shape = *points->shape, .restored = &restored};
-    pass.shape.end = pass.shape.start;
-    pass.shape.history_digest = pass.shape.is_cleaned ? 0 : pass.shape.start.digest;
-    pass.shape.entry_count = pass.shape.history_count + 1;
-    ASSERT(pass.shape.index_count == 0 && pass.shape.time_count == 0);
+    struct pass pass = {.info = *points->info, .restored = &restored};
+    pass.info.end = pass.info.start;
+    pass.info.history_digest = pass.info.is_cleaned ? 0 : pass.info.start.digest;
+    pass.info.entry_count = pass.info.history_count + 1;
+    ASSERT(pass.info.index_count == 0 && pass.info.time_count == 0);
 
     struct block block = {.count = 0};
-    for (uint32_t slot = pass.shape.entry_count; slot < restored.slots && !pass.is_done; slot++) {
-        enum pyr_err err = ensure_block(points, slot, restored.slots, &block, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+    for (uint32_t slot = pass.info.entry_count; slot < restored.slots && !pass.is_done; slot++) {
+        TRY(ensure_block(points, slot, restored.slots, &block, reterr));
         struct digest_entry point;
         if (!block_entry(points, &block, slot, &point)) {
             restored.is_valid = false;
@@ -455,15 +435,15 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
         scan_entry(&pass, &point, offset_limit, visit);
     }
     if (pass.has_last) {
-        pass.shape.end = pass.last;
-        pass.shape.end.kind = DIGEST_ENTRY_START;
-        pass.shape.end.batch_delta = 0;
-        pass.shape.is_stride_due = (pass.last.kind & DIGEST_ENTRY_STRIDE) != 0;
-        pass.shape.history_digest = pass.last.digest;
+        pass.info.end = pass.last;
+        pass.info.end.kind = DIGEST_ENTRY_START;
+        pass.info.end.batch_delta = 0;
+        pass.info.is_stride_due = (pass.last.kind & DIGEST_ENTRY_STRIDE) != 0;
+        pass.info.history_digest = pass.last.digest;
     }
-    restored.shape = pass.shape;
+    restored.info = pass.info;
     *ret_restored = restored;
-    ASSERT(restored.shape.end.offset >= restored.shape.start.offset);
-    ASSERT(restored.shape.entry_count > restored.shape.history_count);
+    ASSERT(restored.info.end.offset >= restored.info.start.offset);
+    ASSERT(restored.info.entry_count > restored.info.history_count);
     return PYR_OK;
 }

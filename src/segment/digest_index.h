@@ -16,7 +16,7 @@
 struct digest_index {
     struct io *io;
     struct io_file *digest;
-    const struct segment_info *shape;
+    const struct segment_info *info;
     struct io_miss *miss; /* As in struct segment_view. */
 };
 
@@ -62,7 +62,7 @@ struct segment_restored {
     /* The segment's metadata, rebuilt from the valid entries of its index (.digest file) below
      * `offset_limit`. It describes the segment as ending just before the batch that the last of
      * these entries points to. That entry is left out; adding the batch again recreates it. */
-    struct segment_info shape;
+    struct segment_info info;
     uint32_t slots; /* Slots in the file. */
     bool is_valid;  /* All entries read were valid and in order. */
     /* The checksum index (.digest file) has the entry that marks the end of a sealed segment. */

@@ -88,7 +88,7 @@ int direct_reader_read(struct direct_reader *reader,
         }
         size_t skipped = (size_t)(at - reader->position);
         size_t count = reader->count - skipped;
-        count = count < span.count - done ? count : span.count - done;
+        count = MIN(count, span.count - done);
         memcpy(span.data + done, reader->buffer.data + skipped, count);
         done += count;
     }

@@ -81,21 +81,15 @@ enum pyr_err segment_view_find_time(struct segment_view *view,
     struct segment_cursor cursor = {.serial = view->serial};
     struct bytes_mut buffer = {0};
     struct digest_range range;
-    enum pyr_err err = segment_view_open(view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_view_open(view, reterr));
     struct digest_index points = {.io = view->io,
                                   .digest = view->handle->digest,
-                                  .shape = &view->info};
-    err = digest_index_floor(&points, SEGMENT_KEY_TIMESTAMP, timestamp_ms, &range, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+                                  .info = &view->info};
+    TRY(digest_index_floor(&points, SEGMENT_KEY_TIMESTAMP, timestamp_ms, &range, reterr));
     cursor.entry = range.before;
     cursor.slot = range.slot;
     ASSERT(cursor.entry.offset >= view->info.identity.offset_base);
-    err = scan_for_timestamp(view, &cursor, &buffer, timestamp_ms, ret_offset, reterr);
+    enum pyr_err err = scan_for_timestamp(view, &cursor, &buffer, timestamp_ms, ret_offset, reterr);
     io_free(view->io, buffer.data);
     return err;
 }

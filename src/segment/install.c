@@ -263,15 +263,14 @@ static enum pyr_err segment_begin(struct segment_install *install)
     info.history_count = epochs_below(&install->manifest, end.offset) - epoch_first + 1;
     info.entry_count = info.history_count + 1;
     *segment = segment_create(install->io, &info, SEGMENT_STATE_CLEANED);
-    enum pyr_err err = *segment
-                           ? segment_writer_open(&install->writer, install->io, install->dir,
-                                                 SEGMENT_SUFFIX_CLEANED, &(*segment)->info, NULL)
-                           : PYR_ERR_NO_MEMORY;
-    if (err == PYR_OK) {
-        install->writer.writes_log = true;
-        err = segment_writer_create_files(&install->writer, NULL);
+    if (!*segment) {
+        return PYR_ERR_NO_MEMORY;
     }
-    return err == PYR_OK ? history_write(install, epoch_first, end) : err;
+    TRY(segment_writer_open(&install->writer, install->io, install->dir, SEGMENT_SUFFIX_CLEANED,
+                            &(*segment)->info, NULL));
+    install->writer.writes_log = true;
+    TRY(segment_writer_create_files(&install->writer, NULL));
+    return history_write(install, epoch_first, end);
 }
 
 /* Seal and sync the segments that end at or below @offset. */
@@ -282,22 +281,15 @@ static enum pyr_err seal_below(struct segment_install *install, int64_t offset)
         if (end.offset > offset) {
             break;
         }
-        enum pyr_err err = segment_begin(install);
-        err = err == PYR_OK
-                  ? segment_writer_pad(&install->writer, end.offset, end.internal_count, NULL)
-                  : err;
-        if (err == PYR_OK) {
-            struct segment_info *info = install->writer.info;
-            info->end.offset = end.offset;
-            info->end.epoch = end.epoch;
-            info->end.clock_ms = end.clock_ms;
-            err = segment_writer_seal(&install->writer, NULL);
-        }
-        if (err == PYR_OK && !MUTANT(install_without_sync)) { /* SEG-17 */
-            err = segment_writer_sync(&install->writer, NULL);
-        }
-        if (err != PYR_OK) {
-            return err;
+        TRY(segment_begin(install));
+        TRY(segment_writer_pad(&install->writer, end.offset, end.internal_count, NULL));
+        struct segment_info *info = install->writer.info;
+        info->end.offset = end.offset;
+        info->end.epoch = end.epoch;
+        info->end.clock_ms = end.clock_ms;
+        TRY(segment_writer_seal(&install->writer, NULL));
+        if (!MUTANT(install_without_sync)) { /* SEG-17 */
+            TRY(segment_writer_sync(&install->writer, NULL));
         }
         segment_writer_close(&install->writer);
         install->writer = (struct segment_writer){0};
@@ -331,14 +323,9 @@ static enum pyr_err batch_write(struct segment_install *install,
     if (batch.epoch != segment_manifest_epoch(manifest, batch.offset_base)) {
         return PYR_ERR_CORRUPT;
     }
-    enum pyr_err err = seal_below(install, batch.offset_base);
-    err = err == PYR_OK ? segment_begin(install) : err;
-    err = err == PYR_OK
-              ? segment_writer_pad(&install->writer, batch.offset_base, *internal_count, NULL)
-              : err;
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(seal_below(install, batch.offset_base));
+    TRY(segment_begin(install));
+    TRY(segment_writer_pad(&install->writer, batch.offset_base, *internal_count, NULL));
     struct digest_entry end = boundary_get(manifest, install->sealed_count + 1);
     if (batch.offset_end > end.offset) {
         return PYR_ERR_CORRUPT;
@@ -351,15 +338,14 @@ enum pyr_err segment_install_write(struct segment_install *install,
                                    int64_t internal_count,
                                    int64_t offset_next)
 {
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && batches.count > 0) {
-        err = batch_write(install, &batches, &internal_count);
+    while (batches.count > 0) {
+        TRY(batch_write(install, &batches, &internal_count));
     }
     /* Flush before returning, because the writer may still point into the caller's @batches. */
-    if (err == PYR_OK && install->writer.info) {
-        err = segment_writer_flush(&install->writer, NULL);
+    if (install->writer.info) {
+        TRY(segment_writer_flush(&install->writer, NULL));
     }
-    return err == PYR_OK ? seal_below(install, offset_next) : err;
+    return seal_below(install, offset_next);
 }
 
 void segment_install_discard(struct segment_install *install)
@@ -391,10 +377,9 @@ enum pyr_err segment_install_commit(struct segment_install *install)
     put_le64(install->encoded + 32, (uint64_t)manifest->purged_to);
     put_le64(install->encoded + 40, manifest->entry_number);
     checksum_put(install->encoded, manifest->data.count);
-    enum pyr_err err = dir_sync(install->io, install->dir, NULL);
-    return err == PYR_OK ? segment_file_replace(install->io, install->dir,
-                                                SEGMENT_INSTALL_FILE_NAME, manifest->data, NULL)
-                         : err;
+    TRY(dir_sync(install->io, install->dir, NULL));
+    return segment_file_replace(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME,
+                                manifest->data, NULL);
 }
 
 /* Rename the temporary files of the copied segments listed in @manifest to their final names. Skip
@@ -404,11 +389,10 @@ enum pyr_err segment_install_rename(struct io *io,
                                     const struct segment_manifest *manifest,
                                     struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; err == PYR_OK && index < manifest->segment_count; index++) {
-        err = segment_cleaned_adopt(io, dir, boundary_get(manifest, index).offset, reterr);
+    for (uint32_t index = 0; index < manifest->segment_count; index++) {
+        TRY(segment_cleaned_adopt(io, dir, boundary_get(manifest, index).offset, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err segment_install_plan(const struct segment_install *install,

@@ -137,9 +137,9 @@ void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);
 
-/** Return the end position of the segment described by @shape. The result's `digest` is a running
+/** Return the end position of the segment described by @info. The result's `digest` is a running
  * hash of the batches as they were appended, even if the segment has been compacted since. */
-struct segment_end segment_end_of(const struct segment_info *shape);
+struct segment_end segment_end_of(const struct segment_info *info);
 
 /** Free @log and its segments. No reader may still hold a reference (segment_view) to a segment. */
 void segment_log_free(struct segment_log *log);

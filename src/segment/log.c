@@ -58,7 +58,7 @@ enum pyr_err segment_array_grow(struct io *io,
         return PYR_OK;
     }
     size_t wanted = *capacity ? *capacity * 2 : 8;
-    wanted = wanted < used + count ? used + count : wanted;
+    wanted = MAX(used + count, wanted);
     void *fresh = io_alloc(io, wanted * row_bytes, _Alignof(max_align_t));
     if (!fresh) {
         return PYR_ERR_NO_MEMORY;
@@ -196,20 +196,20 @@ void segment_log_trim_epochs(struct segment_log *log, int64_t offset)
     ASSERT(log->epoch_count > 0);
 }
 
-struct segment_end segment_end_of(const struct segment_info *shape)
+struct segment_end segment_end_of(const struct segment_info *info)
 {
-    ASSERT(shape->identity.offset_base >= 0);
-    ASSERT(shape->end.offset >= shape->identity.offset_base);
+    ASSERT(info->identity.offset_base >= 0);
+    ASSERT(info->end.offset >= info->identity.offset_base);
 
     /* Nothing is appended to a compacted segment, so if the log ends with one, report the end as
      * the start of an empty segment that follows it. */
     return (struct segment_end){
-        .segment = shape->is_cleaned ? shape->end.offset : shape->identity.offset_base,
-        .bytes = shape->is_cleaned ? 0 : shape->end.position,
-        .offset = shape->end.offset,
-        .digest = shape->history_digest,
-        .epoch = shape->end.epoch,
-        .internal_count = shape->end.internal_count,
+        .segment = info->is_cleaned ? info->end.offset : info->identity.offset_base,
+        .bytes = info->is_cleaned ? 0 : info->end.position,
+        .offset = info->end.offset,
+        .digest = info->history_digest,
+        .epoch = info->end.epoch,
+        .internal_count = info->end.internal_count,
     };
 }
 
@@ -421,13 +421,13 @@ int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset)
         return digest_entry_record_offset(&end);
     }
     const struct segment_info *info = &log->rows[index]->info;
-    offset = offset > info->start.offset ? offset : info->start.offset;
+    offset = MAX(offset, info->start.offset);
     int64_t count = info->start.internal_count;
     for (size_t row = 0; row < log->epoch_count && log->epochs[row].offset_start <= offset; row++) {
-        count = log->epochs[row].internal_count > count ? log->epochs[row].internal_count : count;
+        count = MAX(log->epochs[row].internal_count, count);
     }
     int64_t end = digest_entry_record_offset(&info->end);
-    return offset - count < end ? offset - count : end;
+    return MIN(offset - count, end);
 }
 
 int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset)

@@ -130,7 +130,7 @@ static size_t readahead_bytes(const struct reader *reader)
     size_t range = reader->has_next_entry && reader->next_entry.position > reader->point.position
                        ? reader->next_entry.position - reader->point.position
                        : WINDOW_BYTES;
-    return range > reader->want->bytes_max ? range : reader->want->bytes_max;
+    return MAX(range, reader->want->bytes_max);
 }
 
 static enum pyr_err window_fill(struct reader *reader, struct window **ret_window)
@@ -143,8 +143,8 @@ static enum pyr_err window_fill(struct reader *reader, struct window **ret_windo
     size_t wanted = is_front ? readahead_bytes(reader) : WINDOW_BYTES;
     size_t left = reader->view->info.end.position - reader->point.position;
     struct bytes_mut span = window->buffer;
-    span.count = wanted < span.count ? wanted : span.count;
-    span.count = left < span.count ? left : span.count;
+    span.count = MIN(wanted, span.count);
+    span.count = MIN(left, span.count);
     window->count = 0;
     enum pyr_err err = read_log(reader, span, reader->point.position, &window->count);
     window->position = reader->point.position;
@@ -171,10 +171,7 @@ static enum pyr_err current_header(struct reader *reader, const uint8_t **ret_he
         window = &reader->header_window;
     }
     if (!window_holds(window, position, BATCH_HEADER_BYTES)) {
-        enum pyr_err err = window_fill(reader, &window);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(window_fill(reader, &window));
         if (window->count < BATCH_HEADER_BYTES) {
             return report_corruption(reader, "the file is truncated: batch data is missing");
         }
@@ -191,11 +188,11 @@ static enum pyr_err step_over(struct reader *reader,
 {
     ASSERT(reader->point.position < reader->view->info.end.position);
 
-    const struct segment_info *shape = &reader->view->info;
+    const struct segment_info *info = &reader->view->info;
     const char *why = NULL;
     uint32_t position = reader->point.position;
-    int64_t left = (int64_t)shape->end.position - position;
-    enum pyr_err err = segment_chain_step(shape, header, left, &reader->point, ret_batch, &why);
+    int64_t left = (int64_t)info->end.position - position;
+    enum pyr_err err = segment_chain_step(info, header, left, &reader->point, ret_batch, &why);
     if (err != PYR_OK) {
         return report_corruption(reader, why); /* SEG-4 */
     }
@@ -245,11 +242,7 @@ static enum pyr_err choose_start(struct reader *reader)
     struct digest_range range;
     struct digest_index points = digest_index_of(view);
     enum segment_key key = reader->want->is_record_offset ? SEGMENT_KEY_RECORD : SEGMENT_KEY_OFFSET;
-    enum pyr_err err =
-        digest_index_floor(&points, key, reader->want->offset, &range, reader->reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(digest_index_floor(&points, key, reader->want->offset, &range, reader->reterr));
     if (reader->want->is_record_offset) {
         reader->run->offset_next = reader->want->offset + range.before.internal_count;
     }
@@ -282,23 +275,20 @@ static enum pyr_err seek_offset(struct reader *reader)
 {
     ASSERT(reader->run->batches == 0);
 
-    const struct segment_info *shape = &reader->view->info;
-    enum pyr_err err = choose_start(reader);
-    while (err == PYR_OK && reader->point.position < shape->end.position) {
+    const struct segment_info *info = &reader->view->info;
+    TRY(choose_start(reader));
+    while (reader->point.position < info->end.position) {
         const uint8_t *header = NULL;
-        err = current_header(reader, &header);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(current_header(reader, &header));
         struct digest_entry before = reader->point;
         struct segment_batch batch;
-        err = step_over(reader, header, &batch);
-        if (err == PYR_OK && can_start(reader->want, &before, &reader->point)) {
+        TRY(step_over(reader, header, &batch));
+        if (can_start(reader->want, &before, &reader->point)) {
             reader->point = before;
             return PYR_OK;
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Collect batches -- */
@@ -334,17 +324,14 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
     const struct segment_read *want = reader->want;
     const uint8_t *header = NULL;
     struct segment_batch batch;
-    enum pyr_err err = current_header(reader, &header);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(current_header(reader, &header));
     int64_t left = (int64_t)view->info.end.position - reader->point.position;
     const char *why = segment_batch_peek(header, left, &batch);
     if (why) {
         return report_corruption(reader, why);
     }
-    size_t count = want->bytes_max > batch.bytes ? want->bytes_max : batch.bytes;
-    count = count > (size_t)left ? (size_t)left : count;
+    size_t count = MAX(want->bytes_max, batch.bytes);
+    count = MIN((size_t)left, count);
     if (is_zero_copy(view)) {
         *ret_data = (struct bytes){.data = header, .count = count};
         return PYR_OK;
@@ -355,18 +342,15 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
                        "a batch of %" PRIu32 " bytes does not fit the buffer of %zu", batch.bytes,
                        want->buffer.count);
     }
-    count = count > want->buffer.count ? want->buffer.count : count;
+    count = MIN(want->buffer.count, count);
     struct window *data_window = &reader->data_window;
     if (!window_holds(data_window, reader->point.position, batch.bytes)) {
-        err = extend_data_window(reader, count);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(extend_data_window(reader, count));
     }
     size_t skipped = reader->point.position - data_window->position;
     size_t have = data_window->count - skipped;
-    *ret_data = (struct bytes){.data = data_window->buffer.data + skipped,
-                               .count = count < have ? count : have};
+    *ret_data =
+        (struct bytes){.data = data_window->buffer.data + skipped, .count = MIN(count, have)};
     return PYR_OK;
 }
 
@@ -381,13 +365,11 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
         batch_verify(data, &header, &why) != PYR_OK) {
         return report_corruption(reader, why.message); /* SEG-9 */
     }
-    enum pyr_err err = step_over(reader, data.data, &batch);
-    if (err == PYR_OK) {
-        ASSERT(batch.bytes <= data.count);
-        reader->run->batches++;
-        reader->run->records += batch.record_count;
-    }
-    return err;
+    TRY(step_over(reader, data.data, &batch));
+    ASSERT(batch.bytes <= data.count);
+    reader->run->batches++;
+    reader->run->records += batch.record_count;
+    return PYR_OK;
 }
 
 /* The first batch that was read seems to end past the offset limit of the read, so nothing will be
@@ -427,10 +409,7 @@ static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
         if (!is_wanted) {
             return verify_excluded_batch(reader, rest);
         }
-        enum pyr_err err = verify_batch(reader, rest);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(verify_batch(reader, rest));
         used += batch.bytes;
     }
     if (run->batches == 0 && data.count < BATCH_HEADER_BYTES) {
@@ -451,30 +430,21 @@ static enum pyr_err verify_chain(struct reader *reader)
 
     const struct segment_view *view = reader->view;
     struct digest_index points = digest_index_of(view);
-    enum pyr_err err = PYR_OK;
     reader->is_seeking = false;
     if (!reader->has_next_entry || reader->next_entry.position < reader->point.position) {
-        err = digest_index_ceiling(&points, reader->point.position, &reader->slot,
-                                   &reader->next_entry, reader->reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(digest_index_ceiling(&points, reader->point.position, &reader->slot,
+                                 &reader->next_entry, reader->reterr));
     }
     if (reader->next_entry.position > view->info.end.position) {
         return report_corruption(reader,
                                  "the next .digest index entry points past the segment's end");
     }
     const struct digest_entry *next_entry = &reader->next_entry;
-    while (err == PYR_OK && reader->point.position < next_entry->position) {
+    while (reader->point.position < next_entry->position) {
         const uint8_t *header = NULL;
         struct segment_batch batch;
-        err = current_header(reader, &header);
-        if (err == PYR_OK) {
-            err = step_over(reader, header, &batch);
-        }
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(current_header(reader, &header));
+        TRY(step_over(reader, header, &batch));
     }
     if (reader->point.position != next_entry->position ||
         reader->point.digest != next_entry->digest ||
@@ -494,32 +464,21 @@ static enum pyr_err read_run(struct reader *reader)
 {
     ASSERT(reader->run->batches == 0);
 
-    const struct segment_info *shape = &reader->view->info;
+    const struct segment_info *info = &reader->view->info;
     struct segment_run *run = reader->run;
-    enum pyr_err err = seek_offset(reader);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(seek_offset(reader));
     struct digest_entry after = reader->point;
     run->internal_count = after.internal_count;
-    if (reader->point.position < shape->end.position) {
+    if (reader->point.position < info->end.position) {
         struct bytes data = {0};
-        err = fetch(reader, &data);
-        if (err == PYR_OK) {
-            err = collect_batches(reader, data);
-        }
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(fetch(reader, &data));
+        TRY(collect_batches(reader, data));
     }
     bool is_unwanted = run->batches == 0 && reader->point.position > after.position;
     after = is_unwanted ? after : reader->point;
-    err = verify_chain(reader);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(verify_chain(reader));
     if (!is_unwanted) {
-        run->offset_next = after.position == shape->end.position ? shape->end.offset : after.offset;
+        run->offset_next = after.position == info->end.position ? info->end.offset : after.offset;
     }
     run->record_next = run->offset_next - after.internal_count;
     if (reader->want->cursor) {
@@ -528,7 +487,7 @@ static enum pyr_err read_run(struct reader *reader)
                                                         .next_entry = reader->next_entry,
                                                         .slot = reader->slot};
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *reterr)
@@ -541,10 +500,7 @@ enum pyr_err segment_view_open(struct segment_view *view, struct pyr_error *rete
         .offset_base = view->info.identity.offset_base,
         .use_mmap = view->use_mmap && view->info.end.position > 0,
     };
-    enum pyr_err err = segment_handle_open(view->io, &options, &view->handle, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_handle_open(view->io, &options, &view->handle, reterr));
     if (is_zero_copy(view) && view->handle->log_map_bytes < view->info.end.position) {
         segment_handle_release(view->handle);
         view->handle = NULL;
@@ -561,10 +517,7 @@ enum pyr_err segment_view_read(struct segment_view *view,
                                struct segment_run *ret_run,
                                struct pyr_error *reterr)
 {
-    enum pyr_err err = segment_view_open(view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_view_open(view, reterr));
     ASSERT(want->offset >= 0);
     ASSERT(want->offset <= want->offset_end);
 
@@ -580,7 +533,7 @@ enum pyr_err segment_view_read(struct segment_view *view,
     reader.is_seeking = true;
     reader.data_window = (struct window){.buffer = want->buffer};
     reader.header_window = (struct window){.buffer = {reader.memory, sizeof reader.memory}};
-    err = read_run(&reader);
+    enum pyr_err err = read_run(&reader);
     if (err == PYR_ERR_TOO_LARGE) {
         *ret_run = (struct segment_run){.bytes_needed = run.bytes_needed};
     } else if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {

@@ -105,7 +105,7 @@ static void index_expect(struct index_file *index, const uint8_t *entry)
  * .digest file (a checksummed offset index). */
 struct index_check {
     struct digest_visitor visit;
-    const struct segment_info *shape;
+    const struct segment_info *info;
     int64_t time_last;
     struct index_file index;
     struct index_file times;
@@ -120,7 +120,7 @@ static void check_entry(struct digest_visitor *visit, const struct digest_entry 
     bool has_index = (point->kind & DIGEST_ENTRY_INDEX) != 0;
     bool is_end = (point->kind & DIGEST_ENTRY_END) != 0;
     if (has_index) {
-        segment_index_entry_put(entry, check->shape->identity.offset_base, point);
+        segment_index_entry_put(entry, check->info->identity.offset_base, point);
         index_expect(&check->index, entry);
     }
     if ((has_index || is_end) && point->timestamp_max > check->time_last) {
@@ -174,7 +174,7 @@ static enum pyr_err index_open(struct index_file *index,
 static enum pyr_err check_open(struct index_check *check,
                                struct io *io,
                                const char *dir,
-                               const struct segment_info *shape,
+                               const struct segment_info *info,
                                bool is_dry,
                                struct pyr_error *reterr)
 {
@@ -182,16 +182,13 @@ static enum pyr_err check_open(struct index_check *check,
     ASSERT(!check->times.file);
 
     check->visit.on_entry = check_entry;
-    check->shape = shape;
+    check->info = info;
     check->time_last = -1;
     check->index.is_dry = is_dry;
     check->times.is_dry = is_dry;
-    int64_t offset_base = shape->identity.offset_base;
-    enum pyr_err err = index_open(&check->index, io, dir, offset_base, SEGMENT_KIND_INDEX, reterr);
-    if (err == PYR_OK) {
-        err = index_open(&check->times, io, dir, offset_base, SEGMENT_KIND_TIMEINDEX, reterr);
-    }
-    return err;
+    int64_t offset_base = info->identity.offset_base;
+    TRY(index_open(&check->index, io, dir, offset_base, SEGMENT_KIND_INDEX, reterr));
+    return index_open(&check->times, io, dir, offset_base, SEGMENT_KIND_TIMEINDEX, reterr);
 }
 
 static void check_close(struct index_check *check, struct io *io)
@@ -212,16 +209,13 @@ static enum pyr_err check_entries(struct index_check *check,
     ASSERT(check->times.count == 0);
 
     struct segment_restored restored;
-    struct segment_info start = *check->shape;
+    struct segment_info start = *check->info;
     start.index_count = 0;
     start.time_count = 0;
     start.index_position = 0;
     start.time_last = -1;
-    struct digest_index points = {.io = io, .digest = digest, .shape = &start};
-    enum pyr_err err = digest_index_restore(&points, INT64_MAX, &check->visit, &restored, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    struct digest_index points = {.io = io, .digest = digest, .info = &start};
+    TRY(digest_index_restore(&points, INT64_MAX, &check->visit, &restored, reterr));
     if (!restored.is_valid) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest: an entry is corrupt",
                        start.identity.offset_base);
@@ -229,8 +223,8 @@ static enum pyr_err check_entries(struct index_check *check,
     if (restored.has_end) {
         check_entry(&check->visit, &restored.end);
     }
-    err = index_finish(&check->index, reterr);
-    return err == PYR_OK ? index_finish(&check->times, reterr) : err;
+    TRY(index_finish(&check->index, reterr));
+    return index_finish(&check->times, reterr);
 }
 
 enum pyr_err segment_rebuild_index(struct io *io,
@@ -313,10 +307,7 @@ static enum pyr_err scan_fill(struct walk *walk,
     size_t skip = position - walk->buffer_position;
     bool is_there = position >= walk->buffer_position && skip + count <= walk->buffer_count;
     if (!is_there) {
-        enum pyr_err err = scan_grow(walk, count, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(scan_grow(walk, count, reterr));
         int number =
             io_read_whole(rebuild->io, walk->log, walk->buffer, position, &walk->buffer_count);
         if (number != 0) {
@@ -346,19 +337,13 @@ static enum pyr_err scan_next(struct walk *walk,
     struct batch_header header;
     struct bytes data = {0};
 
-    enum pyr_err err = scan_fill(
-        walk, left < BATCH_HEADER_BYTES ? (size_t)left : BATCH_HEADER_BYTES, &data, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(scan_fill(walk, left < BATCH_HEADER_BYTES ? (size_t)left : BATCH_HEADER_BYTES, &data,
+                  reterr));
     const char *why = data.count < BATCH_HEADER_BYTES
                           ? "fewer bytes than a batch header"
                           : segment_batch_peek(data.data, left, ret_batch);
     if (!why) {
-        err = scan_fill(walk, ret_batch->bytes, &data, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(scan_fill(walk, ret_batch->bytes, &data, reterr));
     }
     if (!why && (batch_header_read(data, &header, &why_error) != PYR_OK ||
                  batch_verify(data, &header, &why_error) != PYR_OK)) {
@@ -366,6 +351,7 @@ static enum pyr_err scan_next(struct walk *walk,
     }
     struct digest_entry point = rebuild->info.end;
     struct segment_batch batch;
+    enum pyr_err err = PYR_OK;
     if (!why) {
         err = segment_chain_step(&rebuild->info, data.data, left, &point, &batch, &why);
         ASSERT(err == PYR_OK || why);
@@ -401,19 +387,19 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
     ASSERT(walk->rebuild->info.end.offset >= walk->rebuild->info.start.offset);
 
     struct segment_rebuild *rebuild = walk->rebuild;
-    const struct segment_info *shape = &rebuild->info;
-    if (shape->end.offset < rebuild->offset_end || shape->end.position > walk->log_bytes) {
+    const struct segment_info *info = &rebuild->info;
+    if (info->end.offset < rebuild->offset_end || info->end.position > walk->log_bytes) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
                        ": %s; the file should hold valid batches up to offset %" PRId64,
-                       rebuild->dir, shape->identity.offset_base, shape->end.position,
-                       shape->end.offset, rebuild->why, rebuild->offset_end);
+                       rebuild->dir, info->identity.offset_base, info->end.position,
+                       info->end.offset, rebuild->why, rebuild->offset_end);
     }
     bool is_tail_blank = is_blank(walk);
     if (is_tail_blank) {
         rebuild->why[0] = '\0';
     } else {
-        rebuild->bytes_trailing = (uint64_t)(walk->log_bytes - shape->end.position);
+        rebuild->bytes_trailing = (uint64_t)(walk->log_bytes - info->end.position);
     }
     return PYR_OK;
 }
@@ -424,16 +410,16 @@ static bool entry_matches(const struct walk *walk, const struct digest_entry *po
 {
     ASSERT(walk->rebuild->is_dry_run);
 
-    const struct segment_info *shape = &walk->rebuild->info;
+    const struct segment_info *info = &walk->rebuild->info;
     uint8_t data[DIGEST_ENTRY_BYTES];
     struct digest_entry on_disk;
     size_t count = 0;
     if (!walk->digest ||
         io_read_whole(walk->rebuild->io, walk->digest,
                       (struct bytes_mut){.data = data, .count = sizeof data},
-                      digest_entry_position(shape->entry_count), &count) != 0 ||
+                      digest_entry_position(info->entry_count), &count) != 0 ||
         count < sizeof data ||
-        !digest_entry_get(data, &shape->identity, shape->entry_count, &on_disk)) {
+        !digest_entry_get(data, &info->identity, info->entry_count, &on_disk)) {
         return true;
     }
     return on_disk.digest == point->digest && on_disk.position == point->position &&
@@ -463,28 +449,28 @@ static enum pyr_err scan_add_batch(struct walk *walk,
                                    struct pyr_error *reterr)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);
-    struct segment_info *shape = &walk->rebuild->info;
+    struct segment_info *info = &walk->rebuild->info;
     struct digest_entry point = {0};
-    int64_t clock_ms = clock_after_batch(data, shape->end.clock_ms);
+    int64_t clock_ms = clock_after_batch(data, info->end.clock_ms);
     if (walk->rebuild->clock_ms > clock_ms && !MUTANT(rebuild_without_stamps)) {
         clock_ms = walk->rebuild->clock_ms;
     }
     if (!walk->rebuild->is_dry_run) {
         return segment_writer_add(&walk->writer, data, clock_ms, ret_batch, ret_why, reterr);
     }
-    enum pyr_err err = segment_info_add_batch(shape, data, clock_ms, &point, ret_batch, ret_why);
-    if (err == PYR_OK && point.kind != 0) {
+    TRY(segment_info_add_batch(info, data, clock_ms, &point, ret_batch, ret_why));
+    if (point.kind != 0) {
         if (!entry_matches(walk, &point)) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "'%s/%020" PRId64 ".log' at position %" PRIu32 ", offset %" PRId64
                            ": running checksum mismatch: an earlier batch has a corrupt offset, "
                            "epoch or length",
-                           walk->rebuild->dir, shape->identity.offset_base, point.position,
+                           walk->rebuild->dir, info->identity.offset_base, point.position,
                            point.offset);
         }
-        (void)segment_info_count_entry(shape, &point);
+        (void)segment_info_count_entry(info, &point);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
@@ -492,16 +478,13 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
     ASSERT(walk->rebuild->batches == 0);
 
     struct segment_rebuild *rebuild = walk->rebuild;
-    struct segment_info *shape = &rebuild->info;
+    struct segment_info *info = &rebuild->info;
     bool is_good = true;
-    while (is_good && shape->end.position < walk->log_bytes &&
-           (rebuild->may_scan_past_end || shape->end.offset < rebuild->offset_end)) {
+    while (is_good && info->end.position < walk->log_bytes &&
+           (rebuild->may_scan_past_end || info->end.offset < rebuild->offset_end)) {
         struct segment_batch batch = {0};
         struct bytes data = {0};
-        enum pyr_err err = scan_next(walk, &data, &batch, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(scan_next(walk, &data, &batch, reterr));
         is_good = rebuild->why[0] == '\0';
         if (!is_good) {
             break;
@@ -511,15 +494,12 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
                            rebuild->offset_end, rebuild->dir);
         }
         const char *why = NULL;
-        err = scan_add_batch(walk, data, &batch, &why, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(scan_add_batch(walk, data, &batch, &why, reterr));
         rebuild->batches++;
         rebuild->records += batch.record_count;
         rebuild->bytes_scanned += batch.bytes;
     }
-    if (is_good && shape->end.position >= walk->log_bytes) {
+    if (is_good && info->end.position >= walk->log_bytes) {
         (void)snprintf(rebuild->why, sizeof rebuild->why, "the file ends");
     }
     return scan_finish(walk, reterr);
@@ -562,14 +542,11 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     }
     rebuild->info.start.clock_ms = start.clock_ms;
     rebuild->info.end = rebuild->info.start;
-    struct digest_index points = {.io = rebuild->io, .digest = digest, .shape = &rebuild->info};
-    enum pyr_err err =
-        digest_index_restore(&points, rebuild->offset_trusted, NULL, &restored, reterr);
-    if (err == PYR_OK) {
-        rebuild->info = restored.shape;
-        *ret_is_new = false;
-    }
-    return err;
+    struct digest_index points = {.io = rebuild->io, .digest = digest, .info = &rebuild->info};
+    TRY(digest_index_restore(&points, rebuild->offset_trusted, NULL, &restored, reterr));
+    rebuild->info = restored.info;
+    *ret_is_new = false;
+    return PYR_OK;
 }
 
 /* Seal and sync the segment if rebuild->is_sealed is set. Otherwise flush it, and cut its .digest
@@ -581,15 +558,11 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
     ASSERT(!rebuild->is_dry_run);
     ASSERT(writer->info == &rebuild->info);
 
-    enum pyr_err err = PYR_OK;
     if (rebuild->is_sealed) {
-        err = segment_writer_seal(writer, reterr);
-        return err == PYR_OK ? segment_writer_sync(writer, reterr) : err;
+        TRY(segment_writer_seal(writer, reterr));
+        return segment_writer_sync(writer, reterr);
     }
-    err = segment_writer_flush(writer, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_writer_flush(writer, reterr));
     int number = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
                              digest_entry_position(rebuild->info.entry_count));
     if (number != 0) {
@@ -641,12 +614,9 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
 
     ASSERT(rebuild->offset_end >= offset_base);
     ASSERT(!rebuild->info.is_cleaned);
-    enum pyr_err err = segment_file_open(
-        rebuild->io, &(struct segment_file_name){rebuild->dir, offset_base, SEGMENT_KIND_LOG},
-        IO_OPEN_READ, &walk.log, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_file_open(rebuild->io,
+                          &(struct segment_file_name){rebuild->dir, offset_base, SEGMENT_KIND_LOG},
+                          IO_OPEN_READ, &walk.log, reterr));
     if (!walk.log) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing", rebuild->dir,
                        offset_base);
@@ -655,6 +625,7 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
     size_t space = walk.log_bytes < SCAN_BYTES ? (size_t)walk.log_bytes + 1 : (size_t)SCAN_BYTES;
     walk.buffer =
         (struct bytes_mut){.data = io_alloc(rebuild->io, space, BLOCK_BYTES), .count = space};
+    enum pyr_err err = PYR_OK;
     if (number != 0) {
         err =
             err_set_errno(reterr, number, "cannot get the size of a segment of '%s'", rebuild->dir);
@@ -717,11 +688,11 @@ static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64
 
 /* Read the first (START) and last (END) entries of a segment's checksum index (.digest file). For a
  * compacted segment, also read the last entry kept from before compaction. */
-static enum segment_status probe_digest(struct probe *digest, struct segment_info *shape)
+static enum segment_status probe_digest(struct probe *digest, struct segment_info *info)
 {
     ASSERT(digest->file);
     ASSERT(digest->error == 0);
-    ASSERT(shape->entry_count == 0);
+    ASSERT(info->entry_count == 0);
 
     uint8_t data[DIGEST_ENTRY_BYTES + SEGMENT_DIGEST_HEADER_BYTES];
     struct segment_digest_header header;
@@ -730,55 +701,55 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
 
     digest->error = io_bytes(digest->io, digest->file, &bytes);
     if (!read_exactly(digest, data, SEGMENT_DIGEST_HEADER_BYTES, 0) ||
-        segment_digest_header_get(data, &shape->identity, &header) != PYR_OK) {
+        segment_digest_header_get(data, &info->identity, &header) != PYR_OK) {
         return SEGMENT_STATUS_BAD;
     }
     uint32_t slots = digest_entry_slots(bytes);
     uint32_t first = header.history_count;
     if (slots <= first ||
         !read_exactly(digest, data, DIGEST_ENTRY_BYTES, digest_entry_position(first)) ||
-        !digest_entry_get(data, &shape->identity, first, &shape->start) ||
-        !(shape->start.kind & DIGEST_ENTRY_START)) {
+        !digest_entry_get(data, &info->identity, first, &info->start) ||
+        !(info->start.kind & DIGEST_ENTRY_START)) {
         return SEGMENT_STATUS_BAD;
     }
-    shape->is_cleaned = header.is_cleaned;
-    shape->history_count = header.history_count;
-    shape->end = shape->start;
-    shape->entry_count = first + 1;
+    info->is_cleaned = header.is_cleaned;
+    info->history_count = header.history_count;
+    info->end = info->start;
+    info->entry_count = first + 1;
     uint32_t last = slots - 1;
     bool is_whole = bytes == digest_entry_position(slots);
     if (!is_whole || !read_exactly(digest, data, DIGEST_ENTRY_BYTES, digest_entry_position(last)) ||
-        !digest_entry_get(data, &shape->identity, last, &point) ||
+        !digest_entry_get(data, &info->identity, last, &point) ||
         !(point.kind & DIGEST_ENTRY_END)) {
         return header.is_cleaned ? SEGMENT_STATUS_BAD : SEGMENT_STATUS_UNSEALED;
     }
-    shape->end = point;
-    shape->entry_count = slots;
-    shape->index_count = point.batch_delta;
-    shape->time_last = point.timestamp_max;
-    shape->history_digest = point.digest;
+    info->end = point;
+    info->entry_count = slots;
+    info->index_count = point.batch_delta;
+    info->time_last = point.timestamp_max;
+    info->history_digest = point.digest;
     if (header.is_cleaned) {
         if (first == 0 ||
             !read_exactly(digest, data, DIGEST_ENTRY_BYTES, digest_entry_position(first - 1)) ||
-            !digest_entry_get(data, &shape->identity, first - 1, &point)) {
+            !digest_entry_get(data, &info->identity, first - 1, &point)) {
             return SEGMENT_STATUS_BAD;
         }
-        shape->history_digest = point.digest;
+        info->history_digest = point.digest;
     }
     return SEGMENT_STATUS_GOOD;
 }
 
 /* Return whether the sizes of the .index and .timeindex files, and the last indexed timestamp,
  * match the last entry of the segment's checksummed index (.digest file). */
-static bool is_index_good(struct io *io, const char *dir, struct segment_info *shape)
+static bool is_index_good(struct io *io, const char *dir, struct segment_info *info)
 {
-    ASSERT(shape->time_count == 0);
+    ASSERT(info->time_count == 0);
 
     struct io_file *index = NULL;
     struct io_file *times = NULL;
     int64_t index_bytes = -1;
     int64_t time_bytes = -1;
-    int64_t offset_base = shape->identity.offset_base;
+    int64_t offset_base = info->identity.offset_base;
     uint8_t want[SEGMENT_TIME_ENTRY_BYTES];
     uint8_t on_disk[SEGMENT_TIME_ENTRY_BYTES];
     bool is_good =
@@ -788,16 +759,16 @@ static bool is_index_good(struct io *io, const char *dir, struct segment_info *s
                           IO_OPEN_READ, &times, NULL) == PYR_OK &&
         index && times && io_bytes(io, index, &index_bytes) == 0 &&
         io_bytes(io, times, &time_bytes) == 0;
-    is_good = is_good && index_bytes == (int64_t)shape->index_count * SEGMENT_INDEX_ENTRY_BYTES &&
+    is_good = is_good && index_bytes == (int64_t)info->index_count * SEGMENT_INDEX_ENTRY_BYTES &&
               time_bytes % SEGMENT_TIME_ENTRY_BYTES == 0;
-    if (is_good && shape->end.timestamp_max > -1) {
-        segment_time_entry_put(want, &shape->end);
+    if (is_good && info->end.timestamp_max > -1) {
+        segment_time_entry_put(want, &info->end);
         struct probe probe = {.io = io, .file = times};
         is_good =
             read_exactly(&probe, on_disk, sizeof on_disk, time_bytes - (int64_t)sizeof on_disk) &&
             memcmp(want, on_disk, sizeof want) == 0;
     }
-    shape->time_count = is_good ? (uint32_t)(time_bytes / SEGMENT_TIME_ENTRY_BYTES) : 0;
+    info->time_count = is_good ? (uint32_t)(time_bytes / SEGMENT_TIME_ENTRY_BYTES) : 0;
     io_close(io, index);
     io_close(io, times);
     return is_good || MUTANT(stale_index_trusted);
@@ -810,42 +781,36 @@ enum pyr_err segment_probe(struct io *io,
                            struct segment_info *ret_info,
                            struct pyr_error *reterr)
 {
-    struct segment_info shape = {.identity = *identity, .time_last = -1};
+    struct segment_info info = {.identity = *identity, .time_last = -1};
     struct io_file *digest = NULL;
     struct io_file *log = NULL;
     int64_t log_bytes = -1;
     ASSERT(identity->offset_base >= 0);
-    enum pyr_err err = segment_file_open(
+    TRY(segment_file_open(
         io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_DIGEST},
-        IO_OPEN_READ, &digest, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+        IO_OPEN_READ, &digest, reterr));
     struct probe probe = {.io = io, .file = digest};
-    enum segment_status status = digest ? probe_digest(&probe, &shape) : SEGMENT_STATUS_BAD;
+    enum segment_status status = digest ? probe_digest(&probe, &info) : SEGMENT_STATUS_BAD;
     io_close(io, digest);
     if (probe.error != 0) {
         return err_set_errno(reterr, probe.error, "read '%s/%020" PRId64 ".digest'", dir,
                              identity->offset_base);
     }
-    err = segment_file_open(
-        io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_LOG}, IO_OPEN_READ,
-        &log, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_file_open(io,
+                          &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_LOG},
+                          IO_OPEN_READ, &log, reterr));
     if (log && io_bytes(io, log, &log_bytes) != 0) {
         log_bytes = -1;
     }
     io_close(io, log);
-    if (status == SEGMENT_STATUS_GOOD && log_bytes != shape.end.position) {
-        status = shape.is_cleaned ? SEGMENT_STATUS_BAD : SEGMENT_STATUS_UNSEALED;
+    if (status == SEGMENT_STATUS_GOOD && log_bytes != info.end.position) {
+        status = info.is_cleaned ? SEGMENT_STATUS_BAD : SEGMENT_STATUS_UNSEALED;
     }
-    if (status == SEGMENT_STATUS_GOOD && !is_index_good(io, dir, &shape)) {
+    if (status == SEGMENT_STATUS_GOOD && !is_index_good(io, dir, &info)) {
         status = SEGMENT_STATUS_INDEX_BAD;
     }
-    shape.bytes_allocated = shape.end.position;
+    info.bytes_allocated = info.end.position;
     *ret_status = status;
-    *ret_info = shape;
+    *ret_info = info;
     return PYR_OK;
 }

@@ -137,17 +137,17 @@ static enum pyr_err no_memory(struct recovery *recovery)
 }
 
 static enum pyr_err add_segment(struct recovery *recovery,
-                                const struct segment_info *shape,
+                                const struct segment_info *info,
                                 enum segment_state state)
 {
-    ASSERT(shape->is_cleaned == (state == SEGMENT_STATE_CLEANED));
+    ASSERT(info->is_cleaned == (state == SEGMENT_STATE_CLEANED));
     ASSERT(recovery->has_end == (recovery->log->count > 0));
 
     struct segment_log *log = recovery->log;
     if (segment_log_reserve(log, 1) != PYR_OK) {
         return no_memory(recovery);
     }
-    struct segment *segment = segment_create(log->io, shape, state);
+    struct segment *segment = segment_create(log->io, info, state);
     if (!segment) {
         return no_memory(recovery);
     }
@@ -155,20 +155,20 @@ static enum pyr_err add_segment(struct recovery *recovery,
     recovery->end = segment_log_end_entry(log);
     recovery->has_end = true;
     recovery->report->segments++;
-    ASSERT(recovery->end.offset == shape->end.offset);
+    ASSERT(recovery->end.offset == info->end.offset);
     return PYR_OK;
 }
 
 /* Return whether the segment starts where the previous one ended (SEG-7). */
-static bool is_contiguous(const struct recovery *recovery, const struct segment_info *shape)
+static bool is_contiguous(const struct recovery *recovery, const struct segment_info *info)
 {
     if (!recovery->has_end) {
         return true;
     }
     const struct digest_entry *end = &recovery->end;
     bool is_same_offset =
-        shape->start.offset == end->offset && shape->identity.offset_base == end->offset;
-    return is_same_offset && shape->start.digest == end->digest && shape->start.epoch == end->epoch;
+        info->start.offset == end->offset && info->identity.offset_base == end->offset;
+    return is_same_offset && info->start.digest == end->digest && info->start.epoch == end->epoch;
 }
 
 /* Fail if the segment's index records where the segment starts (a valid START entry), and that is
@@ -195,7 +195,7 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
                                    int64_t offset_base,
                                    int64_t offset_end,
                                    const struct segment_info *seen,
-                                   struct segment_info *ret_shape)
+                                   struct segment_info *ret_info)
 {
     ASSERT(offset_end > offset_base);
 
@@ -224,15 +224,12 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
         .offset_end = offset_end,
         .is_sealed = true,
     };
-    enum pyr_err err = segment_rebuild(&rebuild, recovery->reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_rebuild(&rebuild, recovery->reterr));
     recovery->report->batches += rebuild.batches;
     recovery->report->records += rebuild.records;
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt > 0 ? rebuild.rebuilt : 1;
-    *ret_shape = rebuild.info;
+    *ret_info = rebuild.info;
     ASSERT(rebuild.info.end.offset == offset_end);
     return PYR_OK;
 }
@@ -241,24 +238,24 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
  * Readers and the scrubber then see ordinary corruption, which can be repaired. */
 static enum pyr_err extend_short_log(struct recovery *recovery,
                                      const struct segment_identity *identity,
-                                     const struct segment_info *shape)
+                                     const struct segment_info *info)
 {
     struct io *io = recovery->log->io;
     struct io_file *file = NULL;
     int64_t bytes = 0;
     ASSERT(recovery->recovery_point->may_repair);
-    ASSERT(shape->end.offset > identity->offset_base);
+    ASSERT(info->end.offset > identity->offset_base);
 
-    enum pyr_err err = segment_file_open(
+    TRY(segment_file_open(
         io,
         &(struct segment_file_name){recovery->log->dir, identity->offset_base, SEGMENT_KIND_LOG},
-        IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr);
-    if (err != PYR_OK || !file) {
-        return err;
+        IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr));
+    if (!file) {
+        return PYR_OK;
     }
     int number = io_bytes(io, file, &bytes);
-    if (number == 0 && bytes < shape->end.position) {
-        number = io_truncate(io, file, shape->end.position);
+    if (number == 0 && bytes < info->end.position) {
+        number = io_truncate(io, file, info->end.position);
     }
     io_close(io, file);
     return number == 0 ? PYR_OK
@@ -277,38 +274,30 @@ static enum pyr_err recover_sealed(struct recovery *recovery,
     struct segment_log *log = recovery->log;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
     enum segment_status status = SEGMENT_STATUS_BAD;
-    struct segment_info shape;
-    enum pyr_err err =
-        segment_probe(log->io, log->dir, &identity, &status, &shape, recovery->reterr);
-    bool has_end = status == SEGMENT_STATUS_UNSEALED && shape.end.offset == offset_next;
-    if (err == PYR_OK && has_end && recovery->recovery_point->may_repair) {
-        err = extend_short_log(recovery, &identity, &shape);
-        err = err == PYR_OK
-                  ? segment_probe(log->io, log->dir, &identity, &status, &shape, recovery->reterr)
-                  : err;
+    struct segment_info info;
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &info, recovery->reterr));
+    bool has_end = status == SEGMENT_STATUS_UNSEALED && info.end.offset == offset_next;
+    if (has_end && recovery->recovery_point->may_repair) {
+        TRY(extend_short_log(recovery, &identity, &info));
+        TRY(segment_probe(log->io, log->dir, &identity, &status, &info, recovery->reterr));
     }
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = check_contiguous(recovery, &shape);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(check_contiguous(recovery, &info));
     bool is_whole = (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) &&
-                    shape.end.offset == offset_next;
+                    info.end.offset == offset_next;
+    enum pyr_err err = PYR_OK;
     if (!is_whole) {
-        err = rebuild_sealed(recovery, offset_base, offset_next, &shape, &shape);
+        err = rebuild_sealed(recovery, offset_base, offset_next, &info, &info);
     } else if (status == SEGMENT_STATUS_INDEX_BAD) {
         uint32_t rebuilt = 0;
-        err = segment_rebuild_index(log->io, log->dir, &shape, false, &rebuilt, recovery->reterr);
+        err = segment_rebuild_index(log->io, log->dir, &info, false, &rebuilt, recovery->reterr);
         recovery->report->indexes_rebuilt += rebuilt;
     }
     if (err != PYR_OK) {
         return err;
     }
-    ASSERT(shape.end.offset == offset_next);
-    return add_segment(recovery, &shape,
-                       shape.is_cleaned ? SEGMENT_STATE_CLEANED : SEGMENT_STATE_SEALED);
+    ASSERT(info.end.offset == offset_next);
+    return add_segment(recovery, &info,
+                       info.is_cleaned ? SEGMENT_STATE_CLEANED : SEGMENT_STATE_SEALED);
 }
 
 /* -- The segment at the recovery point, and later ones -- */
@@ -320,16 +309,16 @@ static enum pyr_err check_recovery_point(struct recovery *recovery,
     ASSERT(!rebuild->info.is_cleaned);
 
     const struct recovery_point *recovery_point = recovery->recovery_point;
-    const struct segment_info *shape = &rebuild->info;
+    const struct segment_info *info = &rebuild->info;
     bool is_exact =
-        shape->end.offset == recovery_point->offset_end && recovery_point->has_end_digest;
-    if (is_exact && (shape->history_digest != recovery_point->digest ||
-                     shape->end.epoch != recovery_point->epoch)) {
+        info->end.offset == recovery_point->offset_end && recovery_point->has_end_digest;
+    if (is_exact && (info->history_digest != recovery_point->digest ||
+                     info->end.epoch != recovery_point->epoch)) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".log': the batches up to byte %" PRIu32
                        " (offset %" PRId64 ") do not match the checksum or epoch in the checkpoint",
-                       recovery->log->dir, shape->identity.offset_base, shape->end.position,
-                       shape->end.offset);
+                       recovery->log->dir, info->identity.offset_base, info->end.position,
+                       info->end.offset);
     }
     return PYR_OK;
 }
@@ -343,12 +332,12 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     struct segment_log *log = recovery->log;
     struct segment_report *report = recovery->report;
     struct io_file *file = NULL;
-    enum pyr_err err = segment_file_open(
+    TRY(segment_file_open(
         log->io,
         &(struct segment_file_name){log->dir, rebuild->info.identity.offset_base, SEGMENT_KIND_LOG},
-        IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr);
-    if (err != PYR_OK || !file) {
-        return err;
+        IO_OPEN_READ | IO_OPEN_WRITE, &file, recovery->reterr));
+    if (!file) {
+        return PYR_OK;
     }
     int64_t bytes = 0;
     int number = recovery->recovery_point->keeps_tail ? io_bytes(log->io, file, &bytes) : 0;
@@ -437,22 +426,17 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     enum segment_status status = SEGMENT_STATUS_BAD;
     struct segment_info seen = {0};
     struct digest_entry start = {0};
-    enum pyr_err err =
-        segment_probe(log->io, log->dir, &identity, &status, &seen, recovery->reterr);
-    if (err == PYR_OK) {
-        err = start_of(recovery, offset_base, &seen, &start);
+    TRY(segment_probe(log->io, log->dir, &identity, &status, &seen, recovery->reterr));
+    TRY(start_of(recovery, offset_base, &seen, &start));
+    if (offset_base < recovery_point->offset_end) {
+        TRY(check_contiguous(recovery, &seen));
     }
-    if (err == PYR_OK && offset_base < recovery_point->offset_end) {
-        err = check_contiguous(recovery, &seen);
-    }
-    if (err == PYR_OK && seen.is_cleaned) {
-        err = err_set(recovery->reterr, PYR_ERR_CORRUPT,
-                      "'%s/%020" PRId64
-                      ".log' must not be compacted: it is the active segment (log end %" PRId64 ")",
-                      log->dir, offset_base, recovery_point->offset_end);
-    }
-    if (err != PYR_OK) {
-        return err;
+    if (seen.is_cleaned) {
+        return err_set(recovery->reterr, PYR_ERR_CORRUPT,
+                       "'%s/%020" PRId64
+                       ".log' must not be compacted: it is the active segment (log end %" PRId64
+                       ")",
+                       log->dir, offset_base, recovery_point->offset_end);
     }
     struct segment_rebuild rebuild = {
         .io = log->io,
@@ -460,19 +444,13 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
         .info = segment_info_after(&log->log, &start, start.clock_ms),
         .offset_trusted =
             recovery_point->offset_end > offset_base ? recovery_point->offset_end : offset_base + 1,
-        .offset_end =
-            recovery_point->offset_end > offset_base ? recovery_point->offset_end : offset_base,
+        .offset_end = MAX(recovery_point->offset_end, offset_base),
         .may_scan_past_end = recovery_point->may_scan,
         .clock_ms = recovery_point->clock_ms,
     };
-    err = rebuild_tail(recovery, &rebuild);
-    if (err == PYR_OK) {
-        err = segment_tail_last_sequence(log->io, log->dir, &identity, &log->tail_sequence,
-                                         recovery->reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(rebuild_tail(recovery, &rebuild));
+    TRY(segment_tail_last_sequence(log->io, log->dir, &identity, &log->tail_sequence,
+                                   recovery->reterr));
     ASSERT(rebuild.info.end.offset >= recovery_point->offset_end); /* SEG-10 */
     if (!recovery_point->may_scan) {
         ASSERT(rebuild.info.end.offset <= recovery_point->offset_end ||
@@ -487,10 +465,7 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
                          recovery_point->may_scan && rebuild.bytes_trailing == 0;
     if (!has_successor) {
         recovery->found_end = true;
-        err = truncate_tail(recovery, &rebuild);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(truncate_tail(recovery, &rebuild));
     }
     return add_segment(recovery, &rebuild.info,
                        has_successor ? SEGMENT_STATE_FULL : SEGMENT_STATE_OPEN);
@@ -505,16 +480,16 @@ static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
     const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
     enum segment_status status = SEGMENT_STATUS_BAD;
-    struct segment_info shape;
-    if (segment_probe(log->io, log->dir, &identity, &status, &shape, NULL) != PYR_OK) {
+    struct segment_info info;
+    if (segment_probe(log->io, log->dir, &identity, &status, &info, NULL) != PYR_OK) {
         return false;
     }
     bool is_whole = status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD;
     bool is_claimed =
-        !recovery_point->has_end_digest || (shape.history_digest == recovery_point->digest &&
-                                            shape.end.epoch == recovery_point->epoch);
-    return is_whole && shape.end.offset == recovery_point->offset_end && is_claimed &&
-           is_contiguous(recovery, &shape);
+        !recovery_point->has_end_digest ||
+        (info.history_digest == recovery_point->digest && info.end.epoch == recovery_point->epoch);
+    return is_whole && info.end.offset == recovery_point->offset_end && is_claimed &&
+           is_contiguous(recovery, &info);
 }
 
 /* -- All segments -- */
@@ -537,12 +512,8 @@ static enum pyr_err drop_below_start(struct recovery *recovery)
     ASSERT(recovery->next == 0);
 
     while (is_below_start(recovery)) {
-        enum pyr_err err =
-            segment_files_remove(recovery->log->io, recovery->log->dir,
-                                 recovery->bases.rows[recovery->next], recovery->reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(segment_files_remove(recovery->log->io, recovery->log->dir,
+                                 recovery->bases.rows[recovery->next], recovery->reterr));
         recovery->report->files_removed++;
         recovery->next++;
     }
@@ -601,8 +572,8 @@ static enum pyr_err recover_segments(struct recovery *recovery)
     ASSERT(!recovery->found_end);
 
     const struct recovery_point *recovery_point = recovery->recovery_point;
-    enum pyr_err err = drop_below_start(recovery);
-    while (err == PYR_OK && recovery->next < recovery->bases.count && !recovery->found_end) {
+    TRY(drop_below_start(recovery));
+    while (recovery->next < recovery->bases.count && !recovery->found_end) {
         int64_t base = recovery->bases.rows[recovery->next];
         bool is_beyond = base >= recovery_point->offset_end + recovery_point->has_empty_segment;
         if (is_beyond && !recovery_point->may_scan) {
@@ -615,14 +586,14 @@ static enum pyr_err recover_segments(struct recovery *recovery)
         bool has_next = recovery->next < recovery->bases.count &&
                         recovery->bases.rows[recovery->next] <= recovery_point->offset_end;
         if (has_next) {
-            err = recover_sealed(recovery, base, recovery->bases.rows[recovery->next]);
+            TRY(recover_sealed(recovery, base, recovery->bases.rows[recovery->next]));
         } else if (base < recovery_point->offset_end && is_sealed_end(recovery, base)) {
-            err = recover_sealed(recovery, base, recovery_point->offset_end);
+            TRY(recover_sealed(recovery, base, recovery_point->offset_end));
         } else {
-            err = recover_tail(recovery, base);
+            TRY(recover_tail(recovery, base));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Check that the recovered segments cover the log start offset and the recovery point. */
@@ -698,14 +669,14 @@ static void visit_epoch(struct digest_visitor *visit, const struct digest_entry 
 /* Collect the leader epochs of a compacted segment. They come from its checksum index (@digest),
  * which keeps entries that describe the segment as it was before compaction. */
 static enum pyr_err visit_history(struct segment_log *log,
-                                  const struct segment_info *shape,
+                                  const struct segment_info *info,
                                   struct io_file *digest,
                                   struct epoch_visit *epochs)
 {
-    ASSERT(shape->is_cleaned);
+    ASSERT(info->is_cleaned);
     ASSERT(epochs->log == log);
 
-    for (uint32_t slot = 0; slot < shape->history_count; slot++) {
+    for (uint32_t slot = 0; slot < info->history_count; slot++) {
         uint8_t data[DIGEST_ENTRY_BYTES];
         struct digest_entry point;
         size_t count = 0;
@@ -715,7 +686,7 @@ static enum pyr_err visit_history(struct segment_log *log,
         if (number != 0) {
             return err_from_errno(number);
         }
-        if (count == sizeof data && digest_entry_get(data, &shape->identity, slot, &point)) {
+        if (count == sizeof data && digest_entry_get(data, &info->identity, slot, &point)) {
             visit_epoch(&epochs->visit, &point);
         } else if (epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
             /* This index entry is corrupt, and the leader epoch that it recorded cannot be
@@ -729,47 +700,47 @@ static enum pyr_err visit_history(struct segment_log *log,
 /* Collect leader epochs from the sparse index (the .digest file) of an uncompacted segment. Clears
  * *@ret_is_whole if a corrupt index entry stopped the scan. */
 static enum pyr_err visit_entries(struct segment_log *log,
-                                  const struct segment_info *shape,
+                                  const struct segment_info *info,
                                   struct io_file *digest,
                                   struct epoch_visit *epochs,
                                   bool *ret_is_whole,
                                   struct pyr_error *reterr)
 {
-    ASSERT(!shape->is_cleaned);
+    ASSERT(!info->is_cleaned);
 
     struct segment_restored restored = {.is_valid = false};
-    struct segment_info start = segment_info_after(&log->log, &shape->start, 0);
-    start.identity = shape->identity;
-    start.history_count = shape->history_count;
-    const struct digest_index points = {.io = log->io, .digest = digest, .shape = &start};
+    struct segment_info start = segment_info_after(&log->log, &info->start, 0);
+    start.identity = info->identity;
+    start.history_count = info->history_count;
+    const struct digest_index points = {.io = log->io, .digest = digest, .info = &start};
     enum pyr_err err =
-        digest_index_restore(&points, shape->end.offset, &epochs->visit, &restored, reterr);
+        digest_index_restore(&points, info->end.offset, &epochs->visit, &restored, reterr);
     *ret_is_whole = restored.is_valid;
     return err;
 }
 
 /* Rebuild a sealed segment's indexes from its batches. */
 static enum pyr_err rebuild_indexes(struct segment_log *log,
-                                    const struct segment_info *shape,
+                                    const struct segment_info *info,
                                     struct pyr_error *reterr)
 {
-    ASSERT(!shape->is_cleaned);
-    ASSERT(shape->end.offset > shape->start.offset);
+    ASSERT(!info->is_cleaned);
+    ASSERT(info->end.offset > info->start.offset);
 
     struct segment_rebuild rebuild = {
         .io = log->io,
         .dir = log->dir,
-        .info = segment_info_after(&log->log, &shape->start, shape->start.clock_ms),
-        .clock_ms = shape->end.clock_ms,
-        .offset_trusted = shape->end.offset,
-        .offset_end = shape->end.offset,
+        .info = segment_info_after(&log->log, &info->start, info->start.clock_ms),
+        .clock_ms = info->end.clock_ms,
+        .offset_trusted = info->end.offset,
+        .offset_end = info->end.offset,
         .is_sealed = true,
     };
     return segment_rebuild(&rebuild, reterr);
 }
 
 static enum pyr_err epochs_of_segment(struct segment_log *log,
-                                      const struct segment_info *shape,
+                                      const struct segment_info *info,
                                       struct epoch_visit *epochs,
                                       struct pyr_error *reterr)
 {
@@ -778,21 +749,22 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
 
     struct io_file *digest = NULL;
     bool is_whole = true;
-    if (shape->start.epoch == shape->end.epoch) {
+    if (info->start.epoch == info->end.epoch) {
         return PYR_OK;
     }
-    enum pyr_err err = segment_file_open(
+    TRY(segment_file_open(
         log->io,
-        &(struct segment_file_name){log->dir, shape->identity.offset_base, SEGMENT_KIND_DIGEST},
-        IO_OPEN_READ, &digest, reterr);
-    if (err != PYR_OK || !digest) {
-        return err;
+        &(struct segment_file_name){log->dir, info->identity.offset_base, SEGMENT_KIND_DIGEST},
+        IO_OPEN_READ, &digest, reterr));
+    if (!digest) {
+        return PYR_OK;
     }
-    err = shape->is_cleaned ? visit_history(log, shape, digest, epochs)
-                            : visit_entries(log, shape, digest, epochs, &is_whole, reterr);
+    enum pyr_err err = info->is_cleaned
+                           ? visit_history(log, info, digest, epochs)
+                           : visit_entries(log, info, digest, epochs, &is_whole, reterr);
     if (err == PYR_OK && !is_whole) {
-        err = rebuild_indexes(log, shape, reterr);
-        err = err == PYR_OK ? visit_entries(log, shape, digest, epochs, &is_whole, reterr) : err;
+        err = rebuild_indexes(log, info, reterr);
+        err = err == PYR_OK ? visit_entries(log, info, digest, epochs, &is_whole, reterr) : err;
     }
     io_close(log->io, digest);
     return err == PYR_OK ? epochs->err : err;
@@ -876,10 +848,7 @@ static enum pyr_err check_dir(const struct segment_log_options *options,
         return err_set(reterr, PYR_ERR_INVALID,
                        "'%s': the recovery point is below the log start offset", options->dir);
     }
-    enum pyr_err err = segment_log_identify(options->io, options->dir, &metadata, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_log_identify(options->io, options->dir, &metadata, reterr));
     if (!log_id_equal(&metadata.log, &options->log)) {
         return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another log", options->dir);
     }
@@ -951,11 +920,8 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                               struct pyr_error *reterr)
 {
     struct segment_report report = {0};
-    enum pyr_err err = recovery_point->has_no_dir
-                           ? PYR_OK
-                           : check_dir(options, recovery_point, &report.assignment_epoch, reterr);
-    if (err != PYR_OK) {
-        return err;
+    if (!recovery_point->has_no_dir) {
+        TRY(check_dir(options, recovery_point, &report.assignment_epoch, reterr));
     }
     struct segment_log *log = make_log(options, recovery_point);
     if (!log) {
@@ -965,7 +931,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                                 .recovery_point = recovery_point,
                                 .report = &report,
                                 .reterr = reterr};
-    err = recovery_point->has_no_dir ? check_ends(&recovery) : recover(&recovery);
+    enum pyr_err err = recovery_point->has_no_dir ? check_ends(&recovery) : recover(&recovery);
     if (ret_report) {
         *ret_report = report;
     }

@@ -47,15 +47,14 @@ static enum pyr_err remove_suffixed(struct io *io,
                                     enum segment_suffix suffix,
                                     struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
+    for (size_t index = 0; index < SEGMENT_KIND_COUNT; index++) {
         char path[PATH_BYTES_MAX];
         if (!segment_path(path, dir, offset_base, kinds_in_order[index], suffix)) {
             return too_long(dir, reterr);
         }
-        err = remove_path(io, path, reterr);
+        TRY(remove_path(io, path, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err segment_files_remove(struct io *io,
@@ -98,11 +97,10 @@ enum pyr_err segment_files_retire(struct io *io,
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_NONE, SEGMENT_SUFFIX_DELETED};
     struct segment_identity place = {.offset_base = offset_base};
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
-        err = rename_kind(io, dir, &place, kinds_in_order[index], suffixes, reterr);
+    for (size_t index = 0; index < SEGMENT_KIND_COUNT; index++) {
+        TRY(rename_kind(io, dir, &place, kinds_in_order[index], suffixes, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *reterr)
@@ -198,22 +196,15 @@ enum pyr_err segment_swap_finish(struct io *io,
 
     const enum segment_suffix last[2] = {SEGMENT_SUFFIX_SWAP, SEGMENT_SUFFIX_NONE};
     struct segment_identity place = {.offset_base = offset_base};
-    enum pyr_err err = PYR_OK;
 
     ASSERT(offset_end >= offset_base);
-    for (size_t index = 1; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
-        err = rename_kind(io, dir, &place, kinds_in_order[index], sides, reterr);
+    for (size_t index = 1; index < SEGMENT_KIND_COUNT; index++) {
+        TRY(rename_kind(io, dir, &place, kinds_in_order[index], sides, reterr));
     }
-    if (err == PYR_OK) {
-        err = remove_inputs(io, dir, offset_base, offset_end, reterr);
-    }
-    if (err == PYR_OK) {
-        err = sync_dir(io, dir, reterr);
-    }
-    if (err == PYR_OK) {
-        err = rename_kind(io, dir, &place, SEGMENT_KIND_LOG, last, reterr);
-    }
-    return err == PYR_OK ? sync_dir(io, dir, reterr) : err;
+    TRY(remove_inputs(io, dir, offset_base, offset_end, reterr));
+    TRY(sync_dir(io, dir, reterr));
+    TRY(rename_kind(io, dir, &place, SEGMENT_KIND_LOG, last, reterr));
+    return sync_dir(io, dir, reterr);
 }
 
 enum pyr_err segment_swap_commit(struct io *io,
@@ -225,11 +216,9 @@ enum pyr_err segment_swap_commit(struct io *io,
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
     struct segment_identity place = {.offset_base = offset_base};
-    enum pyr_err err = sync_dir(io, dir, reterr);
-    if (err == PYR_OK) {
-        err = rename_kind(io, dir, &place, SEGMENT_KIND_LOG, suffixes, reterr);
-    }
-    return err == PYR_OK ? sync_dir(io, dir, reterr) : err;
+    TRY(sync_dir(io, dir, reterr));
+    TRY(rename_kind(io, dir, &place, SEGMENT_KIND_LOG, suffixes, reterr));
+    return sync_dir(io, dir, reterr);
 }
 
 enum pyr_err segment_cleaned_remove(struct io *io,
@@ -247,11 +236,10 @@ enum pyr_err segment_cleaned_adopt(struct io *io,
 {
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
     const struct segment_identity identity = {.offset_base = offset_base};
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < SEGMENT_KIND_COUNT && err == PYR_OK; index++) {
-        err = rename_kind(io, dir, &identity, kinds_in_order[index], suffixes, reterr);
+    for (size_t index = 0; index < SEGMENT_KIND_COUNT; index++) {
+        TRY(rename_kind(io, dir, &identity, kinds_in_order[index], suffixes, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Read the end offset of a compacted segment (.log.swap) from its sparse index (.digest). First
@@ -264,24 +252,19 @@ static enum pyr_err swap_end(struct io *io,
 {
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
     enum segment_status status = SEGMENT_STATUS_BAD;
-    struct segment_info shape;
-    enum pyr_err err = rename_kind(io, dir, identity, SEGMENT_KIND_DIGEST, sides, reterr);
-    if (err == PYR_OK) {
-        err = segment_probe(io, dir, identity, &status, &shape, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    struct segment_info info;
+    TRY(rename_kind(io, dir, identity, SEGMENT_KIND_DIGEST, sides, reterr));
+    TRY(segment_probe(io, dir, identity, &status, &info, reterr));
     /* Ignore `status`: it compares the new .digest file (the segment's checksum index) with the
      * .log, but the compacted .log is not in place yet. Check only `shape`, which is read from the
      * .digest file alone. */
-    if (!shape.is_cleaned || shape.end.offset <= shape.identity.offset_base) {
+    if (!info.is_cleaned || info.end.offset <= info.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64
                        ".digest' is damaged; cannot finish an interrupted compaction",
                        dir, identity->offset_base);
     }
-    *ret_offset_end = shape.end.offset;
+    *ret_offset_end = info.end.offset;
     return PYR_OK;
 }
 
@@ -302,13 +285,8 @@ static enum pyr_err finish_swaps(struct io *io,
             suffix != SEGMENT_SUFFIX_SWAP || kind != SEGMENT_KIND_LOG) {
             continue;
         }
-        enum pyr_err err = swap_end(io, dir, &identity, &offset_end, reterr);
-        if (err == PYR_OK) {
-            err = segment_swap_finish(io, dir, identity.offset_base, offset_end, reterr);
-        }
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(swap_end(io, dir, &identity, &offset_end, reterr));
+        TRY(segment_swap_finish(io, dir, identity.offset_base, offset_end, reterr));
     }
     return PYR_OK;
 }
@@ -410,12 +388,12 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
     if (entry->kind != IO_KIND_FILE) {
         return ACTION_QUARANTINE;
     }
-    for (size_t index = 0; index < sizeof kept / sizeof kept[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(kept); index++) {
         if (strcmp(entry->name, kept[index]) == 0) {
             return ACTION_KEEP;
         }
     }
-    for (size_t index = 0; index < sizeof dropped / sizeof dropped[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(dropped); index++) {
         if (strcmp(entry->name, dropped[index]) == 0) {
             return ACTION_REMOVE;
         }

@@ -28,37 +28,31 @@ enum pyr_err segment_repair_find(struct segment_view *view,
                                  struct segment_repair *ret_repair,
                                  struct pyr_error *reterr)
 {
-    const struct segment_info *shape = &view->info;
-    ASSERT(offset >= shape->identity.offset_base);
+    const struct segment_info *info = &view->info;
+    ASSERT(offset >= info->identity.offset_base);
 
-    enum pyr_err err = segment_view_open(view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_view_open(view, reterr));
     const struct digest_index points = {.io = view->io,
                                         .digest = view->handle->digest,
-                                        .shape = shape};
+                                        .info = info};
     struct digest_range range;
-    err = digest_index_floor(&points, SEGMENT_KEY_OFFSET, offset, &range, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(digest_index_floor(&points, SEGMENT_KEY_OFFSET, offset, &range, reterr));
     struct segment_repair repair = {.before = range.before, .after = range.after};
+    enum pyr_err err = PYR_OK;
     if (!range.has_after) {
         uint32_t slot = range.slot;
         err =
             digest_index_ceiling(&points, repair.before.position + 1, &slot, &repair.after, reterr);
     }
-    uint32_t limit =
-        is_active ? (uint32_t)align_down(shape->end.position, BLOCK_BYTES) : UINT32_MAX;
-    repair.position_end = repair.after.position < limit ? repair.after.position : limit;
+    uint32_t limit = is_active ? (uint32_t)align_down(info->end.position, BLOCK_BYTES) : UINT32_MAX;
+    repair.position_end = MIN(repair.after.position, limit);
     bool has_any = MUTANT(repair_waits_for_appends) ? repair.after.position <= limit
                                                     : repair.before.position < repair.position_end;
-    if (err == PYR_OK && (shape->is_cleaned || !has_any || repair.after.offset <= offset)) {
+    if (err == PYR_OK && (info->is_cleaned || !has_any || repair.after.offset <= offset)) {
         err =
             err_set(reterr, PYR_ERR_UNSUPPORTED,
                     "'%s/%020" PRId64 ".log': offset %" PRId64 " cannot be fetched from a replica",
-                    view->dir, shape->identity.offset_base, offset);
+                    view->dir, info->identity.offset_base, offset);
     }
     if (err == PYR_OK) {
         *ret_repair = repair;
@@ -68,7 +62,7 @@ enum pyr_err segment_repair_find(struct segment_view *view,
 
 /* Return NULL if the replacement @batches are the ones originally written to the damaged range of
  * the segment. Otherwise return a text that says why they are not. */
-static const char *verify_replacement(const struct segment_info *shape,
+static const char *verify_replacement(const struct segment_info *info,
                                       const struct segment_repair *repair,
                                       struct bytes batches)
 {
@@ -80,7 +74,7 @@ static const char *verify_replacement(const struct segment_info *shape,
     while (!why && rest.count >= BATCH_HEADER_BYTES) {
         struct segment_batch batch;
         struct batch_header header;
-        if (segment_chain_step(shape, rest.data, (int64_t)rest.count, &point, &batch, &why) !=
+        if (segment_chain_step(info, rest.data, (int64_t)rest.count, &point, &batch, &why) !=
             PYR_OK) {
             return why;
         }
@@ -100,27 +94,27 @@ enum pyr_err segment_repair_write(struct segment_view *view,
                                   struct bytes batches,
                                   struct pyr_error *reterr)
 {
-    const struct segment_info *shape = &view->info;
+    const struct segment_info *info = &view->info;
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    ASSERT(!shape->is_cleaned);
-    ASSERT(repair->after.position <= shape->end.position);
+    ASSERT(!info->is_cleaned);
+    ASSERT(repair->after.position <= info->end.position);
 
-    const char *why = verify_replacement(shape, repair, batches);
+    const char *why = verify_replacement(info, repair, batches);
     if (why && !MUTANT(repair_unverified)) { /* SEG-15 */
         return err_set(reterr, PYR_ERR_INVALID,
                        "cannot repair the segment at offset %" PRId64
                        ": the replacement batches differ from those first written: %s",
                        repair->before.offset, why);
     }
-    if (!segment_path(path, view->dir, shape->identity.offset_base, SEGMENT_KIND_LOG,
+    if (!segment_path(path, view->dir, info->identity.offset_base, SEGMENT_KIND_LOG,
                       SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "'%s': its path is too long", view->dir);
     }
     int error = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (error == 0) {
         size_t space = repair->position_end - repair->before.position;
-        batches.count = batches.count < space ? batches.count : space;
+        batches.count = MIN(batches.count, space);
         error = io_write_whole(view->io, file, batches, repair->before.position, true);
         io_close(view->io, file);
     }
@@ -158,7 +152,7 @@ bool segment_tail_is_intact(struct io *io,
 {
     const struct segment_file_name names[] = {{dir, identity->offset_base, SEGMENT_KIND_LOG},
                                               {dir, identity->offset_base, SEGMENT_KIND_DIGEST}};
-    const struct segment_info shape = {.identity = *identity};
+    const struct segment_info info = {.identity = *identity};
     struct segment_repair repair = {.after = *end};
     struct io_file *log = NULL;
     struct io_file *digest = NULL;
@@ -175,7 +169,7 @@ bool segment_tail_is_intact(struct io *io,
     bool is_whole = data &&
                     io_read_whole(io, log, (struct bytes_mut){data, bytes}, repair.before.position,
                                   &count) == 0 &&
-                    !verify_replacement(&shape, &repair, (struct bytes){data, count});
+                    !verify_replacement(&info, &repair, (struct bytes){data, count});
     io_free(io, data);
     io_close(io, digest);
     io_close(io, log);

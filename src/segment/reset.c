@@ -88,8 +88,7 @@ bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_remo
     if (log->pre_reset_count == 0 || log->offset_start < log->pre_reset_end) {
         return false;
     }
-    size_t count =
-        log->pre_reset_count < SEGMENT_REMOVE_MAX ? log->pre_reset_count : SEGMENT_REMOVE_MAX;
+    size_t count = MIN(log->pre_reset_count, SEGMENT_REMOVE_MAX);
     memcpy(job->bases, log->pre_reset, count * sizeof job->bases[0]);
     job->count = (uint32_t)count;
     log->pre_reset_count -= count;

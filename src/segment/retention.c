@@ -31,9 +31,9 @@ static int64_t first_clock_ms(const struct segment_log *log)
  * it was written. But that clock may have been days behind, and have caught up since. Only the
  * records' timestamps then show that they are young. Timestamps after @now_ms are ignored, so a
  * producer cannot keep a segment for much more than twice the retention time. */
-static int64_t written_ms(const struct segment_info *shape, int64_t clock_ms, int64_t now_ms)
+static int64_t written_ms(const struct segment_info *info, int64_t clock_ms, int64_t now_ms)
 {
-    int64_t newest_ms = shape->end.timestamp_max;
+    int64_t newest_ms = info->end.timestamp_max;
     bool was_behind = newest_ms > clock_ms && newest_ms - clock_ms > CLOCK_STEP_MS_MAX;
     return was_behind && newest_ms - CLOCK_STEP_MS_MAX <= now_ms ? newest_ms : clock_ms;
 }
@@ -46,18 +46,18 @@ int64_t segment_retention_start(const struct segment_log *log,
     int64_t clock_ms = first_clock_ms(log);
     ASSERT(retention->age_max_ms >= 0);
     for (size_t index = 0; index + 1 < log->count; index++) {
-        const struct segment_info *shape = &log->rows[index]->info;
-        clock_ms = shape->end.clock_ms > clock_ms ? shape->end.clock_ms : clock_ms;
-        int64_t since_ms = written_ms(shape, clock_ms, retention->clock_ms);
+        const struct segment_info *info = &log->rows[index]->info;
+        clock_ms = MAX(info->end.clock_ms, clock_ms);
+        int64_t since_ms = written_ms(info, clock_ms, retention->clock_ms);
         bool is_old = retention->age_max_ms > 0 && retention->clock_ms > since_ms &&
                       retention->clock_ms - since_ms > retention->age_max_ms;
         bool is_above =
-            retention->bytes_max > 0 && bytes - shape->end.position >= retention->bytes_max;
-        if ((!is_old && !is_above) || shape->end.offset > retention->offset_limit) {
+            retention->bytes_max > 0 && bytes - info->end.position >= retention->bytes_max;
+        if ((!is_old && !is_above) || info->end.offset > retention->offset_limit) {
             break;
         }
-        bytes -= shape->end.position;
-        start = shape->end.offset > start ? shape->end.offset : start;
+        bytes -= info->end.position;
+        start = MAX(info->end.offset, start);
     }
     return start;
 }
@@ -71,10 +71,10 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
 
     int64_t clock_ms = first_clock_ms(log);
     for (size_t index = 0; index + 1 < log->count; index++) {
-        const struct segment_info *shape = &log->rows[index]->info;
-        clock_ms = shape->end.clock_ms > clock_ms ? shape->end.clock_ms : clock_ms;
-        if (shape->end.offset > offset_start) {
-            clock_ms = written_ms(shape, clock_ms, now_ms);
+        const struct segment_info *info = &log->rows[index]->info;
+        clock_ms = MAX(info->end.clock_ms, clock_ms);
+        if (info->end.offset > offset_start) {
+            clock_ms = written_ms(info, clock_ms, now_ms);
             return clock_ms < INT64_MAX - age_max_ms ? clock_ms + age_max_ms + 1 : INT64_MAX;
         }
     }
@@ -145,12 +145,8 @@ static enum pyr_err retire(struct segment_removal *job)
     ASSERT(job->count > 0);
     ASSERT(!job->is_unlink_phase);
 
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < job->count && err == PYR_OK; index++) {
-        err = segment_files_retire(job->io, job->dir, job->bases[index], &job->error);
-    }
-    if (err != PYR_OK) {
-        return err;
+    for (uint32_t index = 0; index < job->count; index++) {
+        TRY(segment_files_retire(job->io, job->dir, job->bases[index], &job->error));
     }
     int number = io_sync_dir(job->io, job->dir);
     return number == 0 ? PYR_OK

@@ -64,10 +64,10 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
         return false;
     }
     int64_t segment_end = scrub->view.info.end.offset;
-    scrub->offset_end = segment_end < scrub->offset_target ? segment_end : scrub->offset_target;
+    scrub->offset_end = MIN(segment_end, scrub->offset_target);
     const struct segment *segment = scrub->view.segment;
     int64_t base = segment->info.identity.offset_base;
-    scrub->offset = scrub->offset > base ? scrub->offset : base;
+    scrub->offset = MAX(scrub->offset, base);
     scrub->segment = base;
     scrub->bytes_max = bytes_max;
     scrub->checks_index =
@@ -132,22 +132,18 @@ static enum pyr_err verify_indexes(struct segment_scrub *scrub, struct pyr_error
     ASSERT(scrub->checks_index);
     ASSERT(scrub->offset == scrub->offset_end);
 
-    const struct segment_info *shape = &scrub->view.info;
+    const struct segment_info *info = &scrub->view.info;
     uint32_t wrong = 0;
-    enum pyr_err err =
-        segment_rebuild_index(scrub->view.io, scrub->view.dir, shape, true, &wrong, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    scrub->bytes += (uint64_t)digest_entry_position(shape->entry_count) +
-                    (uint64_t)shape->index_count * SEGMENT_INDEX_ENTRY_BYTES +
-                    (uint64_t)shape->time_count * SEGMENT_TIME_ENTRY_BYTES;
+    TRY(segment_rebuild_index(scrub->view.io, scrub->view.dir, info, true, &wrong, reterr));
+    scrub->bytes += (uint64_t)digest_entry_position(info->entry_count) +
+                    (uint64_t)info->index_count * SEGMENT_INDEX_ENTRY_BYTES +
+                    (uint64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES;
     if (wrong > 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 "': %" PRIu32
                        " of its index files are wrong; reads do not use them, and opening the log "
                        "rebuilds them",
-                       scrub->view.dir, shape->identity.offset_base, wrong);
+                       scrub->view.dir, info->identity.offset_base, wrong);
     }
     return PYR_OK;
 }
@@ -157,16 +153,14 @@ static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
     ASSERT(scrub->view.segment);
     ASSERT(scrub->bytes == 0);
 
-    enum pyr_err err = segment_view_open(&scrub->view, reterr);
-    if (err == PYR_OK) {
-        err = direct_reader_open(&scrub->direct_reader, &scrub->view, reterr);
-    }
+    TRY(segment_view_open(&scrub->view, reterr));
+    TRY(direct_reader_open(&scrub->direct_reader, &scrub->view, reterr));
     bool is_finished = false;
     uint64_t bytes_max = scrub->direct_reader.buffer.count;
+    enum pyr_err err = PYR_OK;
     while (err == PYR_OK && !is_finished && scrub->bytes < scrub->bytes_max) {
         uint64_t left = scrub->bytes_max - scrub->bytes;
-        err = verify_batches(scrub, (size_t)(left < bytes_max ? left : bytes_max), &is_finished,
-                             reterr);
+        err = verify_batches(scrub, (size_t)MIN(left, bytes_max), &is_finished, reterr);
         if (err == PYR_ERR_CORRUPT && bytes_max > 1) {
             /* Reread batch by batch, to rule out a memory error and to locate the corruption. */
             bytes_max = 1;

@@ -61,7 +61,7 @@ struct segment_info segment_info_after(const struct log_id *log,
     ASSERT(end->offset >= 0);
     ASSERT(end->epoch >= -1);
 
-    struct segment_info shape = {
+    struct segment_info info = {
         .identity = {.log = *log, .offset_base = end->offset},
         .start =
             {
@@ -78,6 +78,6 @@ struct segment_info segment_info_after(const struct log_id *log,
         .entry_count = 1,
         .time_last = -1,
     };
-    shape.end = shape.start;
-    return shape;
+    info.end = info.start;
+    return info;
 }

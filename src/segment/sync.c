@@ -67,10 +67,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct segment_sync *job,
                                struct pyr_error *reterr)
 {
-    enum pyr_err err = segment_log_check(log, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_log_check(log, reterr));
     if (log->is_syncing || log->is_truncating) {
         return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
     }
@@ -81,7 +78,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
         .tail_sequence = ++log->tail_sequence,
         .end = segment_log_end(log),
     };
-    err = copy_epochs(log, job);
+    enum pyr_err err = copy_epochs(log, job);
     if (err != PYR_OK) {
         return err_set(reterr, err, "no memory to sync '%s'", log->dir);
     }
@@ -102,15 +99,12 @@ static enum pyr_err seal(struct segment_sync *job, uint32_t index)
 
     struct segment_writer writer = {0};
     struct segment_handle *handle = job->handles[index];
-    enum pyr_err err = segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
-                                           &job->infos[index], &job->error);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->infos[index],
+                            &job->error));
     ASSERT(handle->is_writable);
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, handle->digest);
-    err = segment_writer_seal(&writer, &job->error);
+    enum pyr_err err = segment_writer_seal(&writer, &job->error);
     if (err == PYR_OK) {
         err = segment_writer_sync(&writer, &job->error);
     }
@@ -129,11 +123,7 @@ static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
         .is_writable = true,
     };
     if (!job->handles[index]) {
-        enum pyr_err err =
-            segment_handle_open(job->io, &options, &job->handles[index], &job->error);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(segment_handle_open(job->io, &options, &job->handles[index], &job->error));
     }
     if (index < job->full_count) {
         return seal(job, index);
@@ -149,11 +139,7 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     ASSERT(job->epochs || job->epoch_count == 0);
 
     if (job->epochs) {
-        enum pyr_err err =
-            segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error));
     }
     if (!job->syncs_dir || MUTANT(no_dir_sync)) {
         return PYR_OK;

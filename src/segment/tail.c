@@ -35,7 +35,7 @@ static uint32_t tail_checksum(const uint8_t *header,
 
 enum pyr_err segment_tail_save(struct io *io,
                                struct segment_handle *handle,
-                               const struct segment_info *shape,
+                               const struct segment_info *info,
                                uint32_t sequence,
                                struct pyr_error *reterr)
 {
@@ -43,8 +43,8 @@ enum pyr_err segment_tail_save(struct io *io,
 
     uint8_t data[BLOCK_BYTES];
     uint8_t header[TAIL_HEADER_BYTES];
-    uint32_t position = (uint32_t)align_down(shape->end.position, BLOCK_BYTES);
-    size_t count = shape->end.position - position;
+    uint32_t position = (uint32_t)align_down(info->end.position, BLOCK_BYTES);
+    size_t count = info->end.position - position;
     size_t got = 0;
     if (count == 0) {
         return PYR_OK;
@@ -53,20 +53,20 @@ enum pyr_err segment_tail_save(struct io *io,
                                position, &got);
     if (number != 0) {
         (void)err_set_errno(reterr, number, "cannot back up the end of segment %020lld",
-                            (long long)shape->identity.offset_base);
+                            (long long)info->identity.offset_base);
         return err_recode(reterr, PYR_ERR_IO);
     }
     if (got != count) {
         return err_set(reterr, PYR_ERR_IO,
                        "cannot back up the end of segment %020lld: the file is %zu bytes too short",
-                       (long long)shape->identity.offset_base, count - got);
+                       (long long)info->identity.offset_base, count - got);
     }
     struct bytes bytes = {.data = data, .count = count};
     memcpy(header, TAIL_MAGIC, TAIL_MAGIC_BYTES);
     put_le32(header + 8, position);
     put_le32(header + 12, (uint32_t)count);
     put_le32(header + 16, sequence);
-    put_le32(header + TAIL_CHECK_AT, tail_checksum(header, &shape->identity, bytes));
+    put_le32(header + TAIL_CHECK_AT, tail_checksum(header, &info->identity, bytes));
     number =
         io_write_whole(io, handle->digest, bytes, slot_position(sequence) + BLOCK_BYTES, false);
     if (number == 0) {
@@ -76,7 +76,7 @@ enum pyr_err segment_tail_save(struct io *io,
     }
     return number == 0 ? PYR_OK
                        : err_set_errno(reterr, number, "cannot back up the end of segment %020lld",
-                                       (long long)shape->identity.offset_base);
+                                       (long long)info->identity.offset_base);
 }
 
 /* A decoded tail block copy. */
@@ -138,7 +138,7 @@ static int restore_if_different(struct io *io,
     }
     for (size_t at = 0; at < bytes.count && is_same; at += sizeof on_disk) {
         size_t got = 0;
-        size_t count = bytes.count - at < sizeof on_disk ? bytes.count - at : sizeof on_disk;
+        size_t count = MIN(bytes.count - at, sizeof on_disk);
         int number = io_read_whole(io, log, (struct bytes_mut){.data = on_disk, .count = count},
                                    position + (int64_t)at, &got);
         if (number != 0) {

@@ -16,12 +16,12 @@
 #include "io/io.h"
 #include "segment/segment.h"
 
-/** Back up the partly filled last block of the segment @shape, as protection against torn writes.
+/** Back up the partly filled last block of the segment @info, as protection against torn writes.
  * The segment's .digest index file holds two backups; this overwrites number @sequence % 2. Blocks
  * the calling thread, and does not sync. */
 MUST_CHECK enum pyr_err segment_tail_save(struct io *io,
                                           struct segment_handle *handle,
-                                          const struct segment_info *shape,
+                                          const struct segment_info *info,
                                           uint32_t sequence,
                                           struct pyr_error *reterr);
 

@@ -86,13 +86,8 @@ enum pyr_err segment_truncate_plan(struct segment_log *log,
                                    struct pyr_error *reterr)
 {
     size_t first = segment_log_index_of(log, offset);
-    enum pyr_err err = segment_log_check(log, reterr);
-    if (err == PYR_OK) {
-        err = can_truncate(log, offset, first, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_log_check(log, reterr));
+    TRY(can_truncate(log, offset, first, reterr));
     *job = (struct segment_truncate){.io = log->io,
                                      .dir = log->dir,
                                      .offset = offset,
@@ -103,7 +98,7 @@ enum pyr_err segment_truncate_plan(struct segment_log *log,
         job->info = log->rows[first]->info;
         first_deleted = first + 1;
     }
-    err = copy_tables(log, job, first_deleted);
+    enum pyr_err err = copy_tables(log, job, first_deleted);
     if (err != PYR_OK) {
         return err_set(reterr, err, "no memory to truncate '%s'", log->dir);
     }
@@ -120,26 +115,24 @@ static enum pyr_err truncate_indexes(struct segment_truncate *job)
     ASSERT(job->offset > job->info.identity.offset_base);
     ASSERT(!job->info.is_cleaned);
 
-    struct segment_info *shape = &job->info;
+    struct segment_info *info = &job->info;
     struct segment_rebuild rebuild = {
         .io = job->io,
         .dir = job->dir,
-        .info = {.identity = shape->identity,
-                 .start = shape->start,
-                 .end = shape->start,
-                 .history_digest = shape->start.digest,
+        .info = {.identity = info->identity,
+                 .start = info->start,
+                 .end = info->start,
+                 .history_digest = info->start.digest,
                  .entry_count = 1,
                  .time_last = -1},
         .offset_trusted = job->offset,
         .offset_end = job->offset,
     };
-    enum pyr_err err = segment_rebuild(&rebuild, &job->error);
-    if (err == PYR_OK) {
-        ASSERT(rebuild.info.end.offset == job->offset);
-        job->info = rebuild.info;
-        job->info.bytes_allocated = job->info.end.position;
-    }
-    return err;
+    TRY(segment_rebuild(&rebuild, &job->error));
+    ASSERT(rebuild.info.end.offset == job->offset);
+    job->info = rebuild.info;
+    job->info.bytes_allocated = job->info.end.position;
+    return PYR_OK;
 }
 
 /* Save a copy of the segment's partial last block, which the next append will overwrite. */

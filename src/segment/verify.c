@@ -131,26 +131,26 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
 }
 
 /* Check that the segment continues from the end of the previous one. */
-static void check_continuity(struct pass *pass, const struct segment_info *shape)
+static void check_continuity(struct pass *pass, const struct segment_info *info)
 {
     char text[128];
     if (!pass->has_end) {
         return;
     }
-    if (shape->start.offset != pass->end.offset) {
+    if (info->start.offset != pass->end.offset) {
         (void)snprintf(text, sizeof text,
                        "offsets %" PRId64 " to %" PRId64 " are missing before this segment",
-                       pass->end.offset, shape->start.offset - 1);
-        add_file_finding(pass, shape->identity.offset_base, ".log", text);
-    } else if (shape->start.digest != pass->end.digest || shape->start.epoch != pass->end.epoch) {
-        add_file_finding(pass, shape->identity.offset_base, ".digest",
+                       pass->end.offset, info->start.offset - 1);
+        add_file_finding(pass, info->identity.offset_base, ".log", text);
+    } else if (info->start.digest != pass->end.digest || info->start.epoch != pass->end.epoch) {
+        add_file_finding(pass, info->identity.offset_base, ".digest",
                          "does not continue from the end of the previous segment");
     }
 }
 
-static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *shape)
+static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *info)
 {
-    struct segment_view view = {.serial = 1, .info = *shape, .io = pass->io, .dir = pass->dir};
+    struct segment_view view = {.serial = 1, .info = *info, .io = pass->io, .dir = pass->dir};
     struct pyr_error error = {0};
     uint32_t wrong = 0;
     enum pyr_err err = verify_batches(pass, &view);
@@ -158,19 +158,19 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
     if (err != PYR_OK) {
         return err;
     }
-    err = segment_rebuild_index(pass->io, pass->dir, shape, true, &wrong, &error);
+    err = segment_rebuild_index(pass->io, pass->dir, info, true, &wrong, &error);
     if (err == PYR_ERR_NO_MEMORY) {
         return err;
     }
     if (err != PYR_OK) {
-        add_finding(pass, PYR_ERR_CORRUPT, shape->identity.offset_base, error.message);
+        add_finding(pass, PYR_ERR_CORRUPT, info->identity.offset_base, error.message);
     } else if (wrong > 0) {
-        add_file_finding(pass, shape->identity.offset_base, "",
+        add_file_finding(pass, info->identity.offset_base, "",
                          "an index file is missing or wrong (opening the log rebuilds it)");
     }
-    pass->result->cleaned += shape->is_cleaned;
-    pass->end = shape->end;
-    pass->end.digest = shape->history_digest;
+    pass->result->cleaned += info->is_cleaned;
+    pass->end = info->end;
+    pass->end.digest = info->history_digest;
     pass->has_end = true;
     return PYR_OK;
 }
@@ -229,19 +229,16 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
     struct segment_identity identity = {.log = pass->result->metadata.log,
                                         .offset_base = pass->bases[index]};
     enum segment_status status = SEGMENT_STATUS_BAD;
-    struct segment_info shape;
-    enum pyr_err err = segment_probe(pass->io, pass->dir, &identity, &status, &shape, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    struct segment_info info;
+    TRY(segment_probe(pass->io, pass->dir, &identity, &status, &info, reterr));
     pass->result->segments++;
-    if (shape.start.kind & DIGEST_ENTRY_START) {
-        check_continuity(pass, &shape);
+    if (info.start.kind & DIGEST_ENTRY_START) {
+        check_continuity(pass, &info);
     }
     if (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) {
-        return verify_sealed(pass, &shape);
+        return verify_sealed(pass, &info);
     }
-    return verify_open(pass, &shape, index + 1 == pass->count);
+    return verify_open(pass, &info, index + 1 == pass->count);
 }
 
 /* Check that the log covers the expected range. */

@@ -66,10 +66,7 @@ static enum pyr_err write_at(struct segment_writer *writer,
     if (data.count == 0) {
         return PYR_OK;
     }
-    enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
     int number = io_write_whole(writer->io, writer->files[kind], data, position, false);
     if (number != 0) {
         return file_error(writer, kind, number, "write", reterr);
@@ -90,34 +87,33 @@ static bool is_nearly_empty(const struct segment_writer *writer, int64_t bytes)
  * It is not retried, because each attempt can briefly consume all remaining space. */
 static void allocate_ahead(struct segment_writer *writer, int64_t bytes)
 {
-    struct segment_info *shape = writer->info;
+    struct segment_info *info = writer->info;
     int64_t needed = bytes;
     if (writer->allocates_early && !writer->allocate_failed) {
-        needed += bytes < writer->allocate_bytes_max ? bytes : writer->allocate_bytes_max;
-        needed = needed < writer->bytes_max ? needed : writer->bytes_max;
-        needed = needed > bytes ? needed : bytes;
+        needed += MIN(bytes, writer->allocate_bytes_max);
+        needed = MIN(needed, writer->bytes_max);
+        needed = MAX(needed, bytes);
     }
-    if (!writer->allocates || needed <= shape->bytes_allocated ||
-        !writer->files[SEGMENT_KIND_LOG]) {
+    if (!writer->allocates || needed <= info->bytes_allocated || !writer->files[SEGMENT_KIND_LOG]) {
         return;
     }
-    int64_t before = bytes > shape->bytes_allocated ? bytes : shape->bytes_allocated;
+    int64_t before = MAX(bytes, info->bytes_allocated);
     if (writer->allocate_bytes_max == 0 ||
         (is_nearly_empty(writer, bytes) && !writer->allocates_early)) {
-        shape->bytes_allocated = before;
+        info->bytes_allocated = before;
         return;
     }
-    int64_t step = shape->bytes_allocated;
-    step = step < SEGMENT_ALLOCATE_BYTES_MIN ? SEGMENT_ALLOCATE_BYTES_MIN : step;
-    step = step > writer->allocate_bytes_max ? writer->allocate_bytes_max : step;
+    int64_t step = info->bytes_allocated;
+    step = MAX(SEGMENT_ALLOCATE_BYTES_MIN, step);
+    step = MIN(writer->allocate_bytes_max, step);
     int64_t want = needed + step;
-    want = want > writer->bytes_max ? writer->bytes_max : want;
-    want = want < bytes ? bytes : want;
+    want = MIN(writer->bytes_max, want);
+    want = MAX(bytes, want);
     if (!writer->allocate_failed) {
         writer->allocate_failed =
             io_allocate(writer->io, writer->files[SEGMENT_KIND_LOG], want) != 0;
     }
-    shape->bytes_allocated = writer->allocate_failed ? before : want;
+    info->bytes_allocated = writer->allocate_failed ? before : want;
 }
 
 static enum pyr_err buffer_batch(struct segment_writer *writer,
@@ -130,10 +126,7 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
     if (!writer->writes_log) {
         return PYR_OK;
     }
-    enum pyr_err err = ensure_open(writer, SEGMENT_KIND_LOG, IO_OPEN_CREATE, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ensure_open(writer, SEGMENT_KIND_LOG, IO_OPEN_CREATE, reterr));
     if (!writer->stream.file) {
         write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
                           (int64_t)writer->info->end.position - (int64_t)data.count);
@@ -160,25 +153,16 @@ static enum pyr_err flush_indexes(struct segment_writer *writer, struct pyr_erro
 
     struct bytes points = {.data = writer->entries,
                            .count = (size_t)writer->entry_count * DIGEST_ENTRY_BYTES};
-    enum pyr_err err = write_at(writer, SEGMENT_KIND_DIGEST, points,
-                                digest_entry_position(writer->entry_first), reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(write_at(writer, SEGMENT_KIND_DIGEST, points, digest_entry_position(writer->entry_first),
+                 reterr));
     struct bytes index = {.data = writer->index,
                           .count = (size_t)writer->index_count * SEGMENT_INDEX_ENTRY_BYTES};
-    err = write_at(writer, SEGMENT_KIND_INDEX, index,
-                   (int64_t)writer->index_first * SEGMENT_INDEX_ENTRY_BYTES, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(write_at(writer, SEGMENT_KIND_INDEX, index,
+                 (int64_t)writer->index_first * SEGMENT_INDEX_ENTRY_BYTES, reterr));
     struct bytes times = {.data = writer->times,
                           .count = (size_t)writer->time_count * SEGMENT_TIME_ENTRY_BYTES};
-    err = write_at(writer, SEGMENT_KIND_TIMEINDEX, times,
-                   (int64_t)writer->time_first * SEGMENT_TIME_ENTRY_BYTES, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(write_at(writer, SEGMENT_KIND_TIMEINDEX, times,
+                 (int64_t)writer->time_first * SEGMENT_TIME_ENTRY_BYTES, reterr));
     writer->entry_first += writer->entry_count;
     writer->index_first += writer->index_count;
     writer->time_first += writer->time_count;
@@ -198,21 +182,18 @@ static enum pyr_err buffer_entry(struct segment_writer *writer,
     ASSERT(writer->entry_count <= SEGMENT_ENTRIES_BUFFERED);
 
     if (writer->entry_count == SEGMENT_ENTRIES_BUFFERED) {
-        enum pyr_err err = flush_indexes(writer, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(flush_indexes(writer, reterr));
     }
-    struct segment_info *shape = writer->info;
-    ASSERT(writer->entry_first + writer->entry_count == shape->entry_count);
+    struct segment_info *info = writer->info;
+    ASSERT(writer->entry_first + writer->entry_count == info->entry_count);
     digest_entry_put(writer->entries + (size_t)writer->entry_count * DIGEST_ENTRY_BYTES,
-                     &shape->identity, shape->entry_count, point);
+                     &info->identity, info->entry_count, point);
     writer->entry_count++;
-    bool has_time = segment_info_count_entry(shape, point);
+    bool has_time = segment_info_count_entry(info, point);
     if (point->kind & DIGEST_ENTRY_INDEX) {
         segment_index_entry_put(writer->index +
                                     (size_t)writer->index_count * SEGMENT_INDEX_ENTRY_BYTES,
-                                shape->identity.offset_base, point);
+                                info->identity.offset_base, point);
         writer->index_count++;
     }
     if (has_time) {
@@ -271,37 +252,30 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
 {
     ASSERT(writer->entry_count == 0);
 
-    const struct segment_info *shape = writer->info;
+    const struct segment_info *info = writer->info;
     uint8_t head[SEGMENT_DIGEST_HEADER_BYTES + DIGEST_ENTRY_BYTES];
     struct segment_digest_header header = {
-        .identity = shape->identity,
-        .is_cleaned = shape->is_cleaned,
-        .history_count = shape->history_count,
+        .identity = info->identity,
+        .is_cleaned = info->is_cleaned,
+        .history_count = info->history_count,
     };
 
-    ASSERT(shape->entry_count == shape->history_count + 1);
+    ASSERT(info->entry_count == info->history_count + 1);
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         if (kind == SEGMENT_KIND_LOG && (!writer->writes_log || writer->files[kind])) {
             continue;
         }
-        enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
         int number = io_truncate(writer->io, writer->files[kind], 0);
         if (number != 0) {
             return file_error(writer, kind, number, "truncate", reterr);
         }
     }
     segment_digest_header_put(head, &header);
-    enum pyr_err err =
-        write_at(writer, SEGMENT_KIND_DIGEST,
-                 (struct bytes){.data = head, .count = SEGMENT_DIGEST_HEADER_BYTES}, 0, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    uint32_t slot = shape->history_count;
-    digest_entry_put(head, &shape->identity, slot, &shape->start);
+    TRY(write_at(writer, SEGMENT_KIND_DIGEST,
+                 (struct bytes){.data = head, .count = SEGMENT_DIGEST_HEADER_BYTES}, 0, reterr));
+    uint32_t slot = info->history_count;
+    digest_entry_put(head, &info->identity, slot, &info->start);
     return write_at(writer, SEGMENT_KIND_DIGEST,
                     (struct bytes){.data = head, .count = DIGEST_ENTRY_BYTES},
                     digest_entry_position(slot), reterr);
@@ -318,12 +292,9 @@ enum pyr_err segment_writer_history(struct segment_writer *writer,
     for (uint32_t slot = 0; slot < count; slot++) {
         uint8_t data[DIGEST_ENTRY_BYTES];
         digest_entry_put(data, &writer->info->identity, slot, &entries[slot]);
-        enum pyr_err err = write_at(writer, SEGMENT_KIND_DIGEST,
-                                    (struct bytes){.data = data, .count = sizeof data},
-                                    digest_entry_position(slot), reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(write_at(writer, SEGMENT_KIND_DIGEST,
+                     (struct bytes){.data = data, .count = sizeof data},
+                     digest_entry_position(slot), reterr));
     }
     return PYR_OK;
 }
@@ -339,16 +310,9 @@ enum pyr_err segment_writer_add(struct segment_writer *writer,
 
     struct digest_entry point;
     struct segment_batch batch;
-    enum pyr_err err =
-        segment_info_add_batch(writer->info, data, clock_ms, &point, &batch, ret_why);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(segment_info_add_batch(writer->info, data, clock_ms, &point, &batch, ret_why));
     if (point.kind != 0) {
-        err = buffer_entry(writer, &point, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(buffer_entry(writer, &point, reterr));
     }
     *ret_batch = batch;
     return buffer_batch(writer, (struct bytes){.data = data.data, .count = batch.bytes}, reterr);
@@ -380,7 +344,7 @@ enum pyr_err segment_writer_pad(struct segment_writer *writer,
     const char *why = NULL;
 
     identity.base_offset = offset - 1;
-    identity.epoch = end.epoch > 0 ? end.epoch : 0;
+    identity.epoch = MAX(end.epoch, 0);
     builder_init_from(&builder, (struct bytes_mut){data, sizeof data}, &header);
     const struct bytes placeholder = {data, builder_seal(&builder, &identity).count};
     return segment_writer_add(writer, placeholder, end.clock_ms, &batch, &why, reterr);
@@ -390,14 +354,12 @@ enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_erro
 {
     ASSERT(writer->entry_first + writer->entry_count == writer->info->entry_count);
 
-    enum pyr_err err = flush_log(writer, reterr);
-    if (err == PYR_OK) {
-        err = flush_indexes(writer, reterr);
-    }
-    if (err == PYR_OK && writer->stream.file) {
+    TRY(flush_log(writer, reterr));
+    TRY(flush_indexes(writer, reterr));
+    if (writer->stream.file) {
         ASSERT(writer->stream.position == (int64_t)writer->info->end.position);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err truncate_file(struct segment_writer *writer,
@@ -407,10 +369,7 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
 {
     ASSERT(bytes >= 0);
 
-    enum pyr_err err = ensure_open(writer, kind, IO_OPEN_CREATE, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
     int number = io_truncate(writer->io, writer->files[kind], bytes);
     return number == 0 ? PYR_OK : file_error(writer, kind, number, "truncate", reterr);
 }
@@ -419,39 +378,34 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
 {
     ASSERT(writer->info->time_count <= writer->info->index_count);
 
-    struct segment_info *shape = writer->info;
-    enum pyr_err err = segment_writer_flush(writer, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    struct segment_info *info = writer->info;
+    TRY(segment_writer_flush(writer, reterr));
     uint8_t data[DIGEST_ENTRY_BYTES];
-    struct digest_entry end = segment_info_end_entry(shape);
-    digest_entry_put(data, &shape->identity, shape->entry_count, &end);
-    err = write_at(writer, SEGMENT_KIND_DIGEST,
-                   (struct bytes){.data = data, .count = DIGEST_ENTRY_BYTES},
-                   digest_entry_position(shape->entry_count), reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    shape->entry_count++;
-    if (end.timestamp_max > shape->time_last) {
+    struct digest_entry end = segment_info_end_entry(info);
+    digest_entry_put(data, &info->identity, info->entry_count, &end);
+    TRY(write_at(writer, SEGMENT_KIND_DIGEST,
+                 (struct bytes){.data = data, .count = DIGEST_ENTRY_BYTES},
+                 digest_entry_position(info->entry_count), reterr));
+    info->entry_count++;
+    enum pyr_err err = PYR_OK;
+    if (end.timestamp_max > info->time_last) {
         segment_time_entry_put(data, &end);
         err = write_at(writer, SEGMENT_KIND_TIMEINDEX,
                        (struct bytes){.data = data, .count = SEGMENT_TIME_ENTRY_BYTES},
-                       (int64_t)shape->time_count * SEGMENT_TIME_ENTRY_BYTES, reterr);
-        shape->time_last = end.timestamp_max;
-        shape->time_count++;
+                       (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES, reterr);
+        info->time_last = end.timestamp_max;
+        info->time_count++;
     }
     const int64_t bytes[SEGMENT_KIND_COUNT] = {
-        [SEGMENT_KIND_LOG] = shape->end.position,
-        [SEGMENT_KIND_INDEX] = (int64_t)shape->index_count * SEGMENT_INDEX_ENTRY_BYTES,
-        [SEGMENT_KIND_TIMEINDEX] = (int64_t)shape->time_count * SEGMENT_TIME_ENTRY_BYTES,
-        [SEGMENT_KIND_DIGEST] = digest_entry_position(shape->entry_count),
+        [SEGMENT_KIND_LOG] = info->end.position,
+        [SEGMENT_KIND_INDEX] = (int64_t)info->index_count * SEGMENT_INDEX_ENTRY_BYTES,
+        [SEGMENT_KIND_TIMEINDEX] = (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES,
+        [SEGMENT_KIND_DIGEST] = digest_entry_position(info->entry_count),
     };
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT && err == PYR_OK; kind++) {
         err = truncate_file(writer, kind, bytes[kind], reterr);
     }
-    shape->bytes_allocated = shape->end.position;
+    info->bytes_allocated = info->end.position;
     return err;
 }
 
@@ -531,10 +485,7 @@ static enum pyr_err replace(struct io *io,
     }
     memcpy(path_new, path, count + 1);
     memcpy(path_new + count, SEGMENT_NEW_SUFFIX, sizeof SEGMENT_NEW_SUFFIX);
-    enum pyr_err err = write_new(io, path_new, data, syncs, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(write_new(io, path_new, data, syncs, reterr));
     int number = io_rename(io, path_new, path);
     return number == 0 ? PYR_OK : err_set_errno(reterr, number, "rename '%s'", path_new);
 }
@@ -545,9 +496,9 @@ enum pyr_err segment_file_replace(struct io *io,
                                   struct bytes data,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = replace(io, dir, name, data, true, reterr);
-    if (err != PYR_OK || MUTANT(no_dir_sync)) {
-        return err;
+    TRY(replace(io, dir, name, data, true, reterr));
+    if (MUTANT(no_dir_sync)) {
+        return PYR_OK;
     }
     int number = io_sync_dir(io, dir);
     return number == 0 ? PYR_OK : err_set_errno(reterr, number, "cannot sync directory '%s'", dir);

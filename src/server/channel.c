@@ -337,7 +337,7 @@ static void gather_response(struct gather *gather, const struct response *respon
         if (skip < piece.count) {
             gather_add(gather, (struct bytes){piece.data + skip, piece.count - skip});
         }
-        skip -= skip < piece.count ? skip : piece.count;
+        skip -= MIN(skip, piece.count);
     }
 }
 
@@ -354,7 +354,7 @@ static int write_once(struct channel *channel)
     for (const struct response *at = channel->first; at && !gather_is_full(&gather);
          at = at->next) {
         gather_response(&gather, at, skip);
-        skip -= skip < at->bytes ? skip : at->bytes;
+        skip -= MIN(skip, at->bytes);
     }
     ASSERT(gather.bytes > 0 && gather.bytes <= channel->unsent_bytes);
     int error = channel->stream.ops->write(&channel->stream, gather.parts, gather.count, &written);
@@ -528,7 +528,7 @@ static void deliver(struct channel *channel)
  * @capacity, and *@filled counts the bytes in it. */
 static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t capacity)
 {
-    size_t count = input->count < capacity - *filled ? input->count : capacity - *filled;
+    size_t count = MIN(input->count, capacity - *filled);
     memcpy(to + *filled, input->data, count);
     *filled += (uint32_t)count;
     *input = (struct bytes){input->data + count, input->count - count};
@@ -695,7 +695,7 @@ static size_t read_once(struct channel *channel)
         channel_finish(channel, CHANNEL_ENDING_MS, socket_error_text(error));
     }
     if (bytes > 0 && channel->state == CHANNEL_OPEN) {
-        size_t direct = bytes < missing ? bytes : missing;
+        size_t direct = MIN(bytes, missing);
         channel->silent_ms = 0;
         channel->paused_ms = 0;
         channel->frame_filled += (uint32_t)direct;
@@ -822,8 +822,7 @@ static enum pyr_err tick_output(struct channel *channel, uint64_t now_ns, struct
                        "write timeout: the client has read nothing for %" PRIu32 " ms", idle_ms);
     }
     /* A Kafka consumer may leave a response unread while its application is busy. */
-    return progress_tick(&channel->response, "read its response",
-                         idle_ms > CHANNEL_FRAME_MS ? idle_ms : CHANNEL_FRAME_MS,
+    return progress_tick(&channel->response, "read its response", MAX(idle_ms, CHANNEL_FRAME_MS),
                          now_ns < share->short_until_ns, reterr);
 }
 

@@ -171,7 +171,7 @@ static void add_security(const char *dir, int64_t id, struct node_settings *node
                                            {"tls.cert_file", "node.crt"},
                                            {"tls.key_file", "node.key"},
                                            {"auth.admin_password_file", "admin.password"}};
-    for (size_t index = 0; index < sizeof files / sizeof *files; index++) {
+    for (size_t index = 0; index < COUNT_OF(files); index++) {
         struct strbuf text = add_setting(node_settings);
         strbuf_format(&text, "%s=%s/node%" PRId64 "/%s", files[index][0], dir, id, files[index][1]);
     }
@@ -343,13 +343,12 @@ static enum pyr_err start_all(struct dev_cluster *dev_cluster, struct pyr_error 
     if (mkdir(dir, S_IRWXU) != 0 && errno != EEXIST) {
         return err_set_errno(reterr, errno, "create directory '%s'", dir);
     }
-    enum pyr_err err = ports_choose(dev_cluster, reterr);
-    for (int64_t index = 0; index < dev_cluster->options.nodes && err == PYR_OK; index++) {
-        err = node_prepare(dev_cluster, index, reterr);
+    TRY(ports_choose(dev_cluster, reterr));
+    for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
+        TRY(node_prepare(dev_cluster, index, reterr));
     }
-    if (err == PYR_OK) {
-        err = run_on_all_nodes(dev_cluster, node_start, reterr);
-    }
+    TRY(run_on_all_nodes(dev_cluster, node_start, reterr));
+    enum pyr_err err = PYR_OK;
     for (int64_t index = 0; index < dev_cluster->options.nodes && err == PYR_OK; index++) {
         err = dev_cluster->nodes[index].err;
         if (err != PYR_OK && reterr) {

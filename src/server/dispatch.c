@@ -261,12 +261,12 @@ static enum pyr_err check_sender(const struct transport_from *from,
                                  struct pyr_error *reterr)
 {
     struct frame opened;
-    enum pyr_err err = frame_open((struct bytes){frame->data, frame->count}, &opened, reterr);
-    if (err == PYR_OK && opened.sender.node.value != from->node.value) {
+    TRY(frame_open((struct bytes){frame->data, frame->count}, &opened, reterr));
+    if (opened.sender.node.value != from->node.value) {
         return err_set(reterr, PYR_ERR_FOREIGN, "node %d sent a message in the name of node %d",
                        from->node.value, opened.sender.node.value);
     }
-    return err;
+    return PYR_OK;
 }
 
 static bool is_stalled(const struct network *network, const struct worker *worker)
@@ -506,7 +506,7 @@ static enum logger_level event_level(const char *event)
     };
 
     const char *suffix = strrchr(event, '_');
-    for (size_t index = 0; suffix && index < sizeof levels / sizeof *levels; index++) {
+    for (size_t index = 0; suffix && index < COUNT_OF(levels); index++) {
         if (strcmp(suffix, levels[index].suffix) == 0) {
             return levels[index].level;
         }

@@ -76,7 +76,7 @@ void host_put_facts(const char *root, FILE *out)
     line_find(root, "/proc/self/cgroup", "0::", "", cgroup);
     line_find(root, "/proc/net/route", "", "\t00000000\t", link);
     link[strcspn(link, "\t")] = '\0';
-    for (size_t index = 0; index < sizeof facts / sizeof *facts; index++) {
+    for (size_t index = 0; index < COUNT_OF(facts); index++) {
         const struct fact *fact = &facts[index];
         char path[2 * LINE_BYTES];
         char line[LINE_BYTES];

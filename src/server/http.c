@@ -558,7 +558,7 @@ static ssize_t on_read(void *ctx, uint64_t position, char *buffer, size_t bytes_
         }
     }
     size_t left = exchange->page.count - exchange->sent_bytes;
-    size_t bytes = left < bytes_max ? left : bytes_max;
+    size_t bytes = MIN(left, bytes_max);
     memcpy(buffer, exchange->page.data + exchange->sent_bytes, bytes);
     exchange->sent_bytes += bytes;
     return (ssize_t)bytes;
@@ -596,7 +596,7 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
         MHD_create_response_from_callback(request->next ? MHD_SIZE_UNKNOWN : exchange->page.count,
                                           HTTP_PAGE_BYTES_MIN, on_read, exchange, NULL);
     enum MHD_Result result = response ? MHD_YES : MHD_NO;
-    for (size_t index = 0; index < sizeof headers / sizeof *headers && result == MHD_YES; index++) {
+    for (size_t index = 0; index < COUNT_OF(headers) && result == MHD_YES; index++) {
         result = headers[index][1][0]
                      ? MHD_add_response_header(response, headers[index][0], headers[index][1])
                      : MHD_YES;
@@ -750,10 +750,7 @@ enum pyr_err http_open(const struct http_options *options,
                        struct pyr_error *reterr)
 {
     int file = -1;
-    enum pyr_err err = http_listen(options->address, &file, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(http_listen(options->address, &file, reterr));
     struct http *http = io_alloc(options->io, sizeof *http, _Alignof(struct http));
     if (!http) {
         (void)close(file);

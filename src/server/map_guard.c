@@ -39,7 +39,7 @@ static size_t guarded_copy(const struct segment_guard *guard,
         this_thread.jump = &jump;
         while (done < to.count) { /* Page by page, so that `done` is exact after a fault. */
             size_t count = BLOCK_BYTES - (uintptr_t)(from + done) % BLOCK_BYTES;
-            count = count < to.count - done ? count : to.count - done;
+            count = MIN(count, to.count - done);
             atomic_signal_fence(memory_order_seq_cst);
             memcpy(to.data + done, from + done, count);
             atomic_signal_fence(memory_order_seq_cst);

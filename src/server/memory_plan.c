@@ -27,8 +27,7 @@ static void add_tables(struct memory_plan *plan, uint64_t configured, uint64_t m
     plan->table_bytes = configured;
     if (configured == 0) {
         uint64_t fitting = plan->spare_bytes / 5 * 4;
-        plan->table_bytes =
-            align_down(fitting < memory_bytes / 4 ? fitting : memory_bytes / 4, MIB);
+        plan->table_bytes = align_down(MIN(fitting, memory_bytes / 4), MIB);
     }
     plan->table_pool_bytes = plan->table_bytes / 4 * 5;
     pool_add(plan, "tables", plan->table_pool_bytes);

@@ -15,7 +15,7 @@ bool load_watch_has_fallen(struct load_watch *watch, uint64_t total_bytes)
 {
     uint64_t bytes = total_bytes - watch->total_bytes;
     watch->total_bytes = total_bytes;
-    watch->peak_bytes = bytes > watch->peak_bytes ? bytes : watch->peak_bytes;
+    watch->peak_bytes = MAX(bytes, watch->peak_bytes);
     bool is_low = watch->peak_bytes >= PEAK_BYTES_MIN && bytes <= watch->peak_bytes / FALL_FACTOR;
     watch->low_count = is_low ? watch->low_count + 1 : 0;
     if (watch->low_count < FALL_READINGS) {

@@ -43,15 +43,12 @@ static enum pyr_err get_statistics(struct http_request *request, struct pyr_erro
     struct pages *pages = request->ctx;
     bool is_status = strcmp(request->path, "/status") == 0;
     int64_t partitions = is_status ? INT32_MAX : STATS_LISTED_PARTITIONS_MAX;
-    enum pyr_err err = http_query_int(request, "partitions", 0, INT32_MAX, &partitions, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(http_query_int(request, "partitions", 0, INT32_MAX, &partitions, reterr));
     struct stats_report report = {.node.process = process_read_usage(pages->data_dir),
                                   .partitions_max = (size_t)partitions};
     pages_lock(pages, &report);
-    err = is_status ? stats_write_status(&report, request->out, reterr)
-                    : stats_write_metrics(&report, request->out, reterr);
+    enum pyr_err err = is_status ? stats_write_status(&report, request->out, reterr)
+                                 : stats_write_metrics(&report, request->out, reterr);
     (void)pthread_mutex_unlock(&pages->lock);
     return err;
 }
@@ -60,10 +57,7 @@ static enum pyr_err get_history(struct http_request *request, struct pyr_error *
 {
     struct pages *pages = request->ctx;
     int64_t since_ms = 0;
-    enum pyr_err err = http_query_int(request, "since_ms", 0, INT64_MAX, &since_ms, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(http_query_int(request, "since_ms", 0, INT64_MAX, &since_ms, reterr));
     struct stats_report report = {.node.process = process_read_usage(pages->data_dir)};
     pages_lock(pages, &report);
     (void)fprintf(request->out,

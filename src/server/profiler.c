@@ -84,7 +84,7 @@ enum pyr_err profiler_get_index(struct http_request *request, struct pyr_error *
     (void)reterr;
     (void)fputs("<!doctype html><html lang=en><title>Profiles</title><h1>Profiles</h1>\n",
                 request->out);
-    for (size_t index = 0; index < sizeof pages / sizeof *pages; index++) {
+    for (size_t index = 0; index < COUNT_OF(pages); index++) {
         (void)fprintf(request->out, "<p><b>%s</b>: %s<br>", pages[index][0], pages[index][1]);
         for (size_t format = 0; format <= PYR_PROFILE_COLLAPSED; format++) {
             (void)fprintf(request->out, "<a href='%s?format=%s'>%s</a>\n", pages[index][0],
@@ -149,7 +149,7 @@ enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_err
         format++; /* profile_resources() rejects an unknown format, and lists the right ones. */
     }
     int64_t seconds = format == PYR_PROFILE_CSV ? 10 : 0;
-    enum pyr_err err = http_query_int(request, "seconds", 0, PROFILE_SECONDS_MAX, &seconds, reterr);
+    TRY(http_query_int(request, "seconds", 0, PROFILE_SECONDS_MAX, &seconds, reterr));
     const struct profile_request profile = {.io = ((struct pages *)request->ctx)->io,
                                             .kind = (enum pyr_profile_kind)kind,
                                             .format = (enum pyr_profile_format)format,
@@ -158,9 +158,7 @@ enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_err
                                             .sleep = sleep_for_client,
                                             .ctx = request,
                                             .out = request->out};
-    err = err == PYR_OK ? profile_resources(&profile, reterr) : err;
-    if (err == PYR_OK) {
-        request->content_type = formats[format].content_type;
-    }
-    return err;
+    TRY(profile_resources(&profile, reterr));
+    request->content_type = formats[format].content_type;
+    return PYR_OK;
 }

@@ -71,7 +71,7 @@ static bool number_at(const char *line, uint32_t index, uint64_t *ret_number)
 
 static uint64_t least_of(uint64_t left, uint64_t right)
 {
-    return left < right ? left : right;
+    return MIN(left, right);
 }
 
 /* Return the memory limit (in bytes) or CPU limit (in millionths of a core) that is set on the
@@ -179,7 +179,7 @@ uint64_t host_cache_bytes(const struct host *host)
 {
     uint64_t bytes = (uint64_t)host->cores * SERVER_CACHE_BYTES_PER_CORE;
     bytes = bytes < host->memory_bytes / 8 ? bytes : align_down(host->memory_bytes / 8, MIB);
-    return bytes > CACHE_BYTES_DEFAULT ? bytes : CACHE_BYTES_DEFAULT;
+    return MAX(bytes, CACHE_BYTES_DEFAULT);
 }
 
 uint64_t host_anonymous_bytes(void)
@@ -211,7 +211,7 @@ uint32_t host_segments_open_max(const struct host *host, uint64_t connections, u
     uint64_t files = host->files_max > taken ? (host->files_max - taken) / 2 : 0;
     /* An open segment takes two descriptors. A third, for direct I/O, comes from the other half. */
     uint64_t segments = files / shards / 2;
-    segments = segments < SHARD_PARTITIONS_MAX ? segments : SHARD_PARTITIONS_MAX;
+    segments = MIN(segments, SHARD_PARTITIONS_MAX);
     return segments > SHARD_SEGMENT_HANDLES_MAX ? (uint32_t)segments : SHARD_SEGMENT_HANDLES_MAX;
 }
 

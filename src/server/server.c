@@ -167,10 +167,7 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     if (server->tls) {
         int64_t left_s = tls_context_expiry_s(server->tls) - ret_info->time_ms / MS_PER_S;
         ret_info->has_tls = true;
-        ret_info->tls_expiry_ns = (uint64_t)(left_s < 0            ? 0
-                                             : left_s < UINT32_MAX ? left_s
-                                                                   : UINT32_MAX) *
-                                  NS_PER_S;
+        ret_info->tls_expiry_ns = (uint64_t)(left_s < 0 ? 0 : MIN(left_s, UINT32_MAX)) * NS_PER_S;
     }
     peers_fill(server, ret_info);
 }
@@ -206,7 +203,7 @@ static uint64_t peer_files(const struct server *server, uint32_t shards)
 {
     uint64_t nodes = server->options.config->node.cluster_nodes.count;
     uint64_t files = nodes > 0 ? 2 * (nodes - 1) * shards : 0;
-    return files < TRANSPORT_OUTBOUND_MAX ? files : TRANSPORT_OUTBOUND_MAX;
+    return MIN(files, TRANSPORT_OUTBOUND_MAX);
 }
 
 /* Return how many segments each shard may keep open. The file limit says nothing about what other
@@ -234,7 +231,7 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     ASSERT(shards > 0);
     return (struct shard_options){
         .dir = &server->dir,
-        .cache_bytes_max = cache_bytes > CACHE_BYTES_MIN ? cache_bytes : CACHE_BYTES_MIN,
+        .cache_bytes_max = MAX(cache_bytes, CACHE_BYTES_MIN),
         .buffer_time_ns = node->cache_enabled ? (uint64_t)node->max_buffer_time_ms * NS_PER_MS : 0,
         .wal_file_bytes = (uint64_t)config->shard.wal_file_bytes,
         .wal_files_max = (uint32_t)config->shard.wal_files_max,
@@ -259,7 +256,7 @@ static uint32_t shards_wanted(const struct server_options *options)
         return (uint32_t)configured;
     }
     uint32_t usual = cores > 1 ? cores - 1 : 1;
-    return usual < STORE_SHARDS_MAX ? usual : STORE_SHARDS_MAX;
+    return MIN(usual, STORE_SHARDS_MAX);
 }
 
 /* Open the data directory, reshard it if needed, and increment the node's incarnation (its count of
@@ -276,13 +273,8 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     if (error != 0) {
         return err_set_errno(reterr, error, "create an event loop");
     }
-    enum pyr_err err = create_parent_dirs(server->io, config->data_dir, reterr);
-    if (err == PYR_OK) {
-        err = dir_open(server->loop, &dir_options, &server->dir, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(create_parent_dirs(server->io, config->data_dir, reterr));
+    TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
     server->progress = PROGRESS_DIR;
     server->disk.total_bytes = process_read_usage(config->data_dir).disk_total_bytes;
     server->disk.reserve_bytes = config->reserve_bytes > 0
@@ -290,12 +282,9 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
                                      : disk_space_default_reserve(server->disk.total_bytes);
     struct shard_report report = {.was_clean = true};
     struct shard_options options = shard_options_of(server, server->dir.shards);
-    err = reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr);
-    if (err == PYR_OK) {
-        err = identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
-                             (uint32_t)config->cluster_nodes.count, &server->identity, reterr);
-    }
-    return err;
+    TRY(reshard_run(server->loop, &options, (uint32_t)config->shards, &report, reterr));
+    return identity_start(&server->dir, (struct node_id){(int32_t)config->node_id},
+                          (uint32_t)config->cluster_nodes.count, &server->identity, reterr);
 }
 
 /* Log the node's worst-case memory use, and fail if the host has too little memory for it. */
@@ -469,10 +458,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     if (!server->workers) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " shards", shards);
     }
-    err = stats_create(server->io, shards, &server->stats, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(stats_create(server->io, shards, &server->stats, reterr));
     server->network = (struct network){.io = server->io,
                                        .logger = server->options.logger,
                                        .config = &server->options.config->node,
@@ -482,10 +468,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
                                        .failed_ctx = server->options.ctx,
                                        .workers = server->workers,
                                        .worker_count = shards};
-    err = network_open(&server->network, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(network_open(&server->network, reterr));
     server->progress = PROGRESS_NETWORK;
     const struct socket_server_options options = {
         .io = server->io,
@@ -661,7 +644,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                                    .get_info = get_info,
                                    .health = get_health,
                                    .lock = PTHREAD_MUTEX_INITIALIZER};
-    enum pyr_err err = start_api(server, reterr);
+    TRY(start_api(server, reterr));
     const struct http_options options = {
         .io = server->io,
         .address = server->http_port.address,
@@ -681,11 +664,8 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                    {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
                    {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
                    {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
-    err = err ? err : pages_start_history(&server->pages, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = http_open(&options, &server->http, reterr);
+    TRY(pages_start_history(&server->pages, reterr));
+    enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);
     if (err != PYR_OK) {
         err_wrap(reterr, "network.http_address");
@@ -789,45 +769,27 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
     size_t nodes = server->options.config->node.cluster_nodes.count;
     server->seeds = io_alloc(server->io, nodes * sizeof *server->seeds, _Alignof(struct seed_node));
-    enum pyr_err err = server->seeds
-                           ? start_tls(server, reterr)
-                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
-    if (err == PYR_OK) {
-        err = server_access_open(&server->access, server->io, &server->options.config->node,
-                                 server->options.logger, reterr);
+    if (!server->seeds) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     }
-    if (err == PYR_OK) {
-        err = start_dir(server, reterr);
+    TRY(start_tls(server, reterr));
+    TRY(server_access_open(&server->access, server->io, &server->options.config->node,
+                           server->options.logger, reterr));
+    TRY(start_dir(server, reterr));
+    TRY(start_plan(server, reterr));
+    log_guarantees(server);
+    TRY(start_network(server, reterr));
+    TRY(tracer_open(server->io, &server->options.config->node, server->options.logger,
+                    &server->tracer, reterr));
+    TRY(start_workers(server, reterr));
+    TRY(network_start(&server->network, reterr));
+    TRY(start_listener(server, &protocol_native, &server->client_port, "network.client_address",
+                       reterr));
+    if (config_has_kafka(&server->options.config->node)) {
+        TRY(start_listener(server, &protocol_kafka, &server->kafka_port, "network.kafka_address",
+                           reterr));
     }
-    if (err == PYR_OK) {
-        err = start_plan(server, reterr);
-    }
-    if (err == PYR_OK) {
-        log_guarantees(server);
-        err = start_network(server, reterr);
-    }
-    if (err == PYR_OK) {
-        err = tracer_open(server->io, &server->options.config->node, server->options.logger,
-                          &server->tracer, reterr);
-    }
-    if (err == PYR_OK) {
-        err = start_workers(server, reterr);
-    }
-    if (err == PYR_OK) {
-        err = network_start(&server->network, reterr);
-    }
-    if (err == PYR_OK) {
-        err = start_listener(server, &protocol_native, &server->client_port,
-                             "network.client_address", reterr);
-    }
-    if (err == PYR_OK && config_has_kafka(&server->options.config->node)) {
-        err = start_listener(server, &protocol_kafka, &server->kafka_port, "network.kafka_address",
-                             reterr);
-    }
-    if (err == PYR_OK) {
-        err = start_http(server, reterr);
-    }
-    return err;
+    return start_http(server, reterr);
 }
 
 enum pyr_err server_start(const struct server_options *options,
@@ -840,10 +802,7 @@ enum pyr_err server_start(const struct server_options *options,
     ASSERT(options->failed);
     /* Set the scheduler time slice before any thread starts, so that nng's threads inherit it. */
     kernel_set_time_slice(true);
-    enum pyr_err err = io_create(&io_options, &io, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(io_create(&io_options, &io, reterr));
     struct server *server = io_alloc(io, sizeof *server, _Alignof(struct server));
     if (!server) {
         io_destroy(io);
@@ -858,7 +817,7 @@ enum pyr_err server_start(const struct server_options *options,
     server->start_ns = io_now_mono_ns(io);
     server->profiler = (struct profiler){&options->config->node, options->logger, NULL};
     profiler_start(&server->profiler);
-    err = profile_sample_stacks(io, reterr);
+    enum pyr_err err = profile_sample_stacks(io, reterr);
     err = err == PYR_OK ? start_all(server, reterr) : err;
     if (err != PYR_OK) {
         /* Ignore a teardown failure: the process is about to exit. */

@@ -141,9 +141,9 @@ static void wait_for_work(struct worker *worker)
     uint64_t deadline_ns = io_now_mono_ns(worker->options.io) + (is_watched ? IDLE_NS : GATHER_NS);
     uint64_t broker_ns = broker_deadline_ns(worker->broker);
     uint64_t clients_ns = processor_deadline_ns(processor);
-    deadline_ns = broker_ns < deadline_ns ? broker_ns : deadline_ns;
+    deadline_ns = MIN(broker_ns, deadline_ns);
     watch_sockets(worker, is_watched);
-    io_loop_wait(worker->loop, clients_ns < deadline_ns ? clients_ns : deadline_ns);
+    io_loop_wait(worker->loop, MIN(clients_ns, deadline_ns));
 }
 
 static void run_shard(struct worker *worker)

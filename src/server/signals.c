@@ -51,7 +51,7 @@ enum signals_event signals_wait(struct signals *signals, int timeout_ms)
 {
     struct pollfd files[] = {{.fd = signals->signals, .events = POLLIN},
                              {.fd = signals->wake, .events = POLLIN}};
-    if (poll(files, sizeof files / sizeof *files, timeout_ms) <= 0) {
+    if (poll(files, COUNT_OF(files), timeout_ms) <= 0) {
         return SIGNALS_NOTHING;
     }
     struct signalfd_siginfo info;

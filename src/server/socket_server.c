@@ -503,10 +503,7 @@ enum pyr_err socket_server_listen(struct socket_server *server,
     int error = 0;
     int fd = -1;
     ASSERT(server->listener_count < SOCKET_SERVER_LISTENERS);
-    enum pyr_err err = address_parse(address, &parsed, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(address_parse(address, &parsed, reterr));
     for (uint32_t index = 0; index < parsed.url_count && fd < 0 && error != EADDRINUSE; index++) {
         fd = socket_listen_at(parsed.urls[index], &error);
     }

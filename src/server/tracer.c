@@ -111,8 +111,7 @@ static uint64_t export_once(struct tracer *tracer)
             LOGGER_STRING("reason", error.message), LOGGER_NUMBER("traces_dropped", dropped));
     }
     uint32_t retry_s = call.retry_after_s > 0 ? call.retry_after_s : 5;
-    return err == PYR_OK ? INTERVAL_MS * NS_PER_MS
-                         : (retry_s < RETRY_S_MAX ? retry_s : RETRY_S_MAX) * NS_PER_S;
+    return err == PYR_OK ? INTERVAL_MS * NS_PER_MS : MIN(retry_s, RETRY_S_MAX) * NS_PER_S;
 }
 
 static void *export_run(void *ctx)

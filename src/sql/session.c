@@ -199,7 +199,7 @@ static int authorize(void *ctx,
     (void)database;
     (void)view;
     sql->saw_volatile |= action == SQLITE_PRAGMA;
-    for (size_t index = 0; index < sizeof patterns / sizeof *patterns; index++) {
+    for (size_t index = 0; index < COUNT_OF(patterns); index++) {
         sql->saw_volatile |= sqlite3_strlike(patterns[index], function, 0) == 0;
     }
     bool is_denied = action == SQLITE_ATTACH || action == SQLITE_CREATE_TABLE ||
@@ -327,7 +327,7 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     if (err != PYR_OK) {
         return err;
     }
-    while (result->column_count < sizeof columns / sizeof *columns) {
+    while (result->column_count < COUNT_OF(columns)) {
         result_add_text(result, columns[result->column_count++]);
     }
     sql->catalog.plan_count = 0;
@@ -457,10 +457,7 @@ static enum pyr_err compile(struct pyr_sql *sql,
     /* An unknown table or field may be newer than the catalog. */
     if (status == SQLITE_ERROR && catalog->client &&
         sqlite3_strglob("no such *", sqlite3_errmsg(catalog->db)) == 0) {
-        enum pyr_err err = sql_catalog_refresh(catalog, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(sql_catalog_refresh(catalog, reterr));
         catalog->plan_count = 0;
         status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
     }

@@ -86,12 +86,10 @@ static enum pyr_err open_reader(struct sql_vtab *vtab,
                                 struct pyr_error *reterr)
 {
     const struct pyr_kv_read_options options = {.level = vtab->catalog->level, .label = label};
-    enum pyr_err err = pyr_kv_reader_open(vtab->kv, ret_reader, reterr);
+    TRY(pyr_kv_reader_open(vtab->kv, ret_reader, reterr));
 
-    if (err == PYR_OK) {
-        pyr_kv_reader_set_options(*ret_reader, &options);
-    }
-    return err;
+    pyr_kv_reader_set_options(*ret_reader, &options);
+    return PYR_OK;
 }
 
 /* Ask the table how many rows the literals of @plan select, and guess the effect of the other
@@ -167,10 +165,7 @@ static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *ret
         /* Another statement's text could be freed while this cursor is open, so copy it. */
         const char *text = running_statement(cursor->vtab->catalog->db);
         sqlite3_snprintf(sizeof scan->label, scan->label, "%s", text ? text : "");
-        enum pyr_err err = open_reader(cursor->vtab, scan->label, &scan->reader, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(open_reader(cursor->vtab, scan->label, &scan->reader, reterr));
     }
     scan->is_lookup = key && sqlite3_value_type(key) == SQLITE_TEXT;
     if (scan->is_lookup) {

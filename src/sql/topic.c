@@ -36,8 +36,8 @@ struct topic_scan {
 
 static void narrow(struct interval *interval, int64_t first, int64_t last)
 {
-    interval->first = first > interval->first ? first : interval->first;
-    interval->last = last < interval->last ? last : interval->last;
+    interval->first = MAX(first, interval->first);
+    interval->last = MIN(last, interval->last);
 }
 
 static void read_bounds(struct sql_vtab *vtab, const struct sql_plan *plan, struct interval *bounds)
@@ -194,10 +194,10 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
             cursor->is_end = true;
             return PYR_OK;
         }
-        enum pyr_err err =
-            scan->has_more ? fetch_batch(cursor, reterr) : start_partition(cursor, reterr);
-        if (err != PYR_OK) {
-            return err;
+        if (scan->has_more) {
+            TRY(fetch_batch(cursor, reterr));
+        } else {
+            TRY(start_partition(cursor, reterr));
         }
     }
     const struct pyr_record *record = &scan->batch.records[scan->next++];

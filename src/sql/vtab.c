@@ -49,11 +49,8 @@ enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr)
     if (vtab->kv && !held) {
         return PYR_OK;
     }
-    enum pyr_err err = api_check_fork(client, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = api_fetch_metadata(client, vtab->name, &call, reterr);
+    TRY(api_check_fork(client, reterr));
+    enum pyr_err err = api_fetch_metadata(client, vtab->name, &call, reterr);
     err =
         err ? err : client_topic_open_from(client->client, vtab->name, &call, &vtab->topic, reterr);
     if (err == PYR_OK) {
@@ -203,7 +200,7 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
     }
     for (int slot = SQL_LIMIT; slot < SQL_SLOTS && plan->values[slot]; slot++) {
         uint64_t rows = (uint64_t)sqlite3_value_int64(plan->values[slot]);
-        cursor->limit += rows < LIMIT_MAX ? rows : LIMIT_MAX;
+        cursor->limit += MIN(rows, LIMIT_MAX);
     }
     cursor->scan = find_scan(cursor->vtab->catalog, plan_id, description);
     record_version(&cursor->vtab->catalog->versions, cursor->vtab);
@@ -255,9 +252,7 @@ static int read_field(struct sql_cursor *cursor,
     struct strbuf row = strbuf_of(buffer, sizeof buffer);
     if (vtab->kv) {
         strbuf_put(&row, "key ");
-        strbuf_put_json_string(
-            &row,
-            (struct bytes){cursor->key.data, cursor->key.count < 64 ? cursor->key.count : 64});
+        strbuf_put_json_string(&row, (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
     } else {
         strbuf_format(&row, "partition %lld, offset %lld", (long long)cursor->integers[0],
                       (long long)cursor->integers[1]);
@@ -449,7 +444,6 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
                                    struct pyr_error *reterr)
 {
     struct pyr_kv_info info = {.index_count = 0};
-    enum pyr_err err = PYR_OK;
 
     vtab->source = vtab->kv ? &sql_table_source : &sql_topic_source;
     for (const char *const *name = vtab->source->columns; *name; name++) {
@@ -463,18 +457,19 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
             (void)add_field(vtab, info.indexes[index].field, &info.indexes[index]);
         }
     }
-    for (int index = 0; index < count && err == PYR_OK; index++) {
+    for (int index = 0; index < count; index++) {
         if (strpbrk(fields[index], "' ") || !add_field(vtab, fields[index], NULL)) {
-            err = err_set(reterr, PYR_ERR_INVALID,
-                          "%s cannot be a column; list fields such as address.city, without quotes "
-                          "or types, and not the names of built-in columns",
-                          fields[index]);
+            return err_set(
+                reterr, PYR_ERR_INVALID,
+                "%s cannot be a column; list fields such as address.city, without quotes "
+                "or types, and not the names of built-in columns",
+                fields[index]);
         }
     }
-    if (err == PYR_OK && count == 0) {
-        err = discover_fields(vtab, reterr);
+    if (count == 0) {
+        TRY(discover_fields(vtab, reterr));
     }
-    return err == PYR_OK ? declare_columns(vtab, reterr) : err;
+    return declare_columns(vtab, reterr);
 }
 
 /* @words are the names of the module, the database and the table, followed by the arguments. */

@@ -54,7 +54,7 @@ static const struct column {
     {"disk_free_bytes", NODE(process.disk_free_bytes), COLUMN_SUM},
 };
 
-ASSERT_STATIC(sizeof columns / sizeof *columns == HISTORY_COLUMNS, "a sample holds every column");
+ASSERT_STATIC(COUNT_OF(columns) == HISTORY_COLUMNS, "a sample holds every column");
 
 static const void *value_of(const struct stats_report *report,
                             const struct column *column,
@@ -71,7 +71,7 @@ static uint64_t total_of(const struct stats_report *report, const struct column 
     for (size_t shard = 0; shard < (column->is_of_node ? 1 : report->shard_count); shard++) {
         uint64_t value = *(const uint64_t *)value_of(report, column, shard);
         sum += value;
-        max = value > max ? value : max;
+        max = MAX(value, max);
     }
     return column->kind == COLUMN_MAX ? max : sum;
 }

@@ -116,7 +116,7 @@ static void put_histogram(const struct writer *writer, const struct histogram *t
     size_t cursor = 0;
     uint64_t count = 0;
     bool has_more = histogram_next(times, &cursor, &bucket);
-    for (size_t bound = 0; bound < sizeof bounds_ns / sizeof *bounds_ns; bound++) {
+    for (size_t bound = 0; bound < COUNT_OF(bounds_ns); bound++) {
         while (has_more && bucket.last <= bounds_ns[bound]) {
             count += bucket.count;
             has_more = histogram_next(times, &cursor, &bucket);
@@ -213,7 +213,7 @@ static void put_percentiles(struct writer *writer, const char *key, const struct
                                   histogram_percentile(times, 99),
                                   histogram_percentile(times, 99.9), times->max};
     put_open(writer, key, '{');
-    for (size_t index = 0; index < sizeof names / sizeof *names; index++) {
+    for (size_t index = 0; index < COUNT_OF(names); index++) {
         put_key(writer, names[index]);
         put_value(writer->out, key, METRIC_U64, &values_ns[index]);
     }

@@ -114,7 +114,7 @@ void slow_log_add(struct slow_log *log, const struct trace *trace)
     struct slow_total *total = find_total(log->entries.totals, trace);
     total->count++;
     total->total_ns += duration_ns;
-    total->max_ns = duration_ns > total->max_ns ? duration_ns : total->max_ns;
+    total->max_ns = MAX(duration_ns, total->max_ns);
     total->follower = follower > 0 ? follower : total->follower;
     for (enum trace_stage stage = 0; stage < TRACE_STAGE_COUNT; stage++) {
         total->stage_ns[stage] += trace->timer.stage_ns[stage];

@@ -104,10 +104,7 @@ enum pyr_err address_parse(const char *text, struct address *ret_address, struct
     } else if (!colon) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' has no port: write it as host:port", text);
     } else {
-        enum pyr_err err = address_parse_host_port(&address, colon, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(address_parse_host_port(&address, colon, reterr));
     }
     *ret_address = address;
     return PYR_OK;

@@ -333,7 +333,7 @@ enum pyr_err connection_send_with_payload(struct connection *connection,
     if (stream_write_now(&connection->stream, spans, 2, &count) != 0) {
         count = 0; /* connection_write tries again, and handles the error. */
     }
-    size_t start = count > head_bytes ? count : head_bytes;
+    size_t start = MAX(count, head_bytes);
     memcpy(frame->data + start, payload.data + (start - head_bytes), frame->count - start);
     if (count > 0) {
         connection_wrote(connection, count);

@@ -91,7 +91,7 @@ void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
         count <= TRANSPORT_READ_BYTES_QUIET ? frame_reader->quiet_reads + 1 : 0;
     if (frame_reader->frame) {
         size_t missing = frame_reader->frame->count - frame_reader->frame_filled;
-        size_t taken = count < missing ? count : missing;
+        size_t taken = MIN(count, missing);
         frame_reader->frame_filled += (uint32_t)taken;
         count -= taken;
     }
@@ -109,7 +109,7 @@ static bool frame_begin(struct frame_reader *inbox, uint32_t bytes)
     if (!inbox->frame) {
         return false;
     }
-    inbox->frame_filled = count < bytes ? count : bytes;
+    inbox->frame_filled = MIN(count, bytes);
     memcpy(inbox->frame->data, read_buffer_of(inbox).data + inbox->first, inbox->frame_filled);
     inbox->first += inbox->frame_filled;
     return true;

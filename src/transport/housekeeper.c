@@ -108,7 +108,7 @@ void *transport_housekeeper_run(void *arg)
     while (!transport->is_stopping) {
         uint64_t now_ns = io_now_mono_ns(transport->io);
         uint64_t passed_ns = now_ns - before_ns;
-        timeout_clock_ns += passed_ns < 2 * round_ns ? passed_ns : 2 * round_ns;
+        timeout_clock_ns += MIN(passed_ns, 2 * round_ns);
         before_ns = now_ns;
         transport_check_connections(transport, timeout_clock_ns);
         uint64_t due_ns = links_step(transport, now_ns);

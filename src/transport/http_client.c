@@ -120,7 +120,7 @@ static int transfer_receive(struct transfer *transfer)
     size_t left = call->out ? strtoul(header_of(transfer, "Content-Length"), NULL, 10) : 0;
     int error = left > call->out_bytes_max ? NNG_EMSGSIZE : 0;
     while (left > 0 && error == 0) {
-        size_t bytes = left < CHUNK_BYTES ? left : CHUNK_BYTES;
+        size_t bytes = MIN(left, CHUNK_BYTES);
         const nng_iov part = {.iov_buf = transfer->chunk, .iov_len = bytes};
         (void)nng_aio_set_iov(transfer->aio, 1, &part);
         nng_http_conn_read_all(transfer->connection, transfer->aio);

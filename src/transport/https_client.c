@@ -126,7 +126,7 @@ static int transfer_receive(struct transfer *transfer)
     size_t left = call->out ? strtoul(header_of(transfer, "\r\nContent-Length: "), NULL, 10) : 0;
     size_t start = (size_t)(end - transfer->buffer) + strlen("\r\n\r\n");
     for (error = left > call->out_bytes_max ? EMSGSIZE : 0; left > 0 && error == 0; start = 0) {
-        size_t bytes = transfer->count - start < left ? transfer->count - start : left;
+        size_t bytes = MIN(transfer->count - start, left);
         error = fwrite(transfer->buffer + start, 1, bytes, call->out) == bytes ? 0 : ENOSPC;
         left -= bytes;
         transfer->count = 0;

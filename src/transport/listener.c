@@ -89,15 +89,11 @@ enum pyr_err transport_listen(struct transport *transport,
 
     listener->transport = transport;
     pacer_init(&listener->pacer, HANDSHAKES_PER_SECOND, BURST_S * NS_PER_S);
-    enum pyr_err err = address_parse(address, &listener->address, reterr);
-    if (err == PYR_OK) {
-        err = listener_start(listener, reterr);
-    }
-    if (err == PYR_OK) {
-        atomic_store(&listener->is_open, true);
-        stream_accept(&listener->stream);
-    }
-    return err;
+    TRY(address_parse(address, &listener->address, reterr));
+    TRY(listener_start(listener, reterr));
+    atomic_store(&listener->is_open, true);
+    stream_accept(&listener->stream);
+    return PYR_OK;
 }
 
 const char *transport_address(const struct transport *transport)

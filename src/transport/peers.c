@@ -87,8 +87,7 @@ struct stream_socket dial_end(struct dial *dial)
 
 static void link_back_off(struct transport *transport, struct link *link, uint64_t now_ns)
 {
-    uint32_t doublings =
-        link->failures < RETRY_DOUBLINGS_MAX ? link->failures : RETRY_DOUBLINGS_MAX;
+    uint32_t doublings = MIN(link->failures, RETRY_DOUBLINGS_MAX);
     uint64_t wait_ms = (uint64_t)transport->limits.retry_ms_min << doublings;
 
     if (wait_ms > transport->limits.retry_ms_max) {
@@ -353,11 +352,8 @@ enum pyr_err transport_peer_add(struct transport *transport,
 {
     const struct link *link = link_of(transport, node);
     struct address parsed;
-    enum pyr_err err = address_parse(address, &parsed, reterr);
+    TRY(address_parse(address, &parsed, reterr));
 
-    if (err != PYR_OK) {
-        return err;
-    }
     if (link) {
         return err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
                        link->target.text);
@@ -380,15 +376,17 @@ enum pyr_err transport_peer_set(struct transport *transport,
         return address[0] ? transport_peer_add(transport, node, address, handshake, reterr)
                           : PYR_OK;
     }
-    enum pyr_err err = address[0] ? address_parse(address, &parsed, reterr) : PYR_OK;
-    if (err == PYR_OK && strcmp(parsed.text, link->target.text) != 0) {
+    if (address[0]) {
+        TRY(address_parse(address, &parsed, reterr));
+    }
+    if (strcmp(parsed.text, link->target.text) != 0) {
         io_mutex_lock(&transport->lock);
         link->target = parsed;
         link->target_version++;
         io_mutex_unlock(&transport->lock);
         transport_wake(transport);
     }
-    return err;
+    return PYR_OK;
 }
 
 void transport_peer_set_handshake(struct transport *transport,
@@ -555,17 +553,13 @@ enum pyr_err transport_connect(struct transport *transport,
                                struct pyr_error *reterr)
 {
     struct address server;
-    enum pyr_err err = address_parse(address, &server, reterr);
-
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(address_parse(address, &server, reterr));
 
     io_mutex_lock(&transport->lock);
     transport->connecting++;
     io_mutex_unlock(&transport->lock);
     uint64_t until_ns = io_now_mono_ns(transport->io) + timeout_ms * NS_PER_MS;
-    err = PYR_ERR_IO;
+    enum pyr_err err = PYR_ERR_IO;
     for (uint32_t i = 0; i < server.url_count && err == PYR_ERR_IO; i++) {
         err = connect_once(transport, &server, i, until_ns, ret_connection, reterr);
     }

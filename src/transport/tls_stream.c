@@ -37,7 +37,7 @@ struct tls_stream {
 static int receive_ciphertext(void *ctx, struct bytes_mut space, size_t *ret_bytes)
 {
     struct tls_stream *tls = ctx;
-    size_t bytes = space.count < tls->unread.count ? space.count : tls->unread.count;
+    size_t bytes = MIN(space.count, tls->unread.count);
     memcpy(space.data, tls->unread.data, bytes);
     tls->unread = (struct bytes){tls->unread.data + bytes, tls->unread.count - bytes};
     *ret_bytes = bytes;

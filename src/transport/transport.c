@@ -394,10 +394,7 @@ enum pyr_err transport_create(const struct transport_options *options,
                               struct pyr_error *reterr)
 {
     struct transport_limits limits = limits_with_defaults(options->limits);
-    enum pyr_err err = limits_check(&limits, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(limits_check(&limits, reterr));
     struct io *io = options->io;
     uint32_t lane_count = options->shard_count + 1;
     struct transport *transport = io_alloc(io, sizeof *transport + lane_count * sizeof(struct lane),
@@ -430,7 +427,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     put_le32(transport->heartbeat->data, 0);
     bool is_nng = options->backend == TRANSPORT_BACKEND_NNG;
     transport->backend = is_nng ? &nng_stream_ops : &socket_stream_ops;
-    err = is_nng ? PYR_OK : poller_start(io, &transport->poller, reterr);
+    enum pyr_err err = is_nng ? PYR_OK : poller_start(io, &transport->poller, reterr);
     if (err == PYR_OK) {
         err = transport_start(transport, reterr);
     }

@@ -126,16 +126,12 @@ static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct p
     if (wal->open) {
         wal_buffered_close(wal);
         uint32_t doubled = 2 * wal->extent_bytes;
-        wal->extent_bytes = doubled < EXTENT_BYTES_MAX ? doubled : EXTENT_BYTES_MAX;
+        wal->extent_bytes = MIN(doubled, EXTENT_BYTES_MAX);
     } else {
         wal->extent_bytes = EXTENT_BYTES_MIN;
     }
     struct wal_flush *flush = NULL;
-    enum pyr_err err =
-        wal_flush_begin(wal, entry_bytes, wal->extent_bytes, WAL_CLASS_DATA, &flush, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wal_flush_begin(wal, entry_bytes, wal->extent_bytes, WAL_CLASS_DATA, &flush, reterr));
     ASSERT(flush->used + entry_bytes <= flush->header.bytes);
     memset(flush->data + flush->used, 0, flush->header.bytes - flush->used);
     flush->state = WAL_FLUSH_STATE_OPEN;
@@ -161,18 +157,12 @@ enum pyr_err wal_buffered_append(struct wal *wal,
 
     bool fits = wal->open && wal->open->used + bytes <= wal->open->header.bytes;
     if (!fits) {
-        enum pyr_err err = extent_begin(wal, bytes, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(extent_begin(wal, bytes, reterr));
     }
     struct wal_flush *flush = wal->open;
     wal_entry_encode(entry, 0, flush->seed, flush->data, flush->used);
     flush->used += (uint32_t)bytes;
-    enum pyr_err err = extent_write(wal, flush, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(extent_write(wal, flush, reterr));
     wal_buffered_advance(wal);
     wal->entries_end = flush->header.position + flush->used;
     *ret_position = wal->entries_end;

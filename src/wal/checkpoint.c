@@ -110,10 +110,7 @@ enum pyr_err wal_checkpoint_read(struct io *io,
 {
     struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, dir, "checkpoint"};
     struct wal_dual_file loaded = {0};
-    enum pyr_err err = wal_dual_file_read(io, &name, identity, &loaded, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wal_dual_file_read(io, &name, identity, &loaded, reterr));
     ASSERT(loaded.memory);
     if (!wal_checkpoint_decode(loaded.body, ret_checkpoint)) {
         wal_dual_file_free(io, &loaded);
@@ -154,10 +151,7 @@ enum pyr_err wal_run_read(struct io *io,
 {
     struct wal_dual_file_name name = {WAL_DUAL_FILE_RUN, dir, "run"};
     struct wal_dual_file loaded = {0};
-    enum pyr_err err = wal_dual_file_read(io, &name, identity, &loaded, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wal_dual_file_read(io, &name, identity, &loaded, reterr));
     if (loaded.body.count != WAL_RUN_BYTES) {
         wal_dual_file_free(io, &loaded);
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -289,10 +283,7 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
                                   uint64_t position,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = begin_check(wal, body, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(begin_check(wal, body, reterr));
     struct wal_checkpoint_work *work = &wal->checkpoint;
     uint64_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + body.count;
     struct bytes_mut image = {.count = (size_t)wal_dual_file_image_bytes(body_bytes)};

@@ -119,15 +119,12 @@ static enum pyr_err validate_headers(struct wal_files *files,
             continue;
         }
         identity_adopt(files, &headers[copy].identity);
-        enum pyr_err err = identity_check(files, &headers[copy], path, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(identity_check(files, &headers[copy], path, reterr));
         uint64_t generation = headers[copy].generation;
-        generation_min = generation < generation_min ? generation : generation_min;
-        file->generation = generation > file->generation ? generation : file->generation;
-        bytes_min = headers[copy].bytes < bytes_min ? headers[copy].bytes : bytes_min;
-        bytes_max = headers[copy].bytes > bytes_max ? headers[copy].bytes : bytes_max;
+        generation_min = MIN(generation, generation_min);
+        file->generation = MAX(generation, file->generation);
+        bytes_min = MIN(headers[copy].bytes, bytes_min);
+        bytes_max = MAX(headers[copy].bytes, bytes_max);
     }
     if (file->headers_bad == WAL_FILE_HEADER_COPIES) {
         file->state = WAL_FILE_DAMAGED;
@@ -188,8 +185,8 @@ static enum pyr_err file_examine(struct wal_files *files,
     if (error != 0) {
         return err_set_errno(reterr, error, "cannot read the headers of '%s'", path);
     }
-    enum pyr_err err = validate_headers(files, file, blocks, path, reterr);
-    return err == PYR_OK ? length_check(files, file, (uint64_t)bytes, path, reterr) : err;
+    TRY(validate_headers(files, file, blocks, path, reterr));
+    return length_check(files, file, (uint64_t)bytes, path, reterr);
 }
 
 static enum pyr_err file_add(struct wal_files *files,
@@ -304,7 +301,7 @@ enum pyr_err wal_files_open(struct wal_files *files,
     uint32_t count = 0;
     enum pyr_err err = remove_partial_files(files, &entries, &count, reterr);
     if (err == PYR_OK) {
-        files->rows_max = count > options->rows_max ? count : options->rows_max;
+        files->rows_max = MAX(count, options->rows_max);
         files->rows = io_alloc(files->io, (files->rows_max + 1) * sizeof files->rows[0],
                                _Alignof(struct wal_file));
         err = files->rows ? entries_add(files, &entries, reterr)

@@ -130,7 +130,7 @@ static void file_roll(struct wal *wal, struct wal_file *next)
 static enum pyr_err wait_for_growth(struct wal *wal, uint64_t bytes, struct pyr_error *reterr)
 {
     struct wal_growth *growth = &wal->growth;
-    growth->entry_bytes_max = bytes > growth->entry_bytes_max ? bytes : growth->entry_bytes_max;
+    growth->entry_bytes_max = MAX(bytes, growth->entry_bytes_max);
     wal_growth_start(wal);
     if (growth->is_disk_full) {
         return err_set(reterr, PYR_ERR_DISK_FULL, "cannot grow the WAL in '%s': the disk is full",
@@ -291,7 +291,7 @@ static bool gathering_has_space(const struct wal *wal, uint64_t bytes, enum wal_
         return false;
     }
     uint64_t left = space_left(wal, flush->file, flush->header.position, class);
-    uint64_t space = flush->capacity < left ? flush->capacity : left;
+    uint64_t space = MIN(flush->capacity, left);
     bool is_full = class == WAL_CLASS_STATE && flush->state_count == WAL_STATE_ENTRIES_MAX;
     return flush->used + flush->bypass_bytes + bytes <= space && !is_full &&
            flush->bypass_count < WAL_BYPASS_WRITES_MAX;
@@ -332,10 +332,10 @@ enum pyr_err wal_flush_begin(struct wal *wal,
         return err;
     }
     uint64_t left = space_left(wal, wal->active, wal->link.position, class);
-    uint64_t space = left < flush->capacity ? left : flush->capacity;
-    uint64_t bytes = extent_bytes > wanted ? extent_bytes : wanted;
+    uint64_t space = MIN(left, flush->capacity);
+    uint64_t bytes = MAX(extent_bytes, wanted);
     flush_place(wal, flush);
-    flush->header.bytes = (uint32_t)(bytes < space ? bytes : space);
+    flush->header.bytes = (uint32_t)MIN(bytes, space);
     *ret_flush = flush;
     return PYR_OK;
 }
@@ -381,10 +381,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
     bool is_repeated = wal_kind_is_state(entry->kind);
     uint64_t space = bytes + entry->blocks.parts[0].count + entry->blocks.parts[1].count;
     if (!gathering_has_space(wal, space, class)) {
-        enum pyr_err err = gathering_open(wal, space, class, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(gathering_open(wal, space, class, reterr));
     }
     struct wal_flush *flush = wal->gathering;
     ASSERT(flush->used + bytes <= flush->capacity);
@@ -461,7 +458,7 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
         wal->durable_position = end; /* WAL-1 */
         wal->sync_start_ns = wal->sync_start_ns > 0 ? wal->sync_start_ns : flush->start_ns;
     } else {
-        wal->durable_wanted = end > wal->durable_wanted ? end : wal->durable_wanted;
+        wal->durable_wanted = MAX(end, wal->durable_wanted);
     }
     pool_release(wal, flush);
 }

@@ -28,7 +28,7 @@
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
-    return a < b ? a : b;
+    return MIN(a, b);
 }
 
 void wal_limit_files(struct wal *wal, uint64_t bytes)
@@ -60,7 +60,7 @@ uint64_t wal_growth_bytes_max(const struct wal *wal)
         return wal->identity.file_bytes;
     }
     uint64_t needed = align_up(needed_bytes(wal), WAL_GROWTH_UNIT_BYTES);
-    return smaller(limit > needed ? limit : needed, wal->identity.file_bytes);
+    return smaller(MAX(limit, needed), wal->identity.file_bytes);
 }
 
 /* Return the file to extend now and set the length that it needs, or return NULL. */
@@ -70,8 +70,8 @@ static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
     /* WAL positions start at one file's size, so the difference is the total written so far. */
     uint64_t ahead = smaller(wal->link.position - wal->identity.file_bytes, most / 2);
     uint64_t needed = needed_bytes(wal);
-    uint64_t end = (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) +
-                   (ahead > needed ? ahead : needed);
+    uint64_t end =
+        (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
 
     struct wal_file *file = wal->active;
     if (file->bytes >= most && end > file->bytes) {

@@ -163,7 +163,7 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
 
 static void record_run(struct wal_inspect *inspect, const struct wal_flush_header *header)
 {
-    inspect->run_highest = header->run > inspect->run_highest ? header->run : inspect->run_highest;
+    inspect->run_highest = MAX(header->run, inspect->run_highest);
 }
 
 /* Return whether opening this WAL at startup would fail for a reason other than corrupt entries,
@@ -294,10 +294,7 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
     }
     const struct wal_flush_header *header = NULL;
     do {
-        enum pyr_err err = wal_replay_scan_next(&inspect->replay, &header, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(wal_replay_scan_next(&inspect->replay, &header, reterr));
         if (header) {
             record_run(inspect, header);
         }
@@ -318,10 +315,7 @@ static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *ret
     inspect->is_rest_begun = false;
     const struct wal_flush_header *header = NULL;
     do {
-        enum pyr_err err = wal_inspect_next_lost(inspect, &header, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(wal_inspect_next_lost(inspect, &header, reterr));
     } while (header);
     return PYR_OK;
 }
@@ -451,25 +445,17 @@ enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *r
     if (is_sound) {
         return PYR_OK;
     }
-    enum pyr_err err = scan_runs(inspect, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(scan_runs(inspect, reterr));
     const struct wal_identity *identity = &inspect->files.identity;
-    uint64_t highest =
-        inspect->run_highest > inspect->run.run ? inspect->run_highest : inspect->run.run;
-    highest = inspect->replay.link.run > highest ? inspect->replay.link.run : highest;
+    uint64_t highest = MAX(inspect->run_highest, inspect->run.run);
+    highest = MAX(inspect->replay.link.run, highest);
     struct wal_run run = {
         .run = highest + 1,
         .random = io_random_seed(inspect->io),
         .files = inspect->files.count - wal_files_count(&inspect->files, WAL_FILE_DAMAGED),
     };
-    err = wal_run_write(inspect->io, inspect->dir, identity, &run, reterr);
-    if (err == PYR_OK) {
-        err = checkpoint_lower(inspect, reterr);
-    }
-    if (err == PYR_OK) {
-        err = rename_damaged_files(inspect, reterr);
-    }
-    return err == PYR_OK ? write_repair_flush(inspect, run.run, reterr) : err;
+    TRY(wal_run_write(inspect->io, inspect->dir, identity, &run, reterr));
+    TRY(checkpoint_lower(inspect, reterr));
+    TRY(rename_damaged_files(inspect, reterr));
+    return write_repair_flush(inspect, run.run, reterr);
 }

@@ -133,7 +133,7 @@ static bool flushes_alloc(struct wal *wal)
     uint64_t usual = align_up(wal->options.flush_bytes_target + (uint64_t)FLUSH_SLACK_BYTES +
                                   FLUSH_OVERHEAD_BYTES,
                               BLOCK_BYTES);
-    usual = usual < large ? usual : large;
+    usual = MIN(usual, large);
     uint32_t gather_count = wal->flush_count - 1;
     wal->gather_memory = alloc_io_buffer(wal, (size_t)usual * gather_count);
     wal->large_memory = wal->gather_memory ? alloc_io_buffer(wal, (size_t)large) : NULL;
@@ -275,19 +275,16 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
     ASSERT(wal->state == WAL_STATE_REPLAYING);
 
     wal->identity.file_bytes = wal->options.file_bytes;
-    enum pyr_err err = create_dir(wal, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = wal_files_open(&wal->files,
-                         &(struct wal_files_options){
-                             .io = wal->io,
-                             .dir = wal->dir,
-                             .identity = &wal->identity,
-                             .rows_max = WAL_FILES_MIN,
-                             .without_direct = wal->options.without_direct,
-                         },
-                         reterr);
+    TRY(create_dir(wal, reterr));
+    enum pyr_err err = wal_files_open(&wal->files,
+                                      &(struct wal_files_options){
+                                          .io = wal->io,
+                                          .dir = wal->dir,
+                                          .identity = &wal->identity,
+                                          .rows_max = WAL_FILES_MIN,
+                                          .without_direct = wal->options.without_direct,
+                                      },
+                                      reterr);
     if (err == PYR_OK) {
         err = create_check(wal, reterr);
     }
@@ -479,9 +476,9 @@ enum pyr_err wal_replay_next(struct wal *wal,
 {
     ASSERT(wal->state == WAL_STATE_REPLAYING);
 
-    enum pyr_err err = wal_replay_entry_next(&wal->replay, ret_entry, reterr);
-    if (err != PYR_OK || !*ret_entry) {
-        return err;
+    TRY(wal_replay_entry_next(&wal->replay, ret_entry, reterr));
+    if (!*ret_entry) {
+        return PYR_OK;
     }
     /* Record this WAL write as a point where a later replay can start. Each write stores a run
      * number, which counts how often the WAL has been started. Replay rejects a write whose run
@@ -529,10 +526,8 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
          * replay may read them too, while it looks for that end. */
         bool needs_repair =
             file->state == WAL_FILE_USED && (file->headers_bad > 0 || file->has_stale_header);
-        enum pyr_err err =
-            needs_repair ? wal_files_repair_headers(&wal->files, file, reterr) : PYR_OK;
-        if (err != PYR_OK) {
-            return err;
+        if (needs_repair) {
+            TRY(wal_files_repair_headers(&wal->files, file, reterr));
         }
         if (file->state == WAL_FILE_USED && file->generation > generation) {
             /* Reuse this file, which lies past the end of the WAL. Each WAL write holds the
@@ -560,19 +555,13 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
             "after start number %llu",
             wal->dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }
-    enum pyr_err err = activate_files(wal, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(activate_files(wal, reterr));
     struct wal_run run = {
         .run = wal->run + 1,
         .random = io_random_seed(wal->io),
         .files = wal->files.count,
     };
-    err = wal_run_write(wal->io, wal->dir, &wal->identity, &run, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wal_run_write(wal->io, wal->dir, &wal->identity, &run, reterr));
     wal->run = run.run; /* WAL-7 */
     wal->tail_end = wal->replay.good_end;
     wal->entries_end = wal->tail_end;

@@ -117,8 +117,8 @@ void wal_prealloc_start(struct wal *wal)
     int64_t bytes = (int64_t)wal->prepare.header.bytes;
     int64_t target = fill_target(wal);
     int64_t end = wal->prepare.zeros_done + (int64_t)wal_zero_bytes(&wal->identity);
-    end = target > end ? target : end;
-    wal->prepare.zeros_end = end < bytes ? end : bytes;
+    end = MAX(target, end);
+    wal->prepare.zeros_end = MIN(end, bytes);
     ASSERT(wal->prepare.header.generation > wal->active->generation);
     wal->prepare.zeros = wal->zeros;
     wal->prepare.block = wal->zeros + wal_zero_bytes(&wal->identity);

@@ -132,19 +132,13 @@ static enum pyr_err validate_flush(struct wal_replay *replay,
         return PYR_OK;
     }
     const uint8_t *data = NULL;
-    enum pyr_err err = read_range(replay, file, position, BLOCK_BYTES, &data, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(read_range(replay, file, position, BLOCK_BYTES, &data, reterr));
     struct wal_flush_header header;
     if (!wal_flush_header_decode(identity, place, data, &header) || header.bytes > left ||
         !flush_continues(&replay->link, &header)) {
         return PYR_OK;
     }
-    err = read_range(replay, file, position, header.bytes, &data, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(read_range(replay, file, position, header.bytes, &data, reterr));
     replay->header = header;
     replay->header.position = place;
     replay->flush = data;
@@ -166,17 +160,17 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
 {
     ASSERT(!replay->is_ended);
 
-    enum pyr_err err = validate_flush(replay, file, position, ret_status, reterr);
+    TRY(validate_flush(replay, file, position, ret_status, reterr));
     bool is_cached = replay->window.is_cached && replay->window.file == file;
-    if (err != PYR_OK || !is_cached || MUTANT(page_cache_trusted)) {
-        return err;
+    if (!is_cached || MUTANT(page_cache_trusted)) {
+        return PYR_OK;
     }
     bool is_open = *ret_status == FLUSH_GOOD && (replay->header.flags & WAL_FLUSH_OPEN) != 0;
     if (*ret_status == FLUSH_GOOD && !is_open) {
         return PYR_OK;
     }
     wal_window_bypass_cache(&replay->window);
-    err = validate_flush(replay, file, position, ret_status, reterr);
+    enum pyr_err err = validate_flush(replay, file, position, ret_status, reterr);
     ASSERT(!replay->window.is_cached); /* REPL-4 */
     wal_window_allow_cache(&replay->window);
     return err;
@@ -248,10 +242,7 @@ static enum pyr_err scan_block(struct wal_replay *replay,
     const struct wal_file *file = replay->scan_file;
     int64_t position = replay->scan_position;
     const uint8_t *data = NULL;
-    enum pyr_err err = read_range(replay, file, position, BLOCK_BYTES, &data, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(read_range(replay, file, position, BLOCK_BYTES, &data, reterr));
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
     *ret_is_flush = get_le32(data) == WAL_FLUSH_MAGIC &&
                     wal_flush_header_decode(identity, place, data, &replay->header);
@@ -270,12 +261,8 @@ enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
     while (replay->scan_file) {
         int64_t end = (int64_t)replay->scan_file->bytes - BLOCK_BYTES;
         bool is_flush = false;
-        enum pyr_err err = PYR_OK;
         if (replay->scan_position < end && replay->scan_file->state != WAL_FILE_DAMAGED) {
-            err = scan_block(replay, &is_flush, reterr);
-        }
-        if (err != PYR_OK) {
-            return err;
+            TRY(scan_block(replay, &is_flush, reterr));
         }
         replay->scan_position += BLOCK_BYTES;
         if (replay->scan_position >= end) {
@@ -302,11 +289,8 @@ enum pyr_err wal_replay_scan_entries(struct wal_replay *replay, struct pyr_error
     if (replay->header.bytes > wal_files_left(replay->options.files, file, place)) {
         return PYR_OK; /* The file ends in the middle of this WAL write, so skip its entries. */
     }
-    enum pyr_err err = read_range(replay, file, wal_file_position_of(identity, place),
-                                  replay->header.bytes, &replay->flush, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(read_range(replay, file, wal_file_position_of(identity, place), replay->header.bytes,
+                   &replay->flush, reterr));
     replay->at = WAL_FLUSH_HEADER_BYTES;
     replay->seed = wal_entry_seed(
         identity, &(struct wal_flush_location){place, replay->header.run, replay->header.sequence});
@@ -342,10 +326,7 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
     wal_replay_scan_start(replay);
     const struct wal_flush_header *header = NULL;
     do {
-        enum pyr_err err = wal_replay_scan_next(replay, &header, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(wal_replay_scan_next(replay, &header, reterr));
         if (header) {
             scan_record(scan, &replay->link, header);
         }
@@ -383,9 +364,8 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
     const struct wal_file *file = wal_files_find(files, generation);
     char path[PATH_BYTES_MAX];
     wal_files_path(files, file ? file->slot : 0, path);
-    enum pyr_err err = nothing_follows(replay) ? PYR_OK : scan_past_end(replay, &scan, reterr);
-    if (err != PYR_OK) {
-        return err;
+    if (!nothing_follows(replay)) {
+        TRY(scan_past_end(replay, &scan, reterr));
     }
     replay->proof_upto = scan.proof_upto;
     if (scan.proof_upto > scan.good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
@@ -509,9 +489,8 @@ static enum pyr_err flush_entry_next(struct wal_replay *replay,
     *ret_entry = NULL;
     while (!*ret_entry && wal_replay_entry(replay, &view)) {
         bool is_mark = view.entry.kind == WAL_ENTRY_CHECKPOINT;
-        enum pyr_err err = is_mark ? mark_check(replay, &view, reterr) : PYR_OK;
-        if (err != PYR_OK) {
-            return err;
+        if (is_mark) {
+            TRY(mark_check(replay, &view, reterr));
         }
         /* Each WAL write repeats the previous write's truncations, epoch changes and log resets, in
          * case that write is damaged. Skip these copies: the originals were already replayed, or
@@ -530,19 +509,13 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 
     *ret_entry = NULL;
     while (!replay->is_ended) {
-        enum pyr_err err = flush_entry_next(replay, ret_entry, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(flush_entry_next(replay, ret_entry, reterr));
         if (*ret_entry) {
             replay->report.entries++;
             return PYR_OK;
         }
         const struct wal_flush_header *header = NULL;
-        err = wal_replay_flush(replay, &header, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(wal_replay_flush(replay, &header, reterr));
     }
     return PYR_OK;
 }

@@ -143,7 +143,7 @@ static enum pyr_err buffer_grow(struct wal_window *window,
         return PYR_OK;
     }
     size_t whole = window->headroom_bytes + window->piece_bytes;
-    size_t wanted = bytes > whole ? bytes : whole;
+    size_t wanted = MAX(bytes, whole);
     struct io *io = window->files->io;
     size_t alignment = wanted >= IO_LARGE_PAGE_BYTES ? IO_LARGE_PAGE_BYTES : BLOCK_BYTES;
     uint8_t *buffer = io_alloc_raw(io, wanted, alignment);
@@ -291,10 +291,7 @@ static enum pyr_err window_fill(struct wal_window *window,
     ASSERT(bytes > 0);
 
     ahead_drop(window);
-    enum pyr_err err = buffer_grow(window, window->turn, bytes, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(buffer_grow(window, window->turn, bytes, reterr));
     int64_t held = window_kept(window, file, position);
     size_t kept = held > 0 ? (size_t)held : 0;
     uint8_t *buffer = window->buffers[window->turn];
@@ -302,7 +299,7 @@ static enum pyr_err window_fill(struct wal_window *window,
         memmove(buffer, window->data + (position - window->position), kept);
     }
     int64_t left = (int64_t)file->bytes - position;
-    size_t wanted = bytes > window->piece_bytes ? bytes : window->piece_bytes;
+    size_t wanted = MAX(bytes, window->piece_bytes);
     wanted = left < (int64_t)wanted ? (size_t)left : wanted;
     ASSERT(wanted >= bytes);
     ASSERT(wanted <= window->bytes_max[window->turn]);
@@ -340,10 +337,7 @@ enum pyr_err wal_window_read(struct wal_window *window,
     bool is_held = window_kept(window, file, position) >= (int64_t)bytes;
     bool is_taken = !is_held && ahead_take(window, file, position);
     if (window_kept(window, file, position) < (int64_t)bytes) {
-        enum pyr_err err = window_fill(window, file, position, bytes, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(window_fill(window, file, position, bytes, reterr));
     }
     ASSERT(!is_taken || !window->ahead.is_running); /* WIN-1 */
     if (!is_held && !window->bypasses_cache) {

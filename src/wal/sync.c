@@ -46,8 +46,7 @@ static void sync_end(struct wal *wal)
         /* All writes since this sync began were synchronous, so they are durable too. */
         position = wal->written_position;
     }
-    wal->durable_position =
-        position > wal->durable_position ? position : wal->durable_position; /* WAL-1 */
+    wal->durable_position = MAX(position, wal->durable_position); /* WAL-1 */
 }
 
 static void sync_complete(struct io_op *op);

@@ -222,10 +222,10 @@ static void need_apply(struct wal_flush *flush, struct wal_need need)
         break;
     case WAL_NEED_DURABLE_BY:
         flush->needs_durable = true;
-        flush->deadline_ns = deadline_ns < flush->deadline_ns ? deadline_ns : flush->deadline_ns;
+        flush->deadline_ns = MIN(deadline_ns, flush->deadline_ns);
         break;
     case WAL_NEED_WRITTEN_BY:
-        flush->deadline_ns = deadline_ns < flush->deadline_ns ? deadline_ns : flush->deadline_ns;
+        flush->deadline_ns = MIN(deadline_ns, flush->deadline_ns);
         flush->is_due = flush->is_due || flush->used >= WAL_WRITTEN_BYTES_MAX;
         break;
     case WAL_NEED_WRITTEN_NOW:
@@ -267,20 +267,14 @@ enum pyr_err wal_append(struct wal *wal,
     ASSERT(entry->kind != WAL_ENTRY_CHECKPOINT);
     ASSERT(!entry->blocks.file || need.kind == WAL_NEED_DURABLE_NOW);
 
-    enum pyr_err err = append_check(wal, entry, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(append_check(wal, entry, reterr));
     bool is_state = wal_kind_is_state(entry->kind);
     bool is_append = entry->kind == WAL_ENTRY_APPEND || entry->kind == WAL_ENTRY_APPEND_INDIRECT;
     if (need.kind == WAL_NEED_WRITTEN_NOW && is_append) {
         return wal_buffered_append(wal, entry, ret_position, reterr);
     }
-    err = wal_flush_append(wal, entry, is_state ? WAL_CLASS_STATE : WAL_CLASS_DATA, ret_position,
-                           reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wal_flush_append(wal, entry, is_state ? WAL_CLASS_STATE : WAL_CLASS_DATA, ret_position,
+                         reterr));
     if (is_state) {
         need.kind = WAL_NEED_DURABLE_NOW;
     }
@@ -321,7 +315,7 @@ uint64_t wal_sync(struct wal *wal)
         position = wal->gathering->header.position + wal->gathering->used;
     }
     ASSERT(position >= wal->durable_position || wal->state != WAL_STATE_OPEN);
-    wal->durable_wanted = position > wal->durable_wanted ? position : wal->durable_wanted;
+    wal->durable_wanted = MAX(position, wal->durable_wanted);
     wal_poll(wal);
     return position;
 }

@@ -152,15 +152,9 @@ enum pyr_err wire_decode(struct bytes data,
                          struct pyr_error *reterr)
 {
     struct frame frame;
-    enum pyr_err err = frame_open(data, &frame, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_open(data, &frame, reterr));
     const struct wire_kind_row *row = wire_kind_row(frame.header.kind);
-    err = frame_check(&frame, row, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_check(&frame, row, reterr));
     ret_message->kind = (enum wire_kind)row->kind;
     ret_message->version = frame.header.version;
     ret_message->shard = frame.header.shard;
@@ -172,7 +166,7 @@ enum pyr_err wire_decode(struct bytes data,
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &ret_message->as, frame.header.version);
     struct cursor cursor = {.fields = frame.fields, .arena = arena};
-    err = fields_get(&cursor, &walk, reterr);
+    enum pyr_err err = fields_get(&cursor, &walk, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s", row->name);
     }

@@ -99,10 +99,7 @@ enum pyr_err frame_open(struct bytes data, struct frame *ret_frame, struct pyr_e
                        data.count); /* WIR-1 */
     }
     struct frame_header header = {.bytes = 0};
-    enum pyr_err err = frame_peek(data, FRAME_BYTES_MAX, &header, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(frame_peek(data, FRAME_BYTES_MAX, &header, reterr));
     size_t fields_at = frame_fields_at(header.flags);
     size_t end = fields_at + header.field_bytes;
     ASSERT(header.bytes == data.count);

@@ -10,7 +10,7 @@
 #include "base/assert.h"
 #include "wire/messages.h"
 
-#define COUNT(array) (sizeof(array) / sizeof *(array))
+#define COUNT(array) COUNT_OF(array)
 
 /* Generate a constant least_<body> for each definition in messages.def: its minimum encoded size,
  * with empty strings and arrays. */
@@ -112,7 +112,7 @@ const char *wire_kind_name(uint32_t kind)
 uint8_t wire_version_common(uint32_t least, uint32_t most)
 {
     ASSERT_STATIC(WIRE_VERSION_MIN <= WIRE_VERSION, "the version range must not be empty");
-    uint32_t common = most < WIRE_VERSION ? most : WIRE_VERSION;
+    uint32_t common = MIN(most, WIRE_VERSION);
     return common >= least && common >= WIRE_VERSION_MIN ? (uint8_t)common : 0;
 }
 

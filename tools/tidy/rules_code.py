@@ -83,13 +83,13 @@ def bound_calls(tree):
 
 
 def labels(tree):
-    """R34: labels begin with fail_."""
+    """R34: a label begins with fail_, or is `done` if the successful path also reaches it."""
     for source in tree.sources.values():
         for number, line in enumerate(source.code_lines, 1):
             match = re.match(r"\s*(\w+):\s*$", line)
-            if match and match[1] != "default" and not match[1].startswith("fail_"):
+            if match and match[1] not in ("default", "done") and not match[1].startswith("fail_"):
                 yield Problem(source.path, number, "R34",
-                              f"label '{match[1]}': name it fail_<what it undoes>")
+                              f"label '{match[1]}': name it fail_<what it undoes>, or done")
 
 
 def conditional_code(tree):

@@ -259,10 +259,10 @@ static int acl_run(const struct args_command *command, int argc, char **argv)
     {                     \
         __VA_ARGS__, NULL \
     }
-#define ACL_COMMAND(skipped, users_min)                                                    \
-    .options = acl_table + (skipped),                                                      \
-    .option_count = (sizeof acl_table / sizeof *acl_table) - (skipped), .operand = "USER", \
-    .operands_min = (users_min), .operands_max = ARGS_OPERANDS_MAX, .run = acl_run
+#define ACL_COMMAND(skipped, users_min)                                                \
+    .options = acl_table + (skipped), .option_count = COUNT_OF(acl_table) - (skipped), \
+    .operand = "USER", .operands_min = (users_min), .operands_max = ARGS_OPERANDS_MAX, \
+    .run = acl_run
 
 enum { CHANGE_OPTION_COUNT = 6 }; /* `acl list` does not have the first rows of the table. */
 

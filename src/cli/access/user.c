@@ -90,14 +90,13 @@ static enum pyr_err set_quotas(struct context *context, struct pyr_error *reterr
                                      .number = (uint64_t)context->quotas[type]};
         }
     }
-    enum pyr_err err =
-        count > 0 ? client_access_alter(context->client, entries, count, reterr)
-                  : err_set(reterr, PYR_ERR_INVALID,
-                            "no quota given; use --produce-bytes, --fetch-bytes or --requests");
-    if (err == PYR_OK) {
-        print_done(context, "changed", "changed the quotas of", context->found.operands[0]);
+    if (count <= 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "no quota given; use --produce-bytes, --fetch-bytes or --requests");
     }
-    return err;
+    TRY(client_access_alter(context->client, entries, count, reterr));
+    print_done(context, "changed", "changed the quotas of", context->found.operands[0]);
+    return PYR_OK;
 }
 
 /* Delete @user, or only its token called @token_name if that is not NULL. */
@@ -106,12 +105,10 @@ static enum pyr_err delete_user(struct context *context,
                                 const char *token_name,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = users_delete(context->client, user, token_name, reterr);
-    if (err == PYR_OK) {
-        print_done(context, token_name ? "changed" : "deleted",
-                   token_name ? "deleted the token of" : "deleted", user);
-    }
-    return err;
+    TRY(users_delete(context->client, user, token_name, reterr));
+    print_done(context, token_name ? "changed" : "deleted",
+               token_name ? "deleted the token of" : "deleted", user);
+    return PYR_OK;
 }
 
 static enum pyr_err change_token(struct context *context, struct pyr_error *reterr)
@@ -205,8 +202,8 @@ static int user_run(const struct args_command *command, int argc, char **argv)
     {                     \
         __VA_ARGS__, NULL \
     }
-#define USER_COMMAND(table, placeholder, count)                                                    \
-    .options = (table), .option_count = sizeof(table) / sizeof *(table), .operand = (placeholder), \
+#define USER_COMMAND(table, placeholder, count)                                    \
+    .options = (table), .option_count = COUNT_OF(table), .operand = (placeholder), \
     .operands_min = (count), .operands_max = (count), .run = user_run
 
 static const struct args_option user_table[] = {CONNECT_ROWS(FIELD(reach), "print JSON")};

@@ -69,16 +69,15 @@ static enum pyr_err copy_flush(struct creation *creation,
 {
     struct backup *backup = creation->backup;
     struct bytes batches = {creation->pending.data, creation->pending.count};
-    enum pyr_err err =
-        batches.count > 0 ? backup_file_write(backup, copy->entry, batches, reterr) : PYR_OK;
-    if (err != PYR_OK) {
-        return err;
+    if (batches.count > 0) {
+        TRY(backup_file_write(backup, copy->entry, batches, reterr));
     }
     creation->pending.count = 0;
     manifest_set_number(copy->entry, "end", copy->fetch.offset);
     manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
     manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
     uint64_t start_ns = io_now_mono_ns(backup->reach.io);
+    enum pyr_err err = PYR_OK;
     if (batches.count > 0 && start_ns >= creation->save_due_ns) {
         err = manifest_save(backup, false, reterr);
         creation->save_due_ns =
@@ -128,11 +127,7 @@ static enum pyr_err copy_accept(struct creation *creation,
     const struct wire_fetch_response *response = &message->as.fetch_response;
     struct bytes_mut *pending = &creation->pending;
     struct batch_header last = {0};
-    enum pyr_err err =
-        backup_check_batches(creation->backup, message->payload, &copy->batch_end, &last, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(backup_check_batches(creation->backup, message->payload, &copy->batch_end, &last, reterr));
     if (message->payload.count > 0) {
         uint8_t *grown = realloc(pending->data, pending->count + message->payload.count);
         ASSERT(grown);
@@ -140,8 +135,7 @@ static enum pyr_err copy_accept(struct creation *creation,
         pending->data = grown;
         pending->count += message->payload.count;
     }
-    int64_t next =
-        response->offset_next > copy->batch_end ? response->offset_next : copy->batch_end;
+    int64_t next = MAX(response->offset_next, copy->batch_end);
     if (next > copy->fetch.offset) {
         copy->fetch.offset = next;
         copy->fetch.epoch = next == copy->batch_end ? last.epoch : 0;
@@ -152,9 +146,7 @@ static enum pyr_err copy_accept(struct creation *creation,
     if (copy->target < 0 || copy->is_compacted) {
         copy->target = response->offset_committed;
     }
-    manifest_set_number(copy->entry, "start",
-                        response->offset_start < copy->fetch.offset ? response->offset_start
-                                                                    : copy->fetch.offset);
+    manifest_set_number(copy->entry, "start", MIN(response->offset_start, copy->fetch.offset));
     return PYR_OK;
 }
 
@@ -422,8 +414,8 @@ static enum pyr_err manifest_complete(struct backup *backup,
     for (cJSON *topic = topics->child; topic; topic = topic->next) {
         manifest_set(topic, "is_deleted", cJSON_CreateBool(!manifest_get(live, topic->string)));
     }
-    enum pyr_err err = manifest_save(backup, true, reterr);
-    return err == PYR_OK ? backup_remove_unused(backup, reterr) : err;
+    TRY(manifest_save(backup, true, reterr));
+    return backup_remove_unused(backup, reterr);
 }
 
 /* Add a field with its index in @cluster to @live for each topic that a backup can hold. */

@@ -192,10 +192,7 @@ enum pyr_err manifest_load(const struct backup *backup,
     struct bytes_mut data = {0};
     char line[CHECKSUM_LINE_BYTES + 1];
     cJSON *manifest = NULL;
-    enum pyr_err err = file_read(backup->reach.io, path.text, &data, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(file_read(backup->reach.io, path.text, &data, reterr));
     if (data.count > CHECKSUM_LINE_BYTES) {
         struct bytes rest = {data.data + CHECKSUM_LINE_BYTES, data.count - CHECKSUM_LINE_BYTES};
         (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
@@ -285,11 +282,8 @@ enum pyr_err backup_file_write(struct backup *backup,
 {
     int64_t number = manifest_number(backup->manifest, "next_file");
     char checksum[NAME_BYTES];
-    enum pyr_err err = file_write(backup->reach.io, data_path(backup, number).text, batches,
-                                  (struct bytes){0}, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(file_write(backup->reach.io, data_path(backup, number).text, batches, (struct bytes){0},
+                   reterr));
     cJSON *file = manifest_set(manifest_get(partition, "files"), NULL, cJSON_CreateObject());
     (void)snprintf(checksum, sizeof checksum, "%016" PRIx64, checksum_hash64(0, batches));
     manifest_set_number(file, "number", number);
@@ -307,12 +301,10 @@ enum pyr_err backup_file_read(const struct backup *backup,
     const struct backup_path path = data_path(backup, manifest_number(file, "number"));
     struct bytes_mut data = {0};
     char checksum[NAME_BYTES];
-    enum pyr_err err = file_read(backup->reach.io, path.text, &data, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(file_read(backup->reach.io, path.text, &data, reterr));
     (void)snprintf(checksum, sizeof checksum, "%016" PRIx64,
                    checksum_hash64(0, (struct bytes){data.data, data.count}));
+    enum pyr_err err = PYR_OK;
     if ((int64_t)data.count != manifest_number(file, "bytes")) {
         err = err_set(reterr, PYR_ERR_CORRUPT,
                       "'%s' is damaged: it has %zu bytes instead of %" PRId64, path.text,
@@ -435,10 +427,7 @@ static enum pyr_err load_complete(struct backup *backup, struct pyr_error *reter
 enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr)
 {
     uint64_t damaged_count = 0;
-    enum pyr_err err = load_complete(backup, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(load_complete(backup, reterr));
     const cJSON *first = manifest_first(backup->manifest, "topics");
     for (const cJSON *topic = first; topic; topic = topic->next) {
         backup->progress_total +=

@@ -185,13 +185,12 @@ static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct
 /* Add empty batches up to @offset. */
 static enum pyr_err writer_skip_to(struct writer *writer, int64_t offset, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && writer->offset < offset) {
+    while (writer->offset < offset) {
         struct bytes_mut gap = {writer->gaps[writer->count], BATCH_HEADER_BYTES};
         (void)batch_build_gap(gap, writer->offset, offset);
-        err = writer_add(writer, (struct bytes){gap.data, gap.count}, reterr);
+        TRY(writer_add(writer, (struct bytes){gap.data, gap.count}, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Partitions -- */
@@ -287,7 +286,7 @@ static void restore_groups(struct backup *backup, const cJSON *topic, struct cli
         struct pyr_error error;
         if (partition) {
             run.first = run.count == 0 ? (uint32_t)number : run.first;
-            offsets[run.count++] = offset < start ? start : offset > end ? end : offset;
+            offsets[run.count++] = offset < start ? start : MIN(end, offset);
         }
         if (run.count == 0 || (strcmp(manifest_text(row->next, "group"), group) == 0 &&
                                manifest_number(row->next, "partition") == (int64_t)number + 1)) {
@@ -308,8 +307,7 @@ static struct wire_settings settings_for(const struct backup *backup,
                                          uint32_t node_count)
 {
     struct wire_settings settings = manifest_settings(topic);
-    uint32_t replicas =
-        settings.replication_factor < node_count ? settings.replication_factor : node_count;
+    uint32_t replicas = MIN(settings.replication_factor, node_count);
     replicas = backup->options.replicas > 0 ? (uint32_t)backup->options.replicas : replicas;
     if (replicas != settings.replication_factor) {
         settings.replication_factor = replicas;

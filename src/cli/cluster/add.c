@@ -147,14 +147,14 @@ static enum pyr_err node_add(struct cli_session *reach,
     if (err != PYR_OK || options->is_async) {
         return err;
     }
-    err = await_join(reach, options->node, reterr);
-    if (err == PYR_OK && !options->reach.is_json) {
+    TRY(await_join(reach, options->node, reterr));
+    if (!options->reach.is_json) {
         (void)fprintf(stderr,
                       "node %" PRId32
                       " has joined; run pyralog cluster rebalance to move replicas to it\n",
                       options->node.value);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err parse_operands(const struct args_found *found,
@@ -266,7 +266,7 @@ const struct args_command cluster_add_command = {
     .usage = add_usage,
     .about = add_about,
     .options = add_table,
-    .option_count = sizeof add_table / sizeof *add_table,
+    .option_count = COUNT_OF(add_table),
     .operand = "NODE ADDRESS",
     .operands_min = 2,
     .operands_max = 2,
@@ -292,7 +292,7 @@ const struct args_command cluster_set_address_command = {
     .usage = set_address_usage,
     .about = set_address_about,
     .options = set_address_table,
-    .option_count = sizeof set_address_table / sizeof *set_address_table,
+    .option_count = COUNT_OF(set_address_table),
     .operand = "NODE ADDRESS",
     .operands_min = 2,
     .operands_max = 2,

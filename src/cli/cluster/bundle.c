@@ -58,7 +58,7 @@ static void tar_put(gzFile archive, const char *name, const char *data, size_t b
 
 static void put_node(gzFile archive, const struct doctor_node *node)
 {
-    for (size_t index = 0; index < sizeof pages / sizeof *pages; index++) {
+    for (size_t index = 0; index < COUNT_OF(pages); index++) {
         char name[TAR_NAME_BYTES / 2];
         struct pyr_error error;
         char *page = NULL;

@@ -179,12 +179,10 @@ static enum pyr_err elect(struct cli_session *reach,
                           struct pyr_error *reterr)
 {
     struct view *view = NULL;
-    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(view_open(reach->client, NULL, &view, reterr));
     uint32_t first = 0;
     uint32_t count = view->partition_count + 1; /* The metadata log comes last. */
+    enum pyr_err err = PYR_OK;
     if (name) {
         err = view_scope(view, name, &first, &count, reterr);
     }
@@ -277,7 +275,7 @@ const struct args_command cluster_elect_command = {
     .usage = elect_usage,
     .about = elect_about,
     .options = elect_table,
-    .option_count = sizeof elect_table / sizeof *elect_table,
+    .option_count = COUNT_OF(elect_table),
     .operand = "TOPIC",
     .operands_max = 1,
     .examples = elect_examples,

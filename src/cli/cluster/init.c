@@ -261,7 +261,7 @@ static int init_run(const struct args_command *command, int argc, char **argv)
         print_steps(init);
     }
     free(init);
-    return status < 0 ? 0 : status;
+    return MAX(0, status);
 }
 
 #define TEXT_ROW(option, placeholder, standard, member, text)                                     \
@@ -325,7 +325,7 @@ const struct args_command cluster_init_command = {
     .usage = init_usage,
     .about = init_about,
     .options = init_table,
-    .option_count = sizeof init_table / sizeof *init_table,
+    .option_count = COUNT_OF(init_table),
     .operand = "HOST",
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = init_examples,

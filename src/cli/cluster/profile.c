@@ -61,7 +61,7 @@ static const struct page *find_page(const char *kind,
     const struct page *found = NULL;
     const char *suffix = options->output ? strrchr(options->output, '.') : NULL;
     char known[128] = "";
-    for (const struct page *page = pages; page < pages + sizeof pages / sizeof *pages; page++) {
+    for (const struct page *page = pages; page < pages + COUNT_OF(pages); page++) {
         if (strcmp(page->kind, kind) != 0) {
             continue;
         }
@@ -202,7 +202,7 @@ const struct args_command profile_command = {
             "and latency by kind of file. The kind cache shows hits and the reasons for misses,",
             "or every lookup as csv.", NULL},
     .options = profile_table,
-    .option_count = sizeof profile_table / sizeof *profile_table,
+    .option_count = COUNT_OF(profile_table),
     .operand = "KIND",
     .operands_min = 1,
     .operands_max = 1,

@@ -52,7 +52,7 @@ static uint32_t print_incoming(FILE *out, const struct view_partition *partition
             (void)fprintf(out, ", which %s", replica->is_up ? "has no data yet" : "is down");
         } else if (leader && lag >= 0) {
             uint64_t all = (uint64_t)(leader->end - leader->start);
-            uint64_t lacks = (uint64_t)lag < all ? (uint64_t)lag : all;
+            uint64_t lacks = MIN((uint64_t)lag, all);
             (void)fprintf(out, ", which has %s of %s", format_count(all - lacks).text,
                           plural(all, "record").text);
         }

@@ -332,10 +332,7 @@ static enum pyr_err rebalance(struct cli_session *reach,
     struct view *view = NULL;
     struct plan plan;
     bool is_json = options->reach.is_json;
-    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(view_open(reach->client, NULL, &view, reterr));
     if (options->is_cancel) {
         plan_cancel(view, &plan);
     } else {
@@ -347,6 +344,7 @@ static enum pyr_err rebalance(struct cli_session *reach,
     if (plan.omitted > 0) {
         view_print_reassignments(stderr, view, 0, view->partition_count);
     }
+    enum pyr_err err = PYR_OK;
     if (options->is_dry) {
         *ret_is_done = true;
         if (is_json) {
@@ -422,7 +420,7 @@ const struct args_command cluster_rebalance_command = {
     .usage = rebalance_usage,
     .about = rebalance_about,
     .options = rebalance_table,
-    .option_count = sizeof rebalance_table / sizeof *rebalance_table,
+    .option_count = COUNT_OF(rebalance_table),
     .examples = rebalance_examples,
     .run = rebalance_run,
 };

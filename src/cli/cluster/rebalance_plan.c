@@ -357,7 +357,7 @@ void plan_make(const struct view *view, struct plan *ret_plan)
         }
         for (uint32_t place = 0; place < row->partition->all_replica_count; place++) {
             uint64_t bytes = row->partition->replicas[place].bytes;
-            row->bytes = bytes > row->bytes ? bytes : row->bytes;
+            row->bytes = MAX(bytes, row->bytes);
         }
     }
     qsort(rows, view->partition_count, sizeof *rows, compare_rows);

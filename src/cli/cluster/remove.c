@@ -95,7 +95,7 @@ static enum pyr_err await_decommission(struct cli_session *reach,
     enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
     while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
         uint32_t left = ret_remaining->held - ret_remaining->deleted;
-        most = left > most ? left : most;
+        most = MAX(left, most);
         view_report_wait(reach->client, "the node's replicas to move", &report_ns);
         if (is_live) {
             (void)fprintf(stderr, "\r%s %" PRIu32 " of %s left ",
@@ -163,19 +163,17 @@ static enum pyr_err node_remove(struct cli_session *reach,
                                 struct pyr_error *reterr)
 {
     struct remaining remaining = {.held = 0};
-    enum pyr_err err = request_decommission(reach, node, options->is_cancel, reterr);
-    if (err == PYR_OK) {
-        err = options->is_cancel || options->is_async
-                  ? count_remaining(reach, node, &remaining, reterr)
-                  : await_decommission(reach, node, &remaining, reterr);
+    TRY(request_decommission(reach, node, options->is_cancel, reterr));
+    if (options->is_cancel || options->is_async) {
+        TRY(count_remaining(reach, node, &remaining, reterr));
+    } else {
+        TRY(await_decommission(reach, node, &remaining, reterr));
     }
-    if (err == PYR_OK && !options->is_cancel && !options->is_async) {
-        err = await_loss_of_vote(reach->client, node, reterr);
+    if (!options->is_cancel && !options->is_async) {
+        TRY(await_loss_of_vote(reach->client, node, reterr));
     }
-    if (err == PYR_OK) {
-        outcome_print(node, &remaining, options);
-    }
-    return err;
+    outcome_print(node, &remaining, options);
+    return PYR_OK;
 }
 
 static int remove_run(const struct args_command *command, int argc, char **argv)
@@ -229,7 +227,7 @@ const struct args_command cluster_remove_command = {
     .usage = remove_usage,
     .about = remove_about,
     .options = remove_table,
-    .option_count = sizeof remove_table / sizeof *remove_table,
+    .option_count = COUNT_OF(remove_table),
     .operand = "NODE",
     .operands_min = 1,
     .operands_max = 1,

@@ -222,7 +222,7 @@ const struct args_command slow_command = {
             "node, with the time of each stage and of each follower. Then lists the ten",
             "operations and partitions that have spent the most time in slow requests.", NULL},
     .options = slow_table,
-    .option_count = sizeof slow_table / sizeof *slow_table,
+    .option_count = COUNT_OF(slow_table),
     .examples = (const char *const[]){"pyralog slow", "pyralog slow --count=100 --json", NULL},
     .run = slow_run,
 };

@@ -35,11 +35,9 @@ static enum pyr_err read_cluster(const struct cli_session *reach,
                                  struct view **ret_view,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = view_open(reach->client, NULL, ret_view, reterr);
-    if (err == PYR_OK) {
-        (*ret_view)->hides_internal = !reach->lists_internal;
-    }
-    return err;
+    TRY(view_open(reach->client, NULL, ret_view, reterr));
+    (*ret_view)->hides_internal = !reach->lists_internal;
+    return PYR_OK;
 }
 
 /* State of the snapshot thread. */
@@ -260,7 +258,7 @@ const struct args_command top_command = {
     .usage = top_usage,
     .about = top_about,
     .options = top_table,
-    .option_count = sizeof top_table / sizeof *top_table,
+    .option_count = COUNT_OF(top_table),
     .operand = "argument",
     .examples = top_examples,
     .run = top_run,

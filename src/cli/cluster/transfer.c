@@ -212,11 +212,9 @@ static enum pyr_err transfer(struct cli_session *reach,
     struct moves moves = {.count = 0};
     uint32_t first = 0;
     uint32_t count = 0;
-    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(view_open(reach->client, NULL, &view, reterr));
     count = view->partition_count;
+    enum pyr_err err = PYR_OK;
     if (name) {
         err = view_scope(view, name, &first, &count, reterr);
     }
@@ -296,7 +294,7 @@ const struct args_command cluster_transfer_command = {
     .usage = transfer_usage,
     .about = transfer_about,
     .options = transfer_table,
-    .option_count = sizeof transfer_table / sizeof *transfer_table,
+    .option_count = COUNT_OF(transfer_table),
     .operand = "TOPIC",
     .operands_max = 1,
     .examples = transfer_examples,

@@ -37,12 +37,12 @@ static size_t edit_distance(const char *from, const char *to)
         for (size_t column = 1; column <= to_count; column++) {
             size_t is_other = from[row - 1] != to[column - 1] ? 1 : 0;
             size_t best = last[column - 1] + is_other;
-            best = last[column] + 1 < best ? last[column] + 1 : best;
-            best = now[column - 1] + 1 < best ? now[column - 1] + 1 : best;
+            best = MIN(last[column] + 1, best);
+            best = MIN(now[column - 1] + 1, best);
             bool can_swap = row > 1 && column > 1 && from[row - 1] == to[column - 2] &&
                             from[row - 2] == to[column - 1];
             size_t swapped = can_swap ? before[column - 2] + 1 : best;
-            now[column] = swapped < best ? swapped : best;
+            now[column] = MIN(swapped, best);
         }
     }
     return rows[from_count % 3][to_count];
@@ -57,7 +57,7 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
     const char *best = NULL;
     /* Allow edits in a third of the characters, but at most three. */
     size_t steps_max = (word_count + 2) / 3;
-    size_t best_distance = (steps_max > 3 ? 3 : steps_max) + 1;
+    size_t best_distance = MIN(3, steps_max) + 1;
     for (size_t index = 0; index < name_count; index++) {
         size_t steps = edit_distance(word, names[index]);
         if (steps < best_distance) {
@@ -221,7 +221,7 @@ static enum pyr_err option_unknown(const struct args_command *command,
     size_t count = 0;
     names[count++] = "help";
     names[count++] = "version";
-    ASSERT(command->option_count + count <= sizeof names / sizeof *names);
+    ASSERT(command->option_count + count <= COUNT_OF(names));
     for (size_t index = 0; index < command->option_count; index++) {
         names[count++] = command->options[index].name;
     }
@@ -331,10 +331,7 @@ static enum pyr_err defaults_set(const struct args_command *command,
         if (!text) {
             continue;
         }
-        enum pyr_err err = option_set(option, text, values, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(option_set(option, text, values, reterr));
     }
     return PYR_OK;
 }

@@ -100,14 +100,11 @@ enum pyr_err connect_try(const struct connect_options *options,
                                 .lists_internal = options->lists_internal,
                                 .end = CLIENT_POSITION_END};
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX};
-    enum pyr_err err = io_create(&io_options, &reach.io, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(io_create(&io_options, &reach.io, reterr));
     struct profile_storage storage;
     struct connect_options resolved = *options;
     const struct client_profile *profile = &resolved.profile;
-    err = connect_resolve(&resolved, &storage, reterr);
+    enum pyr_err err = connect_resolve(&resolved, &storage, reterr);
     struct client_options client_options = {.io = reach.io,
                                             .addresses = profile->addresses,
                                             .name = "pyralog",

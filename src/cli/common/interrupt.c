@@ -72,11 +72,9 @@ enum pyr_err interrupt_begin(struct interrupt *interrupt,
                              struct pyr_error *reterr)
 {
     *interrupt = (struct interrupt){.message = message};
-    enum pyr_err err = signals_open(&interrupt->signals, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(signals_open(&interrupt->signals, reterr));
     interrupt->file = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    enum pyr_err err = PYR_OK;
     if (interrupt->file < 0) {
         err = err_set_errno(reterr, errno, "set up signal handling");
         signals_close(&interrupt->signals);
@@ -111,5 +109,5 @@ void interrupt_wait(const struct interrupt *interrupt, int file, int timeout_ms)
 {
     struct pollfd files[] = {{.fd = interrupt->file, .events = POLLIN},
                              {.fd = file, .events = POLLIN}};
-    (void)poll(files, sizeof files / sizeof *files, timeout_ms);
+    (void)poll(files, COUNT_OF(files), timeout_ms);
 }

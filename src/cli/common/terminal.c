@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "admin/format.h"
+#include "base/macros.h"
 
 /* Enter the alternate screen and hide the cursor, and the reverse. */
 #define SCREEN_ENTER "\x1b[?1049h\x1b[?25l"
@@ -58,7 +59,7 @@ int terminal_key(int signal_fd, int timeout_ms)
     struct pollfd files[] = {{.fd = STDIN_FILENO, .events = POLLIN},
                              {.fd = signal_fd, .events = POLLIN}};
     unsigned char key = TERMINAL_NO_KEY;
-    if (poll(files, sizeof files / sizeof *files, timeout_ms) <= 0) {
+    if (poll(files, COUNT_OF(files), timeout_ms) <= 0) {
         return TERMINAL_NO_KEY;
     }
     if (files[1].revents != 0) {

@@ -29,7 +29,7 @@ enum {
 bool consume_parse_time(const char *text, int64_t *ret_time_ms)
 {
     static const char *const formats[] = {"%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%dT%H:%M:%S%z", "%Y-%m-%d"};
-    for (size_t index = 0; index < sizeof formats / sizeof *formats; index++) {
+    for (size_t index = 0; index < COUNT_OF(formats); index++) {
         struct tm parts = {.tm_mday = 1};
         const char *end = strptime(text, formats[index], &parts);
         if (end && *end == '\0') {
@@ -82,16 +82,11 @@ static enum pyr_err last_find(struct consume_state *consumption,
     struct client *client = consumption->reach.client;
     int64_t start = 0;
     int64_t end = 0;
-    enum pyr_err err =
-        client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr);
-    if (err == PYR_OK) {
-        err = client_find_offset(client, partition, consumption->reach.end, 0, &end, reterr);
-    }
-    if (err == PYR_OK) {
-        bool has_more = end - start > consumption->options.last;
-        *ret_offset = has_more ? end - consumption->options.last : start;
-    }
-    return err;
+    TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
+    TRY(client_find_offset(client, partition, consumption->reach.end, 0, &end, reterr));
+    bool has_more = end - start > consumption->options.last;
+    *ret_offset = has_more ? end - consumption->options.last : start;
+    return PYR_OK;
 }
 
 enum pyr_err source_open(struct consume_state *consume_state,
@@ -215,19 +210,18 @@ static enum pyr_err sources_grow(struct consume_state *consumption, struct pyr_e
 {
     struct client *client = consumption->reach.client;
     uint32_t count = client_topic_partitions(client, consumption->topic);
-    enum pyr_err err = PYR_OK;
     if (consumption->options.partitions.count > 0 || count <= consumption->source_count) {
         return PYR_OK;
     }
     consumption->sources = realloc(consumption->sources, count * sizeof *consumption->sources);
-    while (consumption->source_count < count && err == PYR_OK) {
+    while (consumption->source_count < count) {
         uint32_t number = consumption->source_count++;
         struct source *source = &consumption->sources[number];
         *source = (struct source){.number = number};
-        err = source_open(consumption, client_topic_partition(client, consumption->topic, number),
-                          number, &(struct client_assignment){.offset = 0}, source, reterr);
+        TRY(source_open(consumption, client_topic_partition(client, consumption->topic, number),
+                        number, &(struct client_assignment){.offset = 0}, source, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Print records from all sources as they arrive, until --count is reached. */
@@ -288,12 +282,11 @@ static enum pyr_err select_partitions(const struct consume_state *consumption,
                                       struct pyr_error *reterr)
 {
     const struct args_list *texts = &consumption->options.partitions;
-    enum pyr_err err = PYR_OK;
     memset(is_wanted, texts->count == 0, count);
-    for (size_t index = 0; index < texts->count && err == PYR_OK; index++) {
-        err = parse_partition_list(consumption, texts->texts[index], is_wanted, count, reterr);
+    for (size_t index = 0; index < texts->count; index++) {
+        TRY(parse_partition_list(consumption, texts->texts[index], is_wanted, count, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err partitions_consume(struct consume_state *consumption,
@@ -321,16 +314,13 @@ static enum pyr_err partitions_consume(struct consume_state *consumption,
 static enum pyr_err topic_consume(struct consume_state *consumption, struct pyr_error *reterr)
 {
     struct client *client = consumption->reach.client;
-    enum pyr_err err = connect_open_topic(&consumption->reach, consumption->topic_name,
-                                          &consumption->topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(connect_open_topic(&consumption->reach, consumption->topic_name, &consumption->topic,
+                           reterr));
     uint32_t count = client_topic_partitions(client, consumption->topic);
     bool *is_wanted = calloc(count, sizeof *is_wanted);
     consumption->sources = calloc(count, sizeof *consumption->sources);
     ASSERT(is_wanted != NULL);
-    err = select_partitions(consumption, is_wanted, count, reterr);
+    enum pyr_err err = select_partitions(consumption, is_wanted, count, reterr);
     if (err == PYR_OK) {
         err = partitions_consume(consumption, is_wanted, count, reterr);
     }
@@ -479,7 +469,7 @@ static const struct args_option consume_table[] = {
      .kind = ARGS_CHOICE,
      FIELD(level),
      .names = level_names,
-     .name_count = sizeof level_names / sizeof *level_names,
+     .name_count = COUNT_OF(level_names),
      .help = "read consistency: leader (every acknowledged record), local (records that one "
              "replica knows are committed), or quorum (confirmed with a quorum on each read)"},
     CONNECT_ROWS(offsetof(struct consume_options, reach),
@@ -505,7 +495,7 @@ const struct args_command consume_command = {
     .usage = consume_usage,
     .about = consume_about,
     .options = consume_table,
-    .option_count = sizeof consume_table / sizeof *consume_table,
+    .option_count = COUNT_OF(consume_table),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,

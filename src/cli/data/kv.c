@@ -210,10 +210,7 @@ static enum pyr_err write_changes(struct kv_cli *cli,
                                   : options->if_absent     ? PYR_KV_IF_ABSENT
                                                            : PYR_KV_ALWAYS;
     }
-    enum pyr_err err = pyr_kv_write(cli->kv, writes, count, &receipt, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(pyr_kv_write(cli->kv, writes, count, &receipt, reterr));
     int64_t last = receipt.offset_end - 1;
     if (options->reach.is_json) {
         records_put_receipt(stdout, cli->name, &receipt);
@@ -295,11 +292,9 @@ static enum pyr_err increment_counter(struct kv_cli *cli, struct pyr_error *rete
 {
     const char *key = cli->operands[0];
     int64_t sum = 0;
-    enum pyr_err err = pyr_kv_add(cli->kv, key, strlen(key), cli->options.amount, &sum, reterr);
-    if (err == PYR_OK) {
-        (void)printf(cli->options.reach.is_json ? "{\"sum\":%" PRId64 "}\n" : "%" PRId64 "\n", sum);
-    }
-    return err;
+    TRY(pyr_kv_add(cli->kv, key, strlen(key), cli->options.amount, &sum, reterr));
+    (void)printf(cli->options.reach.is_json ? "{\"sum\":%" PRId64 "}\n" : "%" PRId64 "\n", sum);
+    return PYR_OK;
 }
 
 /* -- Scan and export -- */
@@ -495,14 +490,12 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
         (void)snprintf(import.ttl.text, sizeof import.ttl.text, "%" PRId64,
                        cli->options.ttl_ns / (int64_t)NS_PER_MS);
     }
-    enum pyr_err err = input_open(cli->client->io, &cli->interrupt, cli->operands,
-                                  cli->operand_count, &import.input, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(input_open(cli->client->io, &cli->interrupt, cli->operands, cli->operand_count,
+                   &import.input, reterr));
     uint8_t *buffer = malloc(IMPORT_LINE_BYTES_MAX + IMPORT_READ_BYTES);
-    err = buffer ? pyr_producer_open(cli->client, cli->name, &options, &import.producer, reterr)
-                 : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the input buffer");
+    enum pyr_err err =
+        buffer ? pyr_producer_open(cli->client, cli->name, &options, &import.producer, reterr)
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the input buffer");
     if (buffer && err == PYR_OK) {
         struct pyr_error lost;
         err = import_lines(&import, buffer, reterr);
@@ -582,7 +575,7 @@ static const char *const levels[] =
      .range = {(least), INT64_MAX - 1}, .help = (about)}
 #define LEVEL_ROW                                                                                 \
     {.name = "level", .value = "LEVEL", .default_value = "leader", .kind = ARGS_CHOICE,           \
-     FIELD(level), .names = levels, .name_count = sizeof levels / sizeof *levels,                 \
+     FIELD(level), .names = levels, .name_count = COUNT_OF(levels),                 \
      .help = "read consistency: leader (every acknowledged write), local (any replica, which "    \
              "may be stale), or quorum (confirmed with a quorum on each read)"}
 #define TTL_ROW                                                                                   \

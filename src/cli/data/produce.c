@@ -201,16 +201,12 @@ static enum pyr_err send_batch(struct produce_state *produce_state,
                                struct pyr_error *reterr)
 {
     struct partition_queue *partition_queue = &produce_state->queues[number];
-    enum pyr_err err = PYR_OK;
     ASSERT(number < produce_state->queue_count);
     if (!partition_queue->batch.frame) {
         return PYR_OK;
     }
     if (produce_state->sent_end - produce_state->sent_first == SENT_MAX) {
-        err = sent_wait(produce_state, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(sent_wait(produce_state, reterr));
     }
     struct batch_sent *sent = &produce_state->sent[produce_state->sent_end % SENT_MAX];
     *sent = (struct batch_sent){.append = {.done = sent_done, .ctx = sent},
@@ -222,8 +218,8 @@ static enum pyr_err send_batch(struct produce_state *produce_state,
         client_batch_compress(produce_state->reach.client, &partition_queue->batch,
                               &partition_queue->adaptive, produce_state->lz4_workspace);
     }
-    err = client_produce_start(partition_queue->producer, &partition_queue->batch, &sent->append,
-                               reterr);
+    enum pyr_err err = client_produce_start(partition_queue->producer, &partition_queue->batch,
+                                            &sent->append, reterr);
     if (err == PYR_OK) {
         produce_state->sent_end++;
         produce_state->keyless_partition =
@@ -235,11 +231,10 @@ static enum pyr_err send_batch(struct produce_state *produce_state,
 
 static enum pyr_err send_batches(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (uint32_t number = 0; number < produce_state->queue_count && err == PYR_OK; number++) {
-        err = send_batch(produce_state, number, reterr);
+    for (uint32_t number = 0; number < produce_state->queue_count; number++) {
+        TRY(send_batch(produce_state, number, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Wait for all batches in flight. With --acks=0 a batch is done once it is queued on its
@@ -248,16 +243,16 @@ static enum pyr_err send_batches(struct produce_state *produce_state, struct pyr
 static enum pyr_err produce_flush(struct produce_state *produce_state, struct pyr_error *reterr)
 {
     struct client *client = produce_state->reach.client;
-    enum pyr_err err = sent_drain(produce_state, reterr);
-    for (uint32_t number = 0; number < produce_state->queue_count && err == PYR_OK; number++) {
+    TRY(sent_drain(produce_state, reterr));
+    for (uint32_t number = 0; number < produce_state->queue_count; number++) {
         int64_t end = 0;
         if (produce_state->acks == CLIENT_ACKS_NONE && produce_state->queues[number].producer) {
-            err = client_find_offset(client,
-                                     client_topic_partition(client, produce_state->topic, number),
-                                     CLIENT_POSITION_END, 0, &end, reterr);
+            TRY(client_find_offset(client,
+                                   client_topic_partition(client, produce_state->topic, number),
+                                   CLIENT_POSITION_END, 0, &end, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Open a batch for partition @number with space for at least @bytes of records. */
@@ -406,8 +401,8 @@ static enum pyr_err file_add_record(struct produce_state *produce_state,
     }
     const struct bytes content = {produce_state->read, produce_state->read_bytes};
     produce_state->read_bytes = 0;
-    enum pyr_err err = throttle(produce_state, reterr);
-    return err == PYR_OK ? add_line(produce_state, content, reterr) : err;
+    TRY(throttle(produce_state, reterr));
+    return add_line(produce_state, content, reterr);
 }
 
 /* Read more input, blocking if none is available. */
@@ -530,23 +525,19 @@ static enum pyr_err produce_open(struct produce_state *produce_state, struct pyr
             return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot allocate %zu bytes for LZ4", bytes);
         }
     }
-    enum pyr_err err = connect_open_topic(&produce_state->reach, produce_state->topic_name,
-                                          &produce_state->topic, reterr);
-    if (err == PYR_OK) {
-        err = grow_queues(produce_state, reterr);
-    }
-    if (err == PYR_OK && wanted >= (int64_t)produce_state->queue_count) {
+    TRY(connect_open_topic(&produce_state->reach, produce_state->topic_name, &produce_state->topic,
+                           reterr));
+    TRY(grow_queues(produce_state, reterr));
+    if (wanted >= (int64_t)produce_state->queue_count) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--partition: topic '%s' has partitions 0 to %" PRIu32,
                        produce_state->topic_name, produce_state->queue_count - 1);
     }
     /* Start keyless records at a random partition; otherwise every short input would go to
      * partition 0. */
-    if (err == PYR_OK) {
-        produce_state->keyless_partition =
-            (uint32_t)(io_random_seed(produce_state->reach.io) % produce_state->queue_count);
-    }
-    return err;
+    produce_state->keyless_partition =
+        (uint32_t)(io_random_seed(produce_state->reach.io) % produce_state->queue_count);
+    return PYR_OK;
 }
 
 /* Free @produce_state, even if it never connected. */
@@ -690,7 +681,7 @@ static const struct args_option produce_table[] = {
      .kind = ARGS_CHOICE,
      FIELD(acks),
      .names = acks_names,
-     .name_count = sizeof acks_names / sizeof *acks_names,
+     .name_count = COUNT_OF(acks_names),
      .help = "all or -1: wait until a write quorum has the records (on disk if the topic has "
              "--sync=always); 1: wait until the leader has them in memory, so a leader failure can "
              "lose them; 0: do not wait, so rejected or lost records go unreported"},
@@ -701,7 +692,7 @@ static const struct args_option produce_table[] = {
      .kind = ARGS_CHOICE,
      FIELD(compression),
      .names = compression_names,
-     .name_count = sizeof compression_names / sizeof *compression_names,
+     .name_count = COUNT_OF(compression_names),
      .help = "none or lz4; batches that are small or compress poorly are sent uncompressed"},
     {.name = "header",
      .short_name = 'H',
@@ -742,7 +733,7 @@ const struct args_command produce_command = {
     .usage = produce_usage,
     .about = produce_about,
     .options = produce_table,
-    .option_count = sizeof produce_table / sizeof *produce_table,
+    .option_count = COUNT_OF(produce_table),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = ARGS_OPERANDS_MAX,

@@ -157,8 +157,8 @@ static enum pyr_err put_result(const struct pyr_sql_result *result,
         size_t width =
             put_value(index < count ? &result->columns[index] : &result->values[index - count],
                       format, false);
-        width = width < PADDING_MAX ? width : PADDING_MAX;
-        widths[index % count] = width > widths[index % count] ? width : widths[index % count];
+        width = MIN(width, PADDING_MAX);
+        widths[index % count] = MAX(width, widths[index % count]);
     }
     if (format != FORMAT_JSON) {
         put_row(result, result->columns, format, widths);
@@ -435,7 +435,7 @@ const struct args_command sql_command = {
             "as an interactive shell if that is a terminal. EXPLAIN before a query runs it",
             "and shows its plan, with estimated and actual rows and times.", NULL},
     .options = sql_table,
-    .option_count = sizeof sql_table / sizeof *sql_table,
+    .option_count = COUNT_OF(sql_table),
     .operand = "STATEMENTS",
     .operands_max = 1,
     .examples =

@@ -80,15 +80,12 @@ static void print_new_start(const struct trimming *trimming, uint32_t index)
 
 static enum pyr_err trim_partitions(const struct trimming *trimming, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
-        err = client_trim(trimming->reach->client, partition_of(trimming, index),
-                          trimming->offsets[index], reterr);
-        if (err == PYR_OK) {
-            print_new_start(trimming, index);
-        }
+    for (uint32_t index = 0; index < trimming->count; index++) {
+        TRY(client_trim(trimming->reach->client, partition_of(trimming, index),
+                        trimming->offsets[index], reterr));
+        print_new_start(trimming, index);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Delete the oldest records of @name, a topic or a partition. */
@@ -173,7 +170,7 @@ const struct args_command topic_trim_command = {
     .usage = trim_usage,
     .about = trim_about,
     .options = trim_table,
-    .option_count = sizeof trim_table / sizeof *trim_table,
+    .option_count = COUNT_OF(trim_table),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,

@@ -148,7 +148,7 @@ static bool report_difference(struct comparison *comparison)
                                              comparison->sides[1].cursor.log};
     int64_t committed = committed_end(logs[0]) < committed_end(logs[1]) ? committed_end(logs[0])
                                                                         : committed_end(logs[1]);
-    int64_t offset = one->offset > two->offset ? one->offset : two->offset;
+    int64_t offset = MAX(one->offset, two->offset);
     bool is_same_place = one->offset == two->offset && one->end == two->end;
     if (one->epoch != two->epoch && offset >= committed) {
         comparison->result.undecided = offset;
@@ -381,26 +381,25 @@ static enum pyr_err logs_compare(struct comparison *comparison, struct pyr_error
 {
     const struct offline *one = &comparison->replicas[0];
     const struct offline *two = &comparison->replicas[1];
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < one->log_count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < one->log_count; index++) {
         const struct offline_log *log = &one->logs[index];
         if (log->is_deleted) {
             continue;
         }
         const struct offline_log *other = live_log_find(two, log->name);
         if (other) {
-            err = log_compare(comparison, log, other, reterr);
+            TRY(log_compare(comparison, log, other, reterr));
         } else {
             comparison->alone++;
         }
     }
-    for (size_t index = 0; index < two->log_count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < two->log_count; index++) {
         const struct offline_log *log = &two->logs[index];
         if (!log->is_deleted && !live_log_find(one, log->name)) {
             comparison->alone++;
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json)

@@ -165,7 +165,7 @@ static bool segment_next(struct cursor *cursor, struct cursor_batch *ret_batch)
     }
     size_t left = data.count - cursor->position;
     bool is_preallocated =
-        memcmp(data.data + cursor->position, zeros, left < sizeof zeros ? left : sizeof zeros) == 0;
+        memcmp(data.data + cursor->position, zeros, MIN(left, sizeof zeros)) == 0;
     if (is_required && !is_preallocated) {
         FAULT(cursor, "'%s' at position %zu: the batch at offset %" PRId64 " is missing",
               cursor->file.path, cursor->position, cursor->offset);
@@ -268,7 +268,7 @@ enum pyr_err cursor_open(const struct offline *offline,
     *cursor = (struct cursor){
         .offline = offline,
         .log = log,
-        .segments_end = wal_start < log->offset_segments ? wal_start : log->offset_segments,
+        .segments_end = MIN(wal_start, log->offset_segments),
         .offset = -1,
     };
     dir_path(&offline->dir, log->name, cursor->directory);

@@ -208,15 +208,13 @@ static enum pyr_err load_checkpoint_rows(struct offline *offline,
     if (body.count == 0) {
         return PYR_OK;
     }
-    enum pyr_err err = checkpoint_header_decode(body, &count, reterr);
-    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+    TRY(checkpoint_header_decode(body, &count, reterr));
+    for (uint32_t index = 0; index < count; index++) {
         struct log_state state;
-        err = checkpoint_entry_decode(body, &position, &state, reterr);
-        if (err == PYR_OK) {
-            err = load_checkpoint_row(offline, shard, &state, reterr);
-        }
+        TRY(checkpoint_entry_decode(body, &position, &state, reterr));
+        TRY(load_checkpoint_row(offline, shard, &state, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Replay callback: return whether the batch in @entry is intact. */
@@ -281,10 +279,7 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     (void)snprintf(name, sizeof name, "wal/%u.%u", (unsigned)offline->dir.wal_generation,
                    (unsigned)index);
     dir_path(&offline->dir, name, wal->dir);
-    enum pyr_err err = offline_wal_open(offline, index, &wal->inspect, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(offline_wal_open(offline, index, &wal->inspect, reterr));
     wal_inspect_reject(wal->inspect, wal->missing.sequence, wal->missing.reason);
     wal_inspect_info(wal->inspect, &wal->info);
     if (wal->info.shard != index ||
@@ -292,12 +287,9 @@ static enum pyr_err read_shard_wal(struct offline *offline,
         return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
                        wal->dir);
     }
-    err = load_checkpoint_rows(offline, index, wal->info.checkpoint_body, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(load_checkpoint_rows(offline, index, wal->info.checkpoint_body, reterr));
     const struct wal_flush_header *header = NULL;
-    err = wal_inspect_flush(wal->inspect, &header, reterr);
+    enum pyr_err err = wal_inspect_flush(wal->inspect, &header, reterr);
     while (err == PYR_OK && header) {
         err = apply_flush(offline, index, header, reterr);
         if (err == PYR_OK) {

@@ -65,12 +65,12 @@ static enum pyr_err batch_read(struct dump *dump,
     static const uint8_t nothing[BATCH_HEADER_BYTES] = {0};
     size_t count = 0;
     *ret_count = 0;
-    enum pyr_err err = bytes_read(dump, file, position, BATCH_HEADER_BYTES, &count, reterr);
-    if (err != PYR_OK || count == 0 || memcmp(dump->batch, nothing, count) == 0) {
-        return err;
+    TRY(bytes_read(dump, file, position, BATCH_HEADER_BYTES, &count, reterr));
+    if (count == 0 || memcmp(dump->batch, nothing, count) == 0) {
+        return PYR_OK;
     }
     struct batch_header header;
-    err = batch_header_read((struct bytes){dump->batch, count}, &header, reterr);
+    enum pyr_err err = batch_header_read((struct bytes){dump->batch, count}, &header, reterr);
     if (err != PYR_ERR_OUT_OF_RANGE && err != PYR_OK) {
         return err;
     }
@@ -343,10 +343,10 @@ static enum pyr_err dump_checkpoint_batches(struct dump *dump,
     wal_inspect_info(inspect, &info);
     uint32_t count = 0;
     size_t position = checkpoint_header_bytes();
-    enum pyr_err err = PYR_OK;
     if (info.checkpoint_body.count > 0) {
-        err = checkpoint_header_decode(info.checkpoint_body, &count, reterr);
+        TRY(checkpoint_header_decode(info.checkpoint_body, &count, reterr));
     }
+    enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; err == PYR_OK && index < count; index++) {
         struct log_state state;
         struct batch_header header;
@@ -425,17 +425,14 @@ static enum pyr_err dump_after_damage(struct dump *dump,
 static enum pyr_err wal_dump(struct dump *dump, uint32_t index, struct pyr_error *reterr)
 {
     struct wal_inspect *inspect;
-    enum pyr_err err = offline_wal_open(dump->offline, index, &inspect, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(offline_wal_open(dump->offline, index, &inspect, reterr));
     if (!dump->options->is_json) {
         (void)printf("%16s  %-15s %-24s %14s %6s %10s\n", "POSITION", "ENTRY", "LOG", "OFFSET",
                      "EPOCH", "BYTES");
     }
     struct pyr_error error = {.code = PYR_OK};
     bool is_damage = false;
-    err = dump_checkpoint_batches(dump, inspect, &error);
+    enum pyr_err err = dump_checkpoint_batches(dump, inspect, &error);
     if (err == PYR_OK) {
         err = flushes_dump(dump, inspect, wal_inspect_flush, &is_damage, &error);
     }
@@ -454,24 +451,21 @@ static enum pyr_err wal_dump(struct dump *dump, uint32_t index, struct pyr_error
 static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
 {
     struct offline *offline = dump->offline;
-    enum pyr_err err = PYR_OK;
     if (dump->options->log && !offline_log_find(offline, dump->options->log, NULL)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "--log: log '%s' not found; see pyralog log stat",
                        dump->options->log);
     }
-    for (uint32_t index = 0;
-         dump->options->shows_wal && index < offline->wal_count && err == PYR_OK; index++) {
-        err = wal_dump(dump, index, reterr);
+    for (uint32_t index = 0; dump->options->shows_wal && index < offline->wal_count; index++) {
+        TRY(wal_dump(dump, index, reterr));
     }
-    for (size_t index = 0; !dump->options->shows_wal && index < offline->log_count && err == PYR_OK;
-         index++) {
+    for (size_t index = 0; !dump->options->shows_wal && index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
         bool is_wanted = !dump->options->log || strcmp(dump->options->log, log->name) == 0;
         if (is_wanted && (log->has_dir || log->is_inline) && !dump_is_full(dump)) {
-            err = (log->is_inline ? inline_dump : log_dump)(dump, log, reterr);
+            TRY((log->is_inline ? inline_dump : log_dump)(dump, log, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 static int dump_run(const struct args_command *command, int argc, char **argv)
@@ -554,7 +548,7 @@ const struct args_command log_dump_command = {
     .usage = dump_usage,
     .about = dump_about,
     .options = dump_table,
-    .option_count = sizeof dump_table / sizeof *dump_table,
+    .option_count = COUNT_OF(dump_table),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,

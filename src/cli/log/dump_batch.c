@@ -32,7 +32,7 @@ static void field_print(struct bytes field)
         (void)printf("(null)");
         return;
     }
-    size_t shown = field.count < FIELD_BYTES_MAX ? field.count : FIELD_BYTES_MAX;
+    size_t shown = MIN(field.count, FIELD_BYTES_MAX);
     (void)putchar('\'');
     for (size_t index = 0; index < shown; index++) {
         int byte = field.data[index];
@@ -100,10 +100,7 @@ enum pyr_err dump_records_decompress(uint8_t **memory,
         return PYR_OK;
     }
     size_t capacity = 0;
-    enum pyr_err err = compress_decoded_bytes_max(codec, compressed, &capacity, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(compress_decoded_bytes_max(codec, compressed, &capacity, reterr));
     capacity = capacity > 0 ? capacity : 1;
     size_t workspace_bytes = compress_decode_workspace_bytes(codec);
     free(*memory);
@@ -115,8 +112,9 @@ enum pyr_err dump_records_decompress(uint8_t **memory,
                        capacity);
     }
     size_t bytes = 0;
-    err = compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
-                          (struct bytes_mut){*memory, capacity}, &bytes, reterr);
+    enum pyr_err err =
+        compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
+                        (struct bytes_mut){*memory, capacity}, &bytes, reterr);
     free(workspace);
     ASSERT(bytes <= capacity);
     *ret_records = (struct bytes){*memory, bytes};
@@ -130,10 +128,7 @@ static enum pyr_err records_print(struct dump *dump,
                                   struct pyr_error *reterr)
 {
     struct bytes records = {NULL, 0};
-    enum pyr_err err = dump_records_decompress(&dump->decompressed, data, header, &records, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(dump_records_decompress(&dump->decompressed, data, header, &records, reterr));
     struct record_iter walk;
     struct record_view view;
     record_iter_init(&walk, header, records);
@@ -199,13 +194,8 @@ enum pyr_err dump_batch(struct dump *dump,
                         struct pyr_error *reterr)
 {
     struct batch_header header;
-    enum pyr_err err = batch_header_read(data, &header, reterr);
-    if (err == PYR_OK) {
-        err = batch_verify(data, &header, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(batch_header_read(data, &header, reterr));
+    TRY(batch_verify(data, &header, reterr));
     bool shows_records = dump->options->shows_records;
     int64_t internal_count = batch_internal_count(data.data);
     dump->internal_count += internal_count;

@@ -73,20 +73,20 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
     loss->number = entry->number;
     if (entry->kind == WAL_ENTRY_TRUNCATE) {
         loss->truncates++;
-        loss->offset_end = entry->offset < loss->offset_end ? entry->offset : loss->offset_end;
+        loss->offset_end = MIN(entry->offset, loss->offset_end);
     }
     if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
         int64_t end = entry->segment.offset_end;
         loss->batches++;
         loss->records += (uint64_t)end - (uint64_t)entry->offset;
-        loss->offset_end = end > loss->offset_end ? end : loss->offset_end;
+        loss->offset_end = MAX(end, loss->offset_end);
     }
     if (entry->kind == WAL_ENTRY_APPEND &&
         batch_header_read(entry->parts[0], &header, NULL) == PYR_OK) {
         loss->batches++;
         loss->records += (uint64_t)header.record_count;
         int64_t end = batch_offset_end(&header);
-        loss->offset_end = end > loss->offset_end ? end : loss->offset_end;
+        loss->offset_end = MAX(end, loss->offset_end);
     }
 }
 
@@ -235,19 +235,18 @@ static enum pyr_err repair_do(const struct repair_options *options,
                               struct outcome *outcome,
                               struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     ASSERT(options->is_confirmed); /* FIX-1 */
     ASSERT(!options->is_dry_run);
 
     if (outcome->moves_aside) { /* FIX-2 */
         return dir_quarantine_store(&offline->dir, outcome->aside, reterr);
     }
-    for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
+    for (uint32_t index = 0; index < offline->wal_count; index++) {
         if (offline->wals[index].end.is_corrupt) {
-            err = wal_inspect_repair(offline->wals[index].inspect, reterr);
+            TRY(wal_inspect_repair(offline->wals[index].inspect, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 static void outcome_print(const struct outcome *outcome)
@@ -375,7 +374,7 @@ const struct args_command log_repair_command = {
     .usage = repair_usage,
     .about = repair_about,
     .options = repair_table,
-    .option_count = sizeof repair_table / sizeof *repair_table,
+    .option_count = COUNT_OF(repair_table),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,

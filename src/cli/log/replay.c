@@ -171,7 +171,7 @@ static void apply_truncate(struct offline_log *log, int64_t offset)
     ASSERT(log->is_replicated);
 
     /* The high watermark may have advanced since this truncation was logged; never cut below it. */
-    offset = offset > log->offset_committed ? offset : log->offset_committed;
+    offset = MAX(offset, log->offset_committed);
     if (offset < log->offset_end) {
         while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {
             log->epoch_count--;
@@ -304,7 +304,7 @@ static void apply_commit(struct offline_log *log, const struct wal_entry *entry)
     ASSERT(log->offset_committed <= log->offset_end || !log->is_replicated);
 
     log->is_replicated |= entry->commit_lag > 0;
-    committed = committed < log->offset_end ? committed : log->offset_end;
+    committed = MIN(committed, log->offset_end);
     if (log->is_replicated && committed > log->offset_committed) {
         log->offset_committed = committed;
     }
@@ -318,7 +318,7 @@ enum pyr_err offline_log_apply(const struct offline *offline,
 {
     const struct wal_entry *entry = &view->entry;
     log->has_gap |= entry->number > log->entry_number + 1;
-    log->entry_number = entry->number > log->entry_number ? entry->number : log->entry_number;
+    log->entry_number = MAX(entry->number, log->entry_number);
     if (log->is_replicated && entry->number <= log->entry_checkpointed) {
         return PYR_OK;
     }

@@ -128,8 +128,7 @@ static enum pyr_err log_verify(struct verification *verification,
         report_finding(verification, log->name, "its directory contains a different log");
         return PYR_OK;
     }
-    uint64_t reported = verdict->finding_count < SEGMENT_FINDINGS_MAX ? verdict->finding_count
-                                                                      : SEGMENT_FINDINGS_MAX;
+    uint64_t reported = MIN(verdict->finding_count, SEGMENT_FINDINGS_MAX);
     for (uint64_t index = 0; index < reported; index++) {
         report_finding(verification, log->name, verdict->findings[index].text);
     }
@@ -261,7 +260,7 @@ const struct args_command log_verify_command = {
     .usage = verify_usage,
     .about = verify_about,
     .options = verify_table,
-    .option_count = sizeof verify_table / sizeof *verify_table,
+    .option_count = COUNT_OF(verify_table),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 2,

@@ -59,11 +59,10 @@ enum pyr_err client_access_alter(struct client *client,
         struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
         message = (struct wire_message){
             .kind = WIRE_ACCESS_ALTER,
-            .as.access_alter = {
-                .request = client_request_id(client),
-                .timeout_ms = client_request_timeout_ms(client),
-                .changes = entries + first,
-                .change_count = left < WIRE_ACCESS_CHANGES_MAX ? left : WIRE_ACCESS_CHANGES_MAX}};
+            .as.access_alter = {.request = client_request_id(client),
+                                .timeout_ms = client_request_timeout_ms(client),
+                                .changes = entries + first,
+                                .change_count = MIN(left, WIRE_ACCESS_CHANGES_MAX)}};
         err = client_call_sync(client, &call, &message, NULL, reterr);
         end = err ? end : call.response.as.access_response.metadata_end;
         client_call_release(client, &call);

@@ -99,18 +99,15 @@ static enum pyr_err pages_fetch_all(struct client *client,
 {
     struct bytes after = {0};
     bool has_more = true;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && has_more) {
-        err = page_fetch(client, partition, after, pages, reterr);
-        if (err == PYR_OK) {
-            ASSERT(*pages);
-            const struct wire_group_list_response *response =
-                &(*pages)->call.response.as.group_list_response;
-            has_more = response->has_more && response->group_count > 0;
-            after = has_more ? response->groups[response->group_count - 1].group : after;
-        }
+    while (has_more) {
+        TRY(page_fetch(client, partition, after, pages, reterr));
+        ASSERT(*pages);
+        const struct wire_group_list_response *response =
+            &(*pages)->call.response.as.group_list_response;
+        has_more = response->has_more && response->group_count > 0;
+        after = has_more ? response->groups[response->group_count - 1].group : after;
     }
-    return err;
+    return PYR_OK;
 }
 
 static int entries_compare(const void *left, const void *right)
@@ -192,9 +189,9 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
                              struct pyr_groups **ret_groups,
                              struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(client, reterr);
+    TRY(api_check_fork(client, reterr));
 
-    return err == PYR_OK ? client_groups_read(client->client, ret_groups, reterr) : err;
+    return client_groups_read(client->client, ret_groups, reterr);
 }
 
 void pyr_groups_free(struct pyr_groups *groups)
@@ -325,14 +322,11 @@ enum pyr_err client_group_delete(struct client *client, const char *name, struct
 {
     struct client_coordinator coordinator;
     struct client_call call;
-    enum pyr_err err = coordinator_find(client, name, &coordinator, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(coordinator_find(client, name, &coordinator, reterr));
     struct wire_message message = {
         .kind = WIRE_GROUP_DELETE,
         .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
-    err = coordinator_call(client, &coordinator, name, &message, &call, reterr);
+    enum pyr_err err = coordinator_call(client, &coordinator, name, &message, &call, reterr);
     client_call_release(client, &call);
     client_topic_close(client, coordinator.topic);
     return err;
@@ -342,9 +336,9 @@ enum pyr_err pyr_group_delete(struct pyr_client *client,
                               const char *group,
                               struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(client, reterr);
+    TRY(api_check_fork(client, reterr));
 
-    return err == PYR_OK ? client_group_delete(client->client, group, reterr) : err;
+    return client_group_delete(client->client, group, reterr);
 }
 
 /* -- Describing one group -- */
@@ -475,7 +469,7 @@ static int rows_compare(const void *left, const void *right)
     const struct row *other = right;
     struct bytes name = one->topic->name;
     struct bytes other_name = other->topic->name;
-    size_t shorter = name.count < other_name.count ? name.count : other_name.count;
+    size_t shorter = MIN(name.count, other_name.count);
     int order = memcmp(name.data, other_name.data, shorter);
     if (order == 0) {
         order = (name.count > other_name.count) - (name.count < other_name.count);
@@ -716,17 +710,15 @@ enum pyr_err client_group_read(struct client *client,
     struct client_call members = {.target = CLIENT_ANY};
     struct client_call offsets = {.target = CLIENT_ANY};
     struct client_call topics = {.target = CLIENT_ANY};
-    enum pyr_err err = coordinator_find(client, name, &coordinator, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(coordinator_find(client, name, &coordinator, reterr));
     struct wire_message describe_request = {
         .kind = WIRE_GROUP_DESCRIBE,
         .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
     struct wire_message offsets_request = {
         .kind = WIRE_OFFSETS_FETCH,
         .as.offsets = {.log = coordinator.log, .group = bytes_of_text(name)}};
-    err = coordinator_call(client, &coordinator, name, &describe_request, &members, reterr);
+    enum pyr_err err =
+        coordinator_call(client, &coordinator, name, &describe_request, &members, reterr);
     if (err == PYR_OK) {
         err = coordinator_call(client, &coordinator, name, &offsets_request, &offsets, reterr);
     }
@@ -752,9 +744,9 @@ enum pyr_err pyr_group_read(struct pyr_client *client,
                             struct pyr_group **ret_group,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(client, reterr);
+    TRY(api_check_fork(client, reterr));
 
-    return err == PYR_OK ? client_group_read(client->client, group, ret_group, reterr) : err;
+    return client_group_read(client->client, group, ret_group, reterr);
 }
 
 void pyr_group_free(struct pyr_group *group)

@@ -110,7 +110,7 @@ enum pyr_err client_find_ends(struct client *client,
                               struct pyr_error *reterr)
 {
     uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
-    uint32_t capacity = count < CONCURRENT_LOOKUPS_MAX ? count : CONCURRENT_LOOKUPS_MAX;
+    uint32_t capacity = MIN(count, CONCURRENT_LOOKUPS_MAX);
 
     struct client_request *requests =
         io_alloc(client->io, (capacity + 1) * sizeof *requests, _Alignof(struct client_request));
@@ -118,7 +118,7 @@ enum pyr_err client_find_ends(struct client *client,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for offset requests");
     }
     for (uint32_t first = 0; first < count; first += capacity) {
-        uint32_t chunk = count - first < capacity ? count - first : capacity;
+        uint32_t chunk = MIN(count - first, capacity);
         ends_fetch(client, &partitions[first], chunk, deadline_ns, requests, &ret_ends[first]);
     }
     io_free(client->io, requests);

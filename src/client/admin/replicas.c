@@ -125,8 +125,7 @@ static struct pyr_replicas *replicas_result(const struct probes *probes)
                                                                     : -1,
                                            .lag = -1};
         if (lead && rows[index].offset_end >= 0) {
-            int64_t from = rows[index].offset_end > lead->offset_start ? rows[index].offset_end
-                                                                       : lead->offset_start;
+            int64_t from = MAX(rows[index].offset_end, lead->offset_start);
             rows[index].lag = lead->offset_end > from ? lead->offset_end - from : 0;
         }
     }
@@ -173,15 +172,10 @@ static enum pyr_err partition_metadata_fetch(struct pyr_client *client,
                                              const struct wire_partition **ret_row,
                                              struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(client, reterr);
+    TRY(api_check_fork(client, reterr));
 
-    if (err == PYR_OK) {
-        err = api_check_topic(topic, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = api_fetch_metadata(client, topic, ret_call, reterr);
+    TRY(api_check_topic(topic, reterr));
+    enum pyr_err err = api_fetch_metadata(client, topic, ret_call, reterr);
     if (err == PYR_OK) {
         err = row_find(&ret_call->response, partition, ret_row, reterr);
     }
@@ -199,12 +193,10 @@ enum pyr_err pyr_replicas_read(struct pyr_client *client,
 {
     struct client_call call;
     const struct wire_partition *row = NULL;
-    enum pyr_err err = partition_metadata_fetch(client, topic, partition, &call, &row, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_metadata_fetch(client, topic, partition, &call, &row, reterr));
     ASSERT(row);
-    err = replicas_read(client->client, row, client_shard(topic, partition), ret_replicas, reterr);
+    enum pyr_err err =
+        replicas_read(client->client, row, client_shard(topic, partition), ret_replicas, reterr);
     client_call_release(client->client, &call);
     return err;
 }
@@ -247,7 +239,7 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
     struct wire_replica_node rows[WIRE_REPLICAS_MAX];
     const struct wire_partition *row = NULL;
 
-    if (node_count > sizeof rows / sizeof *rows) {
+    if (node_count > COUNT_OF(rows)) {
         return err_set(reterr, PYR_ERR_INVALID, "too many replicas for one partition: %zu",
                        node_count);
     }
@@ -310,13 +302,11 @@ static enum pyr_err transfer_step(struct client *client,
 {
     struct pyr_replicas *replicas = NULL;
     uint64_t now_ns = io_now_mono_ns(client_io(client));
-    enum pyr_err err = replicas_read(client, row, shard, &replicas, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(replicas_read(client, row, shard, &replicas, reterr));
     ASSERT(replicas);
     const struct pyr_replica *next = successor_of(replicas, *node);
     bool is_due = *ret_requested_ns == 0 || now_ns >= *ret_requested_ns + CLIENT_TRANSFER_RETRY_NS;
+    enum pyr_err err = PYR_OK;
     if (!next) {
         err = *node > 0 ? err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " has no replica", *node)
                         : err_set(reterr, PYR_ERR_CONDITION, "no other replica is responding");
@@ -350,13 +340,11 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
     struct client_call call;
     const struct wire_partition *row = NULL;
     uint64_t requested_ns = 0;
-    enum pyr_err err = partition_metadata_fetch(client, topic, partition, &call, &row, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_metadata_fetch(client, topic, partition, &call, &row, reterr));
     uint64_t deadline_ns = client_deadline_ns(client->client, 0);
     uint32_t shard = client_shard(topic, partition);
     ASSERT(row);
+    enum pyr_err err = PYR_OK;
     do {
         err = transfer_step(client->client, row, shard, &node, &requested_ns, reterr);
         if (err == PYR_ERR_BUSY) {

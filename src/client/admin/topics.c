@@ -145,9 +145,9 @@ enum pyr_err api_fetch_metadata(struct pyr_client *client,
                                    .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
     /* The controller has the newest metadata. */
     *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    enum pyr_err err = client_call_list(client->client, ret_call, &message, reterr);
-    if (err != PYR_OK || !topic) {
-        return err;
+    TRY(client_call_list(client->client, ret_call, &message, reterr));
+    if (!topic) {
+        return PYR_OK;
     }
     const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
     if (topic && response->topic_count > 0 && response->topics[0].error == PYR_ERR_DENIED) {
@@ -165,15 +165,12 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
                               struct pyr_error *reterr)
 {
     struct client_call call;
-    enum pyr_err err = api_check_fork(client, reterr);
+    TRY(api_check_fork(client, reterr));
 
-    if (err == PYR_OK && topic) {
-        err = api_check_topic(topic, reterr);
+    if (topic) {
+        TRY(api_check_topic(topic, reterr));
     }
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = api_fetch_metadata(client, topic, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(client, topic, &call, reterr);
     if (err == PYR_OK) {
         struct pyr_cluster *cluster = cluster_of(&call.response.as.metadata_response);
         if (cluster) {
@@ -243,9 +240,9 @@ static enum pyr_err change_check(const struct pyr_client *client,
                                  const char *name,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(client, reterr);
+    TRY(api_check_fork(client, reterr));
 
-    return err == PYR_OK ? api_check_topic(name, reterr) : err;
+    return api_check_topic(name, reterr);
 }
 
 enum pyr_err pyr_topic_create(struct pyr_client *client,
@@ -256,10 +253,7 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     struct pyr_topic_options defaults;
     pyr_topic_options_init(&defaults);
     const struct pyr_topic_options *given = options ? options : &defaults;
-    enum pyr_err err = change_check(client, name, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(change_check(client, name, reterr));
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.request = client_request_id(client->client),
@@ -279,11 +273,9 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
     struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
     bool adds_partitions = false;
 
-    enum pyr_err err = change_check(client, name, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = api_fetch_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
+    TRY(change_check(client, name, reterr));
+    enum pyr_err err =
+        api_fetch_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
     if (err == PYR_OK) {
         const struct wire_topic *topic = call.response.as.metadata_response.topics;
         adds_partitions = options->partitions > topic->partition_count;
@@ -337,11 +329,9 @@ enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                      struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    enum pyr_err err = api_topic_open(client, name, &topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_topic_open(client, name, &topic, reterr));
     uint32_t count = client_topic_partitions(client->client, topic);
+    enum pyr_err err = PYR_OK;
     if (partition >= count || offset < 0) {
         err = partition >= count
                   ? err_set(reterr, PYR_ERR_INVALID, "the topic has partitions 0 to %" PRIu32,

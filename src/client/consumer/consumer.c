@@ -27,10 +27,7 @@ enum pyr_err pyr_consumer_open(struct pyr_client *client,
     struct pyr_consumer_options defaults;
     pyr_consumer_options_init(&defaults);
     const struct pyr_consumer_options *given = options ? options : &defaults;
-    enum pyr_err err = api_check_fork(client, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(client, reterr));
     if ((uint32_t)given->level > PYR_LEVEL_QUORUM || given->records_max == 0 ||
         given->records_max > CONSUMER_RECORDS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -129,11 +126,11 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
         .on_response_ctx = consumer};
     ASSERT(!source->reader);
 
-    enum pyr_err err = client_reader_open(client, &options, &source->reader, reterr);
-    if (err == PYR_OK && !is_known) {
+    TRY(client_reader_open(client, &options, &source->reader, reterr));
+    if (!is_known) {
         client_reader_seek_position(source->reader, place_kind(place), place->timestamp_ms);
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err source_add(struct pyr_consumer *consumer,
@@ -157,11 +154,9 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
         consumer->sources = sources;
         consumer->source_capacity = space;
     }
-    enum pyr_err err = api_topic_open(consumer->client, name, &source.topic, reterr);
-    if (err == PYR_OK) {
-        consumer->sources[consumer->source_count++] = source;
-    }
-    return err;
+    TRY(api_topic_open(consumer->client, name, &source.topic, reterr));
+    consumer->sources[consumer->source_count++] = source;
+    return PYR_OK;
 }
 
 /* Seek the already assigned partition @source to the position @place. */
@@ -182,13 +177,10 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     if (!source->reader) {
         return PYR_OK; /* No reader is open yet; the next poll opens one at the new position. */
     }
-    enum pyr_err err =
-        position_resolve_offset(consumer->client->client, partition, place, &offset, reterr);
-    if (err == PYR_OK) {
-        client_reader_seek(source->reader, offset);
-        source->is_end_reported = false;
-    }
-    return err;
+    TRY(position_resolve_offset(consumer->client->client, partition, place, &offset, reterr));
+    client_reader_seek(source->reader, offset);
+    source->is_end_reported = false;
+    return PYR_OK;
 }
 
 /* Assign partition @number of topic @name to @consumer, to be read from position @place. If it is
@@ -204,17 +196,14 @@ static enum pyr_err source_assign(struct pyr_consumer *consumer,
             return source_seek(consumer, &consumer->sources[index], place, reterr);
         }
     }
-    enum pyr_err err = source_add(consumer, name, number, place, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(source_add(consumer, name, number, place, reterr));
     ASSERT(consumer->source_count > 0);
     struct source *source = &consumer->sources[consumer->source_count - 1];
     struct client_partition *partition =
         client_topic_partition(consumer->client->client, source->topic, number);
     source->position.is_time = false;
-    err = position_resolve_offset(consumer->client->client, partition, place,
-                                  &source->position.offset, reterr);
+    enum pyr_err err = position_resolve_offset(consumer->client->client, partition, place,
+                                               &source->position.offset, reterr);
     if (err == PYR_OK) {
         err = source_open_reader(consumer, source, reterr);
     }
@@ -232,13 +221,11 @@ static enum pyr_err sources_assign(struct pyr_consumer *consumer,
                                    struct pyr_error *reterr)
 {
     struct client_topic *open = NULL;
-    enum pyr_err err = api_topic_open(consumer->client, topic, &open, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_topic_open(consumer->client, topic, &open, reterr));
     uint32_t count = client_topic_partitions(consumer->client->client, open);
     uint32_t first = partition == PYR_PARTITION_ALL ? 0 : (uint32_t)partition;
     uint32_t end = partition == PYR_PARTITION_ALL ? count : first + 1;
+    enum pyr_err err = PYR_OK;
     if (partition < PYR_PARTITION_ALL || end > count) {
         err = err_set(reterr, PYR_ERR_INVALID,
                       "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, topic, count - 1,

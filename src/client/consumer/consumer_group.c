@@ -177,32 +177,30 @@ enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *consumer,
 /* Check that @consumer can commit, and mark all returned records as processed. */
 static enum pyr_err commit_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(consumer->client, reterr);
+    TRY(api_check_fork(consumer->client, reterr));
 
-    if (err == PYR_OK && !consumer->membership) {
-        err = err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
+    if (!consumer->membership) {
+        return err_set(reterr, PYR_ERR_INVALID, "this consumer is not in a group");
     }
-    for (uint32_t index = 0; index < consumer->source_count && err == PYR_OK; index++) {
+    for (uint32_t index = 0; index < consumer->source_count; index++) {
         consumer->sources[index].offset_processed = consumer->sources[index].offset_returned;
     }
-    if (err == PYR_OK) {
-        offsets_mark_for_commit(consumer);
-    }
-    return err;
+    offsets_mark_for_commit(consumer);
+    return PYR_OK;
 }
 
 enum pyr_err pyr_consumer_commit(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = commit_prepare(consumer, reterr);
+    TRY(commit_prepare(consumer, reterr));
 
-    return err == PYR_OK ? offsets_commit(consumer, true, 0, reterr) : err;
+    return offsets_commit(consumer, true, 0, reterr);
 }
 
 enum pyr_err pyr_consumer_commit_start(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = commit_prepare(consumer, reterr);
+    TRY(commit_prepare(consumer, reterr));
 
-    return err == PYR_OK ? offsets_commit(consumer, false, 0, reterr) : err;
+    return offsets_commit(consumer, false, 0, reterr);
 }
 
 enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
@@ -211,13 +209,8 @@ enum pyr_err pyr_consumer_commit_offset(struct pyr_consumer *consumer,
                                         int64_t offset,
                                         struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(consumer->client, reterr);
-    if (err == PYR_OK) {
-        err = api_check_topic(topic, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(consumer->client, reterr));
+    TRY(api_check_topic(topic, reterr));
     if (!consumer->membership || consumer->membership->options.commit_ms > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "cannot commit a specific offset: first join a group with auto-commit "
@@ -284,21 +277,15 @@ static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_e
     uint32_t count = 0;
     const struct client_assignment *assignments =
         client_group_assignments(membership->group, &count);
-    enum pyr_err err = PYR_OK;
-    while (membership->added < count && err == PYR_OK) {
+    while (membership->added < count) {
         const struct client_assignment *assignment = &assignments[membership->added];
         const struct position place = {.offset = assignment->offset >= 0
                                                      ? assignment->offset
                                                      : membership->options.start_offset,
                                        .epoch = assignment->epoch};
-        err = source_add(consumer, assignment->topic, assignment->number, &place, reterr);
-        if (err == PYR_OK) {
-            consumer->sources[consumer->source_count - 1].assignment = assignment;
-            membership->added++;
-        }
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(source_add(consumer, assignment->topic, assignment->number, &place, reterr));
+        consumer->sources[consumer->source_count - 1].assignment = assignment;
+        membership->added++;
     }
     membership->is_assignment_pending = false;
     for (uint32_t index = 0; index < count && membership->options.on_assigned; index++) {
@@ -316,21 +303,19 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     uint64_t now_ns = io_now_mono_ns(consumer->client->io);
     uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
     uint32_t wait_ms = left_ms < CONSUMER_STEP_MS_MAX ? (uint32_t)left_ms : CONSUMER_STEP_MS_MAX;
-    enum pyr_err err = client_group_step(membership->group, wait_ms, reterr);
+    TRY(client_group_step(membership->group, wait_ms, reterr));
 
-    if (err == PYR_OK) {
-        err = commit_error_take(membership, reterr);
+    TRY(commit_error_take(membership, reterr));
+    if (membership->is_assignment_pending) {
+        TRY(assignment_apply(consumer, reterr));
     }
-    if (err == PYR_OK && membership->is_assignment_pending) {
-        err = assignment_apply(consumer, reterr);
-    }
-    if (err == PYR_OK && membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
+    if (membership->options.commit_ms > 0 && membership->commit_ns <= now_ns) {
         membership->commit_ns = now_ns + (membership->options.commit_ms * NS_PER_MS);
         offsets_mark_for_commit(consumer);
         /* The next commit will include these offsets. */
         (void)offsets_commit(consumer, false, 0, NULL);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Joining and leaving -- */
@@ -344,11 +329,9 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                                      [PYR_ASSIGNOR_RANGE] = CLIENT_ASSIGNOR_RANGE,
                                                      [PYR_ASSIGNOR_ROUND_ROBIN] =
                                                          CLIENT_ASSIGNOR_ROUND_ROBIN};
-    enum pyr_err err = api_check_fork(consumer->client, reterr);
 
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(consumer->client, reterr));
+
     if (consumer->membership || !group || options->topic_count == 0 ||
         (uint32_t)options->assignor > PYR_ASSIGNOR_ROUND_ROBIN ||
         options->start_offset < PYR_READ_FIRST) {
@@ -373,7 +356,8 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                                .on_assigned = on_assigned,
                                                .on_revoked = on_revoked,
                                                .ctx = consumer};
-    err = client_group_open(consumer->client->client, &inner, &membership->group, reterr);
+    enum pyr_err err =
+        client_group_open(consumer->client->client, &inner, &membership->group, reterr);
     if (err != PYR_OK) {
         free(membership);
         err_wrap(reterr, "group '%s'", group);

@@ -98,7 +98,7 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
     const struct client_reader_options *options = &reader->options;
     /* Limit the fetch's long-poll wait to half the client timeout, so that it returns in time. */
     uint32_t half_ms = reader->client->timeout_ms / 2;
-    uint32_t wait_ms = half_ms < CLIENT_FETCH_WAIT_MS ? half_ms : CLIENT_FETCH_WAIT_MS;
+    uint32_t wait_ms = MIN(half_ms, CLIENT_FETCH_WAIT_MS);
     struct log_id log = client_partition_log(reader->client, options->partition);
     if (!log_id_equal(&log, &reader->log)) {
         reader->log = log;
@@ -232,7 +232,7 @@ static enum pyr_err batches_validate(struct bytes batches,
     if (offset_next > next) {
         epoch_history_record(history, 0, next); /* The epoch of the removed records is unknown. */
     }
-    *offset = offset_next > next ? offset_next : next;
+    *offset = MAX(offset_next, next);
     return PYR_OK;
 }
 
@@ -316,20 +316,17 @@ static enum pyr_err batches_fill(struct client_reader *reader,
                                  uint64_t deadline_ns,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    while (reader->rest.count == 0 && err == PYR_OK && !is_past_end(reader, reader->offset)) {
+    while (reader->rest.count == 0 && !is_past_end(reader, reader->offset)) {
         response_release(reader);
         if (!reader->is_fetching) {
-            err = fetch_start(reader, reterr);
+            TRY(fetch_start(reader, reterr));
         }
-        if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
+        if (!fetch_wait(reader, deadline_ns)) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
         }
-        if (err == PYR_OK) {
-            err = response_accept(reader, reterr);
-        }
+        TRY(response_accept(reader, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Records -- */
@@ -346,10 +343,7 @@ static enum pyr_err records_decompress(struct client_reader *reader,
     size_t bytes = 0;
     ASSERT(codec != BATCH_CODEC_NONE);
 
-    enum pyr_err err = compress_decoded_bytes_max(codec, compressed, &bytes, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(compress_decoded_bytes_max(codec, compressed, &bytes, reterr));
     decompressed_free(reader);
     if (!budget_charge(reader, (int64_t)bytes)) {
         return err_set(reterr, PYR_ERR_TIMEOUT,
@@ -361,8 +355,9 @@ static enum pyr_err records_decompress(struct client_reader *reader,
         io_free(io, workspace);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
     }
-    err = compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
-                          (struct bytes_mut){reader->decompressed, bytes}, &bytes, reterr);
+    enum pyr_err err =
+        compress_decode(codec, compressed, (struct bytes_mut){workspace, workspace_bytes},
+                        (struct bytes_mut){reader->decompressed, bytes}, &bytes, reterr);
     io_free(io, workspace);
     *ret_records = (struct bytes){reader->decompressed, bytes};
     return err;

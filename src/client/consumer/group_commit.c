@@ -74,12 +74,10 @@ enum pyr_err group_fetch_offsets(struct client_group *group,
 {
     enum { PAGE_MAX = 2048 }; /* This many offsets fit in a response, whatever their metadata. */
 
-    enum pyr_err err = PYR_OK;
-    for (uint32_t first = 0; first < count && err == PYR_OK; first += PAGE_MAX) {
-        err = fetch_page(group, &assignments[first],
-                         count - first < PAGE_MAX ? count - first : PAGE_MAX, reterr);
+    for (uint32_t first = 0; first < count; first += PAGE_MAX) {
+        TRY(fetch_page(group, &assignments[first], MIN(count - first, PAGE_MAX), reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Commits -- */

@@ -35,7 +35,7 @@ struct table {
 
 static int bytes_order(struct bytes left, struct bytes right)
 {
-    size_t common = left.count < right.count ? left.count : right.count;
+    size_t common = MIN(left.count, right.count);
     int order = common > 0 ? memcmp(left.data, right.data, common) : 0;
     if (order != 0) {
         return order;
@@ -179,10 +179,7 @@ static enum pyr_err table_fill(struct table *table,
     }
     qsort(table->rows, response->member_count, sizeof *table->rows, rows_order);
     for (uint32_t topic = 0; topic < assign->topic_count; topic++) {
-        enum pyr_err err = topic_count(table->client, &table->topics[topic], reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(topic_count(table->client, &table->topics[topic], reterr));
         table->topics[topic].first = assign->partition_count;
         assign->partition_count += table->topics[topic].count;
     }
@@ -294,11 +291,11 @@ enum pyr_err group_assignments_compute(struct client *client,
                      {ASSIGNOR_COOPERATIVE, assign_sticky}};
 
     size_t chosen = 0;
-    while (chosen < sizeof assignors / sizeof *assignors &&
+    while (chosen < COUNT_OF(assignors) &&
            !bytes_equal(response->protocol, bytes_of_text(assignors[chosen].name))) {
         chosen++;
     }
-    if (chosen == sizeof assignors / sizeof *assignors) {
+    if (chosen == COUNT_OF(assignors)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "unsupported partition assignor '%.*s'",
                        (int)response->protocol.count, (const char *)response->protocol.data);
     }

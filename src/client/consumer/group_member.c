@@ -111,10 +111,10 @@ void group_apply_verdict(struct client_group *group,
     switch (verdict) {
     case WIRE_VERDICT_DONE:
     case WIRE_VERDICT_WAIT:
-        group->confirmed_ns = sent_ns > group->confirmed_ns ? sent_ns : group->confirmed_ns;
+        group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
         break;
     case WIRE_VERDICT_REJOIN:
-        group->confirmed_ns = sent_ns > group->confirmed_ns ? sent_ns : group->confirmed_ns;
+        group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
         group->must_join = true;
         break;
     case WIRE_VERDICT_FENCED:
@@ -155,7 +155,7 @@ static void heartbeat_done(struct client_call *call)
 static uint64_t heartbeat_interval_ns(const struct client_group *group)
 {
     uint32_t third_ms = group->options.session_ms / 3;
-    return (third_ms < CLIENT_HEARTBEAT_MS_MAX ? third_ms : CLIENT_HEARTBEAT_MS_MAX) * NS_PER_MS;
+    return MIN(third_ms, CLIENT_HEARTBEAT_MS_MAX) * NS_PER_MS;
 }
 
 static void heartbeat_run(struct client_timer *timer)

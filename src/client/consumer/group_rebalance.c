@@ -22,7 +22,7 @@
 /* Kafka's assignor names, in the order of enum client_assignor. */
 static const char *const protocol_names[] = {"sticky", "range", "roundrobin"};
 
-enum { PROTOCOLS = sizeof protocol_names / sizeof *protocol_names };
+enum { PROTOCOLS = COUNT_OF(protocol_names) };
 
 /* -- The current assignment -- */
 
@@ -304,7 +304,7 @@ static enum pyr_err assignment_adopt(struct client_group *group,
                                                       "out of memory for the assigned partitions");
     if (err == PYR_OK) {
         uint32_t again = assignment_read(group, assignment, assignments, owned);
-        count = again < count ? again : count;
+        count = MIN(again, count);
         err = group_fetch_offsets(group, assignments, count, reterr);
     }
     if (err != PYR_OK) {
@@ -381,7 +381,6 @@ enum pyr_err client_group_step(struct client_group *group,
 {
     uint64_t now_ns = io_now_mono_ns(group->io);
     uint64_t deadline_ns = now_ns + timeout_ms * NS_PER_MS;
-    enum pyr_err err = PYR_OK;
     revoke_if_needed(group, now_ns);
     (void)pthread_mutex_lock(&group->lock);
     bool is_fenced = group->is_fenced;
@@ -393,7 +392,7 @@ enum pyr_err client_group_step(struct client_group *group,
                        group->options.instance);
     }
     bool is_first = true;
-    while (err == PYR_OK && group->phase != GROUP_PHASE_STABLE) {
+    while (group->phase != GROUP_PHASE_STABLE) {
         now_ns = io_now_mono_ns(group->io);
         if (!is_first && now_ns >= deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "the group is rebalancing");
@@ -402,8 +401,11 @@ enum pyr_err client_group_step(struct client_group *group,
         uint64_t left_ms = now_ns < deadline_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
         uint32_t wait_ms =
             left_ms < CLIENT_FETCH_WAIT_MS ? (uint32_t)left_ms : CLIENT_FETCH_WAIT_MS;
-        err = group->phase == GROUP_PHASE_SYNCING ? sync_step(group, wait_ms, reterr)
-                                                  : join_step(group, wait_ms, reterr);
+        if (group->phase == GROUP_PHASE_SYNCING) {
+            TRY(sync_step(group, wait_ms, reterr));
+        } else {
+            TRY(join_step(group, wait_ms, reterr));
+        }
     }
-    return err;
+    return PYR_OK;
 }

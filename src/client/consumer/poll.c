@@ -188,11 +188,8 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     struct pyr_batch batch = {.topic = client_topic_name(source->topic),
                               .partition = source->number};
 
-    enum pyr_err err = source_resolve_start(consumer, source, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = client_reader_next(source->reader, 0, &view, reterr);
+    TRY(source_resolve_start(consumer, source, reterr));
+    enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
     if (err == PYR_OK) {
         batch.records = consumer->records;
         batch.record_count = records_collect(consumer, source, &view);
@@ -253,13 +250,8 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
 /* Allocate the result buffers, and mark the previous poll's records as processed. */
 static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(consumer->client, reterr);
-    if (err == PYR_OK) {
-        err = headers_reserve(consumer, 0, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(consumer->client, reterr));
+    TRY(headers_reserve(consumer, 0, reterr));
     if (!consumer->records) {
         consumer->records = calloc(consumer->options.records_max, sizeof *consumer->records);
     }
@@ -286,13 +278,11 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
                                struct pyr_batch *ret_batch,
                                struct pyr_error *reterr)
 {
-    enum pyr_err err = poll_prepare(consumer, reterr);
+    TRY(poll_prepare(consumer, reterr));
 
-    if (err != PYR_OK) {
-        return err;
-    }
     uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
     bool has_time = true;
+    enum pyr_err err = PYR_OK;
     while (has_time) {
         bool is_woken = false;
         uint64_t events = events_read(consumer, &is_woken);

@@ -366,7 +366,7 @@ static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t de
     uint64_t half_ns = deadline_ns > now_ns ? (deadline_ns - now_ns) / 2 : 0;
     uint64_t linger_ns = producer->options.linger_ms * NS_PER_MS;
 
-    return now_ns + (linger_ns < half_ns ? linger_ns : half_ns);
+    return now_ns + MIN(linger_ns, half_ns);
 }
 
 /* Add a new batch with space for the records in @args to the end of @queue. The caller holds the
@@ -472,12 +472,12 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
     }
     pending = queue->last;
     ASSERT(pending);
-    err = batch_add_records(pending, args, reterr);
-    if (err == PYR_OK && !pending->is_closed && pending->due_ns > 0) {
+    TRY(batch_add_records(pending, args, reterr));
+    if (!pending->is_closed && pending->due_ns > 0) {
         struct pyr_producer *producer = queue->producer;
         client_timer_start(producer->client->client, &producer->timer, pending->due_ns);
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err accumulator_append(struct pyr_producer *producer,

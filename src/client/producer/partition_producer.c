@@ -295,15 +295,14 @@ static enum pyr_err append_start(struct client_producer *producer,
         .done = append_done,
         .ctx = append,
     };
-    enum pyr_err err =
-        client_call_start(producer->client, &append->call, &message, batch->frame, reterr);
-    if (err == PYR_OK && !options->is_plain) {
+    TRY(client_call_start(producer->client, &append->call, &message, batch->frame, reterr));
+    if (!options->is_plain) {
         /* Sequence numbers wrap around, as in Kafka. */
         producer->stamp.base_sequence =
             (int32_t)(((uint32_t)producer->stamp.base_sequence + (uint32_t)record_count) &
                       INT32_MAX);
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err client_produce_start(struct client_producer *producer,

@@ -71,14 +71,11 @@ static enum pyr_err producer_init(struct pyr_producer *producer,
                                   struct pyr_error *reterr)
 {
     struct client *client = producer->client->client;
-    enum pyr_err err = api_topic_open(producer->client, name, &producer->topic, reterr);
+    TRY(api_topic_open(producer->client, name, &producer->topic, reterr));
 
-    if (err == PYR_OK && producer->options.is_idempotent) {
-        err = client_producer_id_request(client, producer->options.timeout_ms, &producer->number,
-                                         reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+    if (producer->options.is_idempotent) {
+        TRY(client_producer_id_request(client, producer->options.timeout_ms, &producer->number,
+                                       reterr));
     }
     producer->name = strdup(name);
     if (accumulator_grow(producer)) { /* Spread producers over the partitions. */
@@ -99,13 +96,8 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     struct pyr_producer_options defaults;
     pyr_producer_options_init(&defaults);
     const struct pyr_producer_options *given = options ? options : &defaults;
-    enum pyr_err err = api_check_fork(client, reterr);
-    if (err == PYR_OK) {
-        err = options_check(given, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(client, reterr));
+    TRY(options_check(given, reterr));
     struct pyr_producer *producer = calloc(1, sizeof *producer);
     if (!producer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
@@ -117,7 +109,7 @@ enum pyr_err pyr_producer_open(struct pyr_client *client,
     producer->timer = (struct client_timer){.run = accumulator_on_timer, .ctx = producer};
     (void)pthread_mutex_init(&producer->lock, NULL);
     client_cond_init(&producer->ended);
-    err = producer_init(producer, topic, reterr);
+    enum pyr_err err = producer_init(producer, topic, reterr);
     if (err != PYR_OK) {
         producer_free(producer);
         return err;
@@ -170,13 +162,8 @@ static enum pyr_err append_prepare(struct pyr_producer *producer,
     const struct pyr_producer_options *options = &producer->options;
     const struct public_record_limit limit = {.bytes_max = BATCH_BYTES_MAX,
                                               .reason = "the 16 MiB batch limit"};
-    enum pyr_err err = api_check_fork(producer->client, reterr);
-    if (err == PYR_OK) {
-        err = public_record_check(given->records, given->count, &limit, &given->bytes, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(producer->client, reterr));
+    TRY(public_record_check(given->records, given->count, &limit, &given->bytes, reterr));
     if (given->partition == PYR_PARTITION_ANY && options->partition_of) {
         given->partition = (int32_t)options->partition_of(options->partition_ctx, given->records,
                                                           producer->partition_count);
@@ -197,12 +184,10 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
                                    struct append_args *given,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = append_prepare(producer, given, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(append_prepare(producer, given, reterr));
     producer_lock(producer);
     bool is_in_callback = api_is_in_callback(producer->client);
+    enum pyr_err err = PYR_OK;
     if (is_in_callback && given->is_blocking) {
         err = err_set(reterr, PYR_ERR_INVALID,
                       "cannot make a blocking append from a delivery callback");
@@ -213,7 +198,7 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
     while (err == PYR_ERR_BUSY && !is_in_callback && now_ns < given->deadline_ns) {
         uint64_t retry_ns = now_ns + PRODUCER_SPACE_NS;
         accumulator_flush(producer);
-        producer_wait(producer, retry_ns < given->deadline_ns ? retry_ns : given->deadline_ns);
+        producer_wait(producer, MIN(retry_ns, given->deadline_ns));
         err = accumulator_append(producer, given, reterr);
         now_ns = io_now_mono_ns(producer->client->io);
     }
@@ -316,10 +301,7 @@ enum pyr_err pyr_producer_start(struct pyr_producer *producer,
 
 enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(producer->client, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(producer->client, reterr));
     if (api_is_in_callback(producer->client)) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot flush from a delivery callback");
     }
@@ -329,7 +311,7 @@ enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error 
     while (producer->first && producer->first->number <= last) {
         producer_wait(producer, api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
     }
-    err = producer->first_error.code;
+    enum pyr_err err = producer->first_error.code;
     if (err != PYR_OK && reterr) {
         *reterr = producer->first_error;
     }
@@ -344,10 +326,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
                                 uint32_t partition,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = api_check_fork(producer->client, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(producer->client, reterr));
     if (producer->options.token < 0 || !has_partition(producer, (int32_t)partition)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s",
                        producer->options.token < 0 ? "cannot fence: this producer has no token"
@@ -361,7 +340,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
         .as.raise_token = {.log = client_partition_log(client, place),
                            .token = producer->options.token,
                            .timeout_ms = client_request_timeout_ms(client)}};
-    err = client_call_sync(client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
     client_call_release(client, &call);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s-%" PRIu32, producer->name, partition);

@@ -79,7 +79,7 @@ enum pyr_err served_reader_open(struct served_table *table,
     size_t count = table->partition_count;
     struct served_reader *reader = io_alloc(io, sizeof *reader + (count * sizeof(struct cursor)),
                                             _Alignof(struct served_reader));
-    count = count < CONCURRENT_MAX ? count : CONCURRENT_MAX;
+    count = MIN(count, CONCURRENT_MAX);
     struct client_request *requests =
         io_alloc_raw(io, count * sizeof *requests, _Alignof(struct client_request));
     if (!reader || !requests) {
@@ -350,12 +350,11 @@ enum pyr_err served_get_many(struct served_reader *reader,
                              struct pyr_error *reterr)
 {
     static const struct read_steps steps = {lookup_prepare, lookup_accept};
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < count && err == PYR_OK; index++) {
-        err = served_check_key(keys[index].bytes, reterr);
+    for (size_t index = 0; index < count; index++) {
+        TRY(served_check_key(keys[index].bytes, reterr));
     }
-    if (err != PYR_OK || count == 0) {
-        return err;
+    if (count == 0) {
+        return PYR_OK;
     }
     struct lookup lookup = {.entries = ret_entries, .pending = count};
     lookup.keys = io_alloc_raw(reader->io, count * (sizeof *lookup.keys + sizeof *lookup.slots),
@@ -367,6 +366,7 @@ enum pyr_err served_get_many(struct served_reader *reader,
     lookup_sort(reader, keys, &lookup);
     struct page *previous = reader->found; /* The keys may point into these pages. */
     reader->found = NULL;
+    enum pyr_err err = PYR_OK;
     while (lookup.pending > 0 && err == PYR_OK) {
         err = read_partitions(reader, &steps, &lookup, reterr);
     }
@@ -479,11 +479,9 @@ enum pyr_err served_estimate(struct served_reader *reader,
                              struct pyr_error *reterr)
 {
     uint64_t count = 0;
-    enum pyr_err err = scan_begin(reader, range, &count, reterr);
-    if (err == PYR_OK) {
-        *ret_count = count;
-    }
-    return err;
+    TRY(scan_begin(reader, range, &count, reterr));
+    *ret_count = count;
+    return PYR_OK;
 }
 
 const struct wire_table_entry *served_next(struct served_reader *reader, struct pyr_error *reterr)
@@ -603,11 +601,8 @@ enum pyr_err served_stat(struct served_table *table,
     struct wire_message message = {.kind = WIRE_TABLE_STAT,
                                    .as.table_stat.query = query_of(table, &options, partition)};
     struct client_call call;
-    enum pyr_err err = served_call_init(table, partition, &call, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = client_call_sync(table->client->client, &call, &message, NULL, reterr);
+    TRY(served_call_init(table, partition, &call, reterr));
+    enum pyr_err err = client_call_sync(table->client->client, &call, &message, NULL, reterr);
     if (err == PYR_OK) {
         *ret_stat = call.response.as.table_stat_response;
     }
@@ -626,11 +621,9 @@ enum pyr_err served_events_done(struct served_table *table,
         .kind = WIRE_TABLE_READ,
         .as.table_read = {.query = query_of(table, &options, partition), .events_done = version}};
     struct client_call call;
-    enum pyr_err err = served_call_init(table, partition, &call, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = client_call_sync(client, &call, &message, NULL, reterr); /* This also sets the shard. */
+    TRY(served_call_init(table, partition, &call, reterr));
+    enum pyr_err err =
+        client_call_sync(client, &call, &message, NULL, reterr); /* This also sets the shard. */
     client_call_release(client, &call);
     /* Each replica compacts its own log. One that misses this call catches up with the next. */
     struct node_id nodes[WIRE_REPLICAS_MAX];

@@ -55,12 +55,9 @@ enum pyr_err served_connect(struct pyr_client *client,
 {
     struct client_topic *topic = NULL;
     struct client_call call;
-    enum pyr_err err = api_check_fork(client, reterr);
-    err = err ? err : api_check_topic(name, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = api_fetch_metadata(client, name, &call, reterr);
+    TRY(api_check_fork(client, reterr));
+    TRY(api_check_topic(name, reterr));
+    enum pyr_err err = api_fetch_metadata(client, name, &call, reterr);
     err = err ? err : client_topic_open_from(client->client, name, &call, &topic, reterr);
     if (err == PYR_OK) {
         err = served_create(client, topic, call.response.as.metadata_response.topics, ret_table,
@@ -114,10 +111,7 @@ enum pyr_err served_call_init(const struct served_table *table,
                               struct pyr_error *reterr)
 {
     const struct served_partition *target = &table->partitions[partition];
-    enum pyr_err err = api_check_fork(table->client, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(api_check_fork(table->client, reterr));
     struct log_id log = client_partition_log(table->client->client, target->route);
     if (!log_id_equal(&log, &target->log)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,

@@ -75,12 +75,9 @@ enum pyr_err served_watch_next(struct served_watch *watch,
     /* A poll returns no records only once each time that it reaches the end of a partition. */
     while (watch->returned == batch->record_count && batch->gap == PYR_GAP_NONE) {
         struct client_call unused;
-        enum pyr_err err = pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr));
         /* The consumer would follow the name to a new topic, whose versions are unrelated. */
-        err = served_call_init(watch->table, 0, &unused, reterr);
+        enum pyr_err err = served_call_init(watch->table, 0, &unused, reterr);
         if (err != PYR_OK) {
             watch->returned = batch->record_count;
             return err;

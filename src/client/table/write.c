@@ -96,14 +96,13 @@ static enum pyr_err place_read_set(struct placement *placement,
                                    const struct kv_read_set *reads,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < reads->key_count && err == PYR_OK; index++) {
-        err = place_key(placement, reads->keys[index].key, reterr);
+    for (size_t index = 0; index < reads->key_count; index++) {
+        TRY(place_key(placement, reads->keys[index].key, reterr));
     }
-    for (size_t index = 0; index < reads->range_count && err == PYR_OK; index++) {
-        err = place_key(placement, reads->ranges[index].first, reterr);
+    for (size_t index = 0; index < reads->range_count; index++) {
+        TRY(place_key(placement, reads->ranges[index].first, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Convert the changes of @call to @rows. */
@@ -113,13 +112,9 @@ static enum pyr_err encode_changes(struct placement *placement,
                                    struct pyr_error *reterr)
 {
     uint64_t bytes = 0;
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < call->count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < call->count; index++) {
         const struct pyr_kv_write *write = &call->writes[index];
-        err = kv_change_validate(write, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(kv_change_validate(write, reterr));
         if (write->value_bytes > BATCH_BYTES_MAX - bytes) {
             return err_set(reterr, PYR_ERR_TOO_LARGE,
                            "the values of a write exceed %lld bytes; write fewer or smaller values",
@@ -136,10 +131,10 @@ static enum pyr_err encode_changes(struct placement *placement,
                                                  .condition = (uint8_t)write->condition,
                                                  .version = write->version};
         if (!write->is_event) {
-            err = place_key(placement, rows[index].key, reterr);
+            TRY(place_key(placement, rows[index].key, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Sending -- */

@@ -22,7 +22,7 @@
 /* Return how many of the configured nodes, from the lowest id on, form a new cluster. */
 static uint32_t founder_count(const struct broker_node *node)
 {
-    return node->seed_count < CLUSTER_FOUNDERS_MAX ? node->seed_count : CLUSTER_FOUNDERS_MAX;
+    return MIN(node->seed_count, CLUSTER_FOUNDERS_MAX);
 }
 
 /* -- Persistent state -- */
@@ -482,7 +482,7 @@ static void cluster_join(struct broker_shard *broker, const struct wire_message 
     /* The node's incarnation (start count) must never repeat, but the last value may have been lost
      * with a disk. Continue from a value based on the clock, which should be higher. */
     uint64_t passed = (uint64_t)io_now_wall_ms(broker->io) / START_MS;
-    identity.incarnation = passed > identity.incarnation ? passed : identity.incarnation;
+    identity.incarnation = MAX(passed, identity.incarnation);
     identity.state = IDENTITY_FORMED;
     copy_cluster_identity(&identity, message);
     if (persist_identity(broker, &identity)) {

@@ -305,14 +305,13 @@ static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
 {
     struct producer_ids *ids = &manager->producer_ids;
     int64_t wall_ms = io_now_wall_ms(manager->broker->io);
-    enum pyr_err err = PYR_OK;
 
-    while (err == PYR_OK && manager->change.batch.count == 0 && ids->request_count > 0) {
+    while (manager->change.batch.count == 0 && ids->request_count > 0) {
         const struct cluster_producer_block *wanted = &ids->requests[--ids->request_count];
-        err = cluster_allocate_producer_ids(ctx, wanted->node, wanted->nonce, wall_ms,
-                                            &manager->change, reterr);
+        TRY(cluster_allocate_producer_ids(ctx, wanted->node, wanted->nonce, wall_ms,
+                                          &manager->change, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Move replicas off decommissioned or lost nodes, and unregister nodes that have left. */

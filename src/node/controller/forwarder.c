@@ -19,7 +19,7 @@ enum {
 static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE,
                                        OP_REASSIGN, OP_ACCESS_ALTER};
 
-#define ACTION_COUNT (sizeof actions / sizeof *actions)
+#define ACTION_COUNT COUNT_OF(actions)
 
 ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
 ASSERT_STATIC(TOPIC_CONFIG_CHANGES_MAX * sizeof(struct wire_config_change) +

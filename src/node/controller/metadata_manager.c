@@ -172,7 +172,7 @@ static void fill_start_msg(const struct metadata_manager *manager,
          * fsync) they would see nothing, so use `batch` (fsync periodically) instead. */
         .policy =
             settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
-        .interval_ns = interval_ns < interval_ns_max ? interval_ns : interval_ns_max,
+        .interval_ns = MIN(interval_ns, interval_ns_max),
         .compression = settings->compression,
         .use_mmap = manager->broker->node->use_mmap,
         .is_cached = true,
@@ -530,7 +530,7 @@ bool manager_step(struct metadata_manager *manager)
     int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
     bool is_partial = metadata_image_end(manager->meta) < cleaned_end;
     if (is_partial) {
-        manager->known_end = manager->known_end > cleaned_end ? manager->known_end : cleaned_end;
+        manager->known_end = MAX(manager->known_end, cleaned_end);
         manager->is_current = false;
     }
     bool has_more = !is_partial && process_changes(manager);

@@ -320,8 +320,10 @@ enum pyr_err node_list_evaluate(struct metadata_manager *manager,
                        op->node.value, has_joined ? node.peer_address : entry->address);
     }
     /* A retry writes the record again, because only an append proves that the list is current. */
-    enum pyr_err err = is_retry ? PYR_OK : check_addition(manager, op, reterr);
-    return err == PYR_OK ? build_change(manager, ctx, op->node, op->address, reterr) : err;
+    if (!is_retry) {
+        TRY(check_addition(manager, op, reterr));
+    }
+    return build_change(manager, ctx, op->node, op->address, reterr);
 }
 
 /* Return whether node @id can be disconnected without weakening a quorum. */

@@ -16,7 +16,7 @@ uint64_t failure_detector_silence_ns(const struct failure_detector *detector, ui
 
     uint64_t gap_ns = now_ns - detector->polled_ns;
     uint64_t gap_ns_max = 2 * detector->interval_ns; /* SUS-1 */
-    return detector->silence_ns + (gap_ns < gap_ns_max ? gap_ns : gap_ns_max);
+    return detector->silence_ns + MIN(gap_ns, gap_ns_max);
 }
 
 void failure_detector_poll(struct failure_detector *detector, uint64_t now_ns)

@@ -164,7 +164,7 @@ uint64_t heartbeats_heard_ns(void *ctx, const struct replica_id *leader, int32_t
         heard.heard_ns = pair->heard_ns;
     }
     uint64_t tolerated_ns = heard.heard_ns + extra_wait_ns(broker, peer, pair, now_ns);
-    return tolerated_ns < now_ns ? tolerated_ns : now_ns;
+    return MIN(tolerated_ns, now_ns);
 }
 
 uint64_t heartbeats_confirmed_ns(void *ctx, const struct replica_id *voter, int32_t epoch)

@@ -140,17 +140,11 @@ static enum pyr_err add_row(struct heartbeats_out *out,
                             uint32_t *ret_number,
                             struct pyr_error *reterr)
 {
-    enum pyr_err err = grow(out, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(grow(out, reterr));
     uint32_t number = out->free_first != 0 ? out->free_first : out->row_count;
     uint8_t value[sizeof number];
     put_le32(value, number);
-    err = kv_map_put(&out->row_index, key_of(log), (struct bytes){value, sizeof value}, 0, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(kv_map_put(&out->row_index, key_of(log), (struct bytes){value, sizeof value}, 0, reterr));
     if (out->free_first != 0) {
         out->free_first = out->rows[number].next;
     } else {
@@ -206,10 +200,7 @@ enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
     ASSERT(led->epoch > 0);
     uint32_t number = find(out, &led->log);
     if (number == 0) {
-        enum pyr_err err = add_row(out, &led->log, &number, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(add_row(out, &led->log, &number, reterr));
     }
     struct heartbeats_out_row *row = &out->rows[number];
     bool is_new = !row->is_led || row->led.epoch != led->epoch;
@@ -457,13 +448,11 @@ static enum pyr_err begin_exception(struct heartbeats_in *in,
                                     struct pyr_error *reterr)
 {
     ASSERT(row->is_followed);
-    enum pyr_err err = in_grow(in, reterr);
-    if (err == PYR_OK) {
-        row->is_followed = false;
-        row->exception_index = in->exception_count++;
-        in->exceptions[row->exception_index] = (struct heartbeat_exception){.log = row->led.log};
-    }
-    return err;
+    TRY(in_grow(in, reterr));
+    row->is_followed = false;
+    row->exception_index = in->exception_count++;
+    in->exceptions[row->exception_index] = (struct heartbeat_exception){.log = row->led.log};
+    return PYR_OK;
 }
 
 static enum pyr_err upsert_row(struct heartbeats_in *in,
@@ -479,14 +468,13 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
                        SHARD_PARTITIONS_MAX);
     }
     row.led = *led;
-    enum pyr_err err = PYR_OK;
     if (is_other && row.is_followed) {
         /* BEA-2: the peer now claims to lead this log. Until the local replica accepts the peer as
          * its leader, heartbeat responses must say that this node does not follow the peer for this
          * log. */
-        err = begin_exception(in, &row, reterr);
+        TRY(begin_exception(in, &row, reterr));
     }
-    return err == PYR_OK ? put(in, &row, reterr) : err;
+    return put(in, &row, reterr);
 }
 
 static void remove_row(struct heartbeats_in *in, const struct log_id *log)

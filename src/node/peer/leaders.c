@@ -354,8 +354,7 @@ void leaders_on_message(struct broker_shard *broker, const struct wire_message *
     }
     link->received = body->sequence;
     cluster_clock_on_peer(broker, &broker->peers[number], body->wall_ms);
-    broker->node->disk->states[from.value] =
-        body->disk_state < DISK_EXHAUSTED ? body->disk_state : DISK_EXHAUSTED;
+    broker->node->disk->states[from.value] = MIN(body->disk_state, DISK_EXHAUSTED);
     for (uint32_t index = 0; index < body->leader_count; index++) {
         on_row(broker, link, from, &body->leaders[index]);
     }

@@ -124,18 +124,12 @@ enum pyr_err node_heartbeat_split(struct bytes frame,
         uint8_t memory[WIRE_HEARTBEAT_PARTS_MAX * sizeof(struct wire_heartbeat_part)];
     struct wire_arena arena = {.data = memory, .bytes = sizeof memory};
     struct wire_message message;
-    enum pyr_err err = wire_decode(frame, &arena, &message, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(wire_decode(frame, &arena, &message, reterr));
     ASSERT(message.kind == WIRE_NODE_HEARTBEAT);
     for (uint32_t index = 0; index < message.as.node_heartbeat.part_count; index++) {
         const struct bytes bytes = message.as.node_heartbeat.parts[index].frame;
         struct frame part;
-        err = frame_open(bytes, &part, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(frame_open(bytes, &part, reterr));
         if ((part.header.kind != WIRE_HEARTBEAT && part.header.kind != WIRE_HEARTBEAT_RESPONSE) ||
             !node_id_equal(part.sender.node, message.sender.node)) {
             return err_set(reterr, PYR_ERR_CORRUPT,

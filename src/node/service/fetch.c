@@ -34,7 +34,7 @@ enum fetch_progress {
 
 static size_t smaller(size_t left, size_t right)
 {
-    return left < right ? left : right;
+    return MIN(left, right);
 }
 
 /* -- Completing -- */
@@ -277,11 +277,8 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct pyr_error *reterr)
 {
     struct partition *partition = hosted->partition;
-    enum pyr_err err = read_check_poll(hosted, &fetch->op, fetch->level, &fetch->check, reterr);
+    TRY(read_check_poll(hosted, &fetch->op, fetch->level, &fetch->check, reterr));
 
-    if (err != PYR_OK) {
-        return err;
-    }
     int64_t offset = fetch->offset;
     struct record_bounds bounds = partition_record_bounds(partition);
     if (has_diverged(hosted, fetch, bounds)) {
@@ -339,8 +336,7 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
     size_t space = fetch_memory_available(broker, &fetch->op);
     size_t bytes_min = smaller(fetch->bytes_min, FETCH_BYTES_MAX);
     size_t bytes_max = smaller(smaller(fetch->bytes_max, FETCH_BYTES_MAX), space);
-    size_t cached =
-        is_cached ? fetch_cached_bytes(view, bytes_min > bytes_max ? bytes_min : bytes_max) : 0;
+    size_t cached = is_cached ? fetch_cached_bytes(view, MAX(bytes_min, bytes_max)) : 0;
     enum fetch_progress progress = FETCH_DONE;
 
     if (view->kind == PARTITION_VIEW_NONE || (is_cached && cached < bytes_min && !is_late)) {

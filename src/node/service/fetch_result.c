@@ -216,7 +216,7 @@ static void pack_batch(struct packer *packer, const struct source *source, struc
 static void prefetch_ahead(struct bytes batches, size_t position, size_t bytes)
 {
     size_t first = position + PREFETCH_DISTANCE;
-    size_t end = first + bytes < batches.count ? first + bytes : batches.count;
+    size_t end = MIN(first + bytes, batches.count);
 
     for (size_t at = first; at < end; at += PREFETCH_STEP) {
         __builtin_prefetch(batches.data + at);

@@ -110,8 +110,8 @@ static void schedule_poll(struct groups *groups, uint64_t due_ns)
 {
     struct broker_shard *broker = groups->hosted->broker;
 
-    groups->due_ns = due_ns < groups->due_ns ? due_ns : groups->due_ns;
-    broker->groups_ns = due_ns < broker->groups_ns ? due_ns : broker->groups_ns;
+    groups->due_ns = MIN(due_ns, groups->due_ns);
+    broker->groups_ns = MIN(due_ns, broker->groups_ns);
 }
 
 void groups_wake(struct broker_shard *broker)
@@ -369,7 +369,7 @@ void groups_wait(struct groups *groups, struct group_op *op)
     ASSERT(op->wait.result == GROUP_PENDING);
 
     queue_push(&groups->waiting, &op->op);
-    groups->waiting_ns = due_ns < groups->waiting_ns ? due_ns : groups->waiting_ns;
+    groups->waiting_ns = MIN(due_ns, groups->waiting_ns);
 }
 
 void group_cancel(struct hosted_partition *hosted, struct op *op)

@@ -179,7 +179,7 @@ static size_t batch_bytes(const struct group_commit *commit)
     for (size_t index = 0; index < commit->row_count; index++) {
         bytes += OFFSETS_ROW_HEAD_BYTES + commit->group.count + commit->rows[index].metadata.count;
     }
-    return bytes < OFFSETS_BATCH_BYTES_MAX ? bytes : OFFSETS_BATCH_BYTES_MAX;
+    return MIN(bytes, OFFSETS_BATCH_BYTES_MAX);
 }
 
 /* Make space in the consumer group @name by dropping some of its offsets for deleted topics. Such
@@ -516,7 +516,7 @@ static struct bytes shorten(struct bytes text, size_t bytes_max)
 {
     enum { CONTINUATION_MASK = 0xc0, CONTINUATION = 0x80 };
 
-    size_t count = text.count < bytes_max ? text.count : bytes_max;
+    size_t count = MIN(text.count, bytes_max);
     while (count > 0 && count < text.count &&
            (text.data[count] & CONTINUATION_MASK) == CONTINUATION) {
         count--;
@@ -657,9 +657,9 @@ static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
  * created in the wrong partition. */
 static enum pyr_err check_group(const struct group_op *op, struct pyr_error *reterr)
 {
-    enum pyr_err err = offsets_group_check(op->group, reterr);
-    if (err != PYR_OK || (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN)) {
-        return err;
+    TRY(offsets_group_check(op->group, reterr));
+    if ((op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN)) {
+        return PYR_OK;
     }
     int32_t wanted = offsets_partition(op->group, OFFSETS_PARTITIONS);
     int32_t number = 0;

@@ -64,7 +64,7 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
         find->offset = -1;
     } else {
         find->epoch = end.epoch != EPOCH_NONE ? end.epoch : find->epoch;
-        find->offset = end.offset > start ? end.offset : start;
+        find->offset = MAX(end.offset, start);
     }
     find->timestamp_ms = -1;
     op_complete(hosted->broker, &find->op, STATUS_OK);
@@ -140,8 +140,7 @@ static bool lookup_guess_again(struct time_lookups *lookups)
         return false;
     }
     int64_t half_ms = (lookups->upper_ms - found_ms - 1) / 2;
-    search_begin(lookups,
-                 found_ms + 1 + (half_ms < lookups->stride_ms ? half_ms : lookups->stride_ms));
+    search_begin(lookups, found_ms + 1 + MIN(half_ms, lookups->stride_ms));
     return true;
 }
 

@@ -30,7 +30,7 @@ const char *const *session_mechanisms(const struct session *session)
 {
     const struct access_control *access = session->broker->node->access;
     if (!access || !access->is_enabled) {
-        return &mechanisms[sizeof mechanisms / sizeof *mechanisms - 1];
+        return &mechanisms[COUNT_OF(mechanisms) - 1];
     }
     return &mechanisms[access->has_tls ? 0 : PLAIN_ONLY_COUNT];
 }

@@ -76,7 +76,7 @@ static struct bytes id_bytes(const struct topic_id *id)
 static int key_compare(const struct view_topic *topic, bool is_id, struct bytes key)
 {
     struct bytes own = is_id ? id_bytes(&topic->topic.id) : topic->name;
-    size_t count = own.count < key.count ? own.count : key.count;
+    size_t count = MIN(own.count, key.count);
     int order = count > 0 ? memcmp(own.data, key.data, count) : 0;
     return order != 0 ? order : (own.count > key.count) - (own.count < key.count);
 }
@@ -242,7 +242,7 @@ static void free_unused(struct broker_shard *broker)
         /* in_use is 1 + the number of the metadata version that a shard uses, or 0 if the shard is
          * not open. That 0 wraps around to UINT64_MAX, so it never lowers `oldest`. */
         uint64_t number = atomic_load(&publisher->in_use[shard]) - 1;
-        oldest = number < oldest ? number : oldest;
+        oldest = MIN(number, oldest);
     }
     while (publisher->retired && publisher->retired->number <= oldest) { /* VIW-1 */
         struct view_block *block = publisher->retired;

@@ -33,7 +33,7 @@ static enum pyr_err check_in_sync(const struct hosted_partition *hosted, struct 
     const struct leader_report *report = &hosted->in_sync.report;
     int32_t count = hosted_live_voter_count(hosted);
 
-    count = report->in_sync_count < count ? report->in_sync_count : count;
+    count = MIN(report->in_sync_count, count);
     if (!report->is_leading || count >= hosted->limits.in_sync_min ||
         count == replica_consensus(hosted->replica)->set.member_count) {
         return PYR_OK;
@@ -282,10 +282,7 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
                             struct pyr_error *reterr)
 {
     struct bytes_mut buffer = {0};
-    enum pyr_err err = replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(replica_reserve(hosted->replica, produce->batch.count, &buffer, reterr));
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce, buffer);
     produce_set_time(hosted, produce, (struct bytes_mut){buffer.data, bytes});
@@ -296,7 +293,8 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
         .is_strict = produce->is_strict,
         .is_restored = produce->is_restored,
         .resume_position = produce->resume_position};
-    err = replica_append_if(hosted->replica, bytes, &wanted, &produce->response, reterr);
+    enum pyr_err err =
+        replica_append_if(hosted->replica, bytes, &wanted, &produce->response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     }
@@ -336,15 +334,13 @@ static enum pyr_err delete_records(struct hosted_partition *hosted,
     int64_t offset = produce->delete_before == -1
                          ? partition_record_bounds(hosted->partition).committed
                          : produce->delete_before;
-    enum pyr_err err = replica_delete_records(hosted->replica, offset, &proposal, reterr);
+    TRY(replica_delete_records(hosted->replica, offset, &proposal, reterr));
     /* If the log already starts at that offset, there is no commit to wait for. */
-    if (err == PYR_OK) {
-        produce->delete_before = offset;
-        produce->response = (struct replica_response){.result = REPLICA_APPENDED,
-                                                      .proposal = proposal,
-                                                      .depends_on = proposal};
-    }
-    return err;
+    produce->delete_before = offset;
+    produce->response = (struct replica_response){.result = REPLICA_APPENDED,
+                                                  .proposal = proposal,
+                                                  .depends_on = proposal};
+    return PYR_OK;
 }
 
 /* Validate and append @produce. On STATUS_BUSY, retry later. */

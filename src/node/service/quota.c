@@ -112,7 +112,7 @@ static uint64_t add_usage(const struct session *session,
     do {
         debt_ns = excess_ns(before_ns, now_ns);
         debt_ns = amount < 0 ? excess_ns(debt_ns, cost_ns) : debt_ns + cost_ns;
-        debt_ns = debt_ns < INT64_MAX ? debt_ns : INT64_MAX;
+        debt_ns = MIN(debt_ns, INT64_MAX);
     } while (!atomic_compare_exchange_weak(paid_ns, &before_ns, now_ns + debt_ns));
     return excess_ns(before_ns, BURST_NS);
 }

@@ -244,7 +244,7 @@ void op_cancel(struct broker_shard *broker, struct op *op)
 
 uint64_t op_timeout_ns(const struct op *op)
 {
-    uint32_t wait_ms = op->timeout_ms < REQUEST_MS_MAX ? op->timeout_ms : REQUEST_MS_MAX;
+    uint32_t wait_ms = MIN(op->timeout_ms, REQUEST_MS_MAX);
     bool may_wait = !(op->is_canceled && op_rules_of(op)->is_long_poll);
 
     return op->since_ns + (may_wait ? wait_ms * NS_PER_MS : 0);

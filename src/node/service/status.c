@@ -155,13 +155,13 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
     static const char *const roles[] = {"follower", "candidate", "leader", "stopped"};
     const struct partition *partition = hosted->partition;
     const struct consensus *consensus = replica_consensus(hosted->replica);
-    int32_t promise = consensus->promised_epoch > 0 ? consensus->promised_epoch : 0;
+    int32_t promise = MAX(consensus->promised_epoch, 0);
     uint64_t since_ns = hosted->broker->now_ns - hosted->leader_ns;
     struct record_bounds bounds = partition_record_bounds(partition);
     struct pyr_error error;
     strbuf_put(text, "{\"log\":");
     strbuf_put_json_string(text, string_bytes(partition->name));
-    ASSERT(consensus->role < sizeof roles / sizeof *roles);
+    ASSERT(consensus->role < COUNT_OF(roles));
     strbuf_format(text,
                   ",\"role\":\"%s\",\"epoch\":%" PRId32 ",\"leader\":%" PRId32 ",\"start\":%" PRId64
                   ",\"commit\":%" PRId64 ",\"end\":%" PRId64 ",\"since_ms\":%" PRIu64

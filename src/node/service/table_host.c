@@ -207,11 +207,8 @@ static enum pyr_err batch_begin(struct table_host *table, struct pyr_error *rete
 {
     struct table_run *run = table->run;
     struct batch_header header;
-    enum pyr_err err = batch_header_read(run->rest, &header, reterr);
+    TRY(batch_header_read(run->rest, &header, reterr));
 
-    if (err != PYR_OK) {
-        return err;
-    }
     run->batch = (struct bytes){run->rest.data, header.bytes};
     run->rest = (struct bytes){run->rest.data + header.bytes, run->rest.count - header.bytes};
     table->work_left--;
@@ -255,11 +252,8 @@ static enum pyr_err run_begin(struct table_host *table,
 
     while (bytes < batches.count && bytes < RUN_BYTES) {
         struct batch_header header;
-        enum pyr_err err = batch_header_read(
-            (struct bytes){batches.data + bytes, batches.count - bytes}, &header, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(batch_header_read((struct bytes){batches.data + bytes, batches.count - bytes}, &header,
+                              reterr));
         bytes += header.bytes;
     }
     struct table_run *run =
@@ -494,10 +488,7 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of table '%s'",
                        partition->name);
     }
-    enum pyr_err err = table_advance(hosted, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(table_advance(hosted, reterr));
     bool is_ready = table->engine.table && !table->is_shrinking && !table->run &&
                     !table->needs_discard && !table->applier.is_reading &&
                     table->applier.retry_ns <= hosted->broker->now_ns;

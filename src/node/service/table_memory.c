@@ -3,12 +3,12 @@
 
 static uint64_t smaller(uint64_t left, uint64_t right)
 {
-    return left < right ? left : right;
+    return MIN(left, right);
 }
 
 static uint64_t larger(uint64_t left, uint64_t right)
 {
-    return left > right ? left : right;
+    return MAX(left, right);
 }
 
 /* Change a replica's part *@own of *@total to @bytes, and return the part of the other replicas. */

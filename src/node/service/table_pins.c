@@ -15,8 +15,7 @@
 
 static struct bytes key_start(struct bytes key)
 {
-    return (struct bytes){
-        key.data, key.count < TABLE_DELETION_KEY_BYTES ? key.count : TABLE_DELETION_KEY_BYTES};
+    return (struct bytes){key.data, MIN(key.count, TABLE_DELETION_KEY_BYTES)};
 }
 
 void table_note_record(struct table_host *table,

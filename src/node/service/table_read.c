@@ -139,7 +139,7 @@ static enum pyr_err release_events(const struct table_host *table,
                        version, table->published.version);
     }
     int64_t raw = partition_raw_floor(partition, version);
-    partition_drop_keyless(partition, raw < table->published.raw ? raw : table->published.raw);
+    partition_drop_keyless(partition, MIN(raw, table->published.raw));
     return PYR_OK;
 }
 
@@ -148,8 +148,7 @@ static enum pyr_err release_events(const struct table_host *table,
 static int64_t compacted_end(const struct table_host *table)
 {
     const struct partition *partition = table->hosted->partition;
-    int64_t raw =
-        partition->thinned_to > table->readable_from ? partition->thinned_to : table->readable_from;
+    int64_t raw = MAX(partition->thinned_to, table->readable_from);
 
     return raw < table->published.raw ? partition_record_offset(partition, raw)
                                       : table->published.version;

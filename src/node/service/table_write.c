@@ -35,13 +35,12 @@ static enum pyr_err check_read_set(struct table_host *table,
     struct kv_engine *engine = &table->engine;
     uint64_t keys_left = SEEN_KEYS_MAX;
     uint64_t skips_left = SEEN_KEYS_MAX;
-    enum pyr_err err = PYR_OK;
 
-    for (uint32_t index = 0; err == PYR_OK && index < args->seen_key_count; index++) {
+    for (uint32_t index = 0; index < args->seen_key_count; index++) {
         const struct wire_table_seen_key *seen = &args->seen_keys[index];
-        err = kv_engine_check_key(engine, seen->key, seen->version, reterr);
+        TRY(kv_engine_check_key(engine, seen->key, seen->version, reterr));
     }
-    for (uint32_t index = 0; err == PYR_OK && index < args->seen_range_count; index++) {
+    for (uint32_t index = 0; index < args->seen_range_count; index++) {
         const struct wire_table_seen_range *seen = &args->seen_ranges[index];
         const struct kv_seen_range range = {seen->first, seen->end, seen->key_count,
                                             seen->version_end, &skips_left};
@@ -52,9 +51,9 @@ static enum pyr_err check_read_set(struct table_host *table,
         }
         keys_left -= seen->key_count;
         table->work_left -= (int64_t)seen->key_count;
-        err = kv_engine_check_range(engine, &range, reterr);
+        TRY(kv_engine_check_range(engine, &range, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 static const void *data_of(struct bytes bytes)
@@ -106,16 +105,13 @@ static enum pyr_err batch_build(const struct table_host *table,
     struct bytes_mut memory = {0};
     struct builder builder;
 
-    enum pyr_err err =
-        public_record_check(staged->records, staged->record_count, &limit, &memory.count, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(public_record_check(staged->records, staged->record_count, &limit, &memory.count, reterr));
     memory.data = io_alloc_raw(table->engine.io, memory.count, 1);
     if (!memory.data) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory encoding a write; retry");
     }
     builder_init(&builder, memory);
+    enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < staged->record_count; index++) {
         err = public_record_add(&builder, &staged->records[index], staged->now_ms, NULL);
         ASSERT(err == PYR_OK);
@@ -141,21 +137,21 @@ static enum pyr_err evaluate(struct table_host *table,
     const struct wire_table_write *args = &write->args;
     const struct batch_identity identity = identity_of(args);
     uint32_t bytes_max = table->hosted->limits.batch_bytes_max;
-    enum pyr_err err = check_read_set(table, args, reterr);
+    TRY(check_read_set(table, args, reterr));
 
-    for (uint32_t index = 0; err == PYR_OK && index < args->change_count; index++) {
-        err = stage_change(table, &args->changes[index], &write->sum, reterr);
+    for (uint32_t index = 0; index < args->change_count; index++) {
+        TRY(stage_change(table, &args->changes[index], &write->sum, reterr));
     }
-    if (err == PYR_OK && table->engine.write.record_count > 0) {
-        err = batch_build(table, &identity, ret_batch, reterr);
+    if (table->engine.write.record_count > 0) {
+        TRY(batch_build(table, &identity, ret_batch, reterr));
     }
-    if (err == PYR_OK && ret_batch->count > bytes_max) {
+    if (ret_batch->count > bytes_max) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "the write has %zu bytes, but the topic's max.message.bytes is %" PRIu32
                        "; write less at a time or raise the limit",
                        ret_batch->count, bytes_max);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Appending -- */
@@ -194,13 +190,8 @@ static enum pyr_err append_rejection(struct hosted_partition *hosted,
         return err_set(reterr, verdict->code, "%s", verdict->message);
     }
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    enum pyr_err err = builder_add(&builder, &(struct record){0}, reterr);
-    if (err == PYR_OK) {
-        err = append_batch(hosted, write, builder_seal(&builder, &identity), false, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(builder_add(&builder, &(struct record){0}, reterr));
+    TRY(append_batch(hosted, write, builder_seal(&builder, &identity), false, reterr));
     write->produce.batch.count = 0;
     write->verdict = status_of(verdict->code);
     if (verdict->code != PYR_OK) {
@@ -221,14 +212,10 @@ static enum pyr_err evaluate_and_append(struct table_host *table,
     struct pyr_error verdict = {0};
     struct bytes_mut batch = {0};
 
-    enum pyr_err err =
-        kv_engine_begin(engine, write->args.change_count, io_now_wall_ms(engine->io), reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(kv_engine_begin(engine, write->args.change_count, io_now_wall_ms(engine->io), reterr));
     bool is_accepted = evaluate(table, write, &batch, &verdict) == PYR_OK && batch.data;
-    err = is_accepted ? append_batch(table->hosted, write, batch, true, reterr)
-                      : append_rejection(table->hosted, write, &verdict, reterr);
+    enum pyr_err err = is_accepted ? append_batch(table->hosted, write, batch, true, reterr)
+                                   : append_rejection(table->hosted, write, &verdict, reterr);
     if (err == PYR_OK && response->result == REPLICA_APPENDED) {
         table->changes_accepted += engine->write.record_count;
         table_confirm(table, response);

@@ -101,7 +101,7 @@ static void split_commit_wait(const struct broker_shard *broker, struct produce_
 
     for (uint32_t index = 0; index < produce->replica_count; index++) {
         uint32_t ack_us = produce->replicas[index].ack_us;
-        last_us = ack_us > last_us ? ack_us : last_us;
+        last_us = MAX(ack_us, last_us);
     }
     timer->stage = produce->op.status == STATUS_OK ? TRACE_REPLICATION : TRACE_FSYNC;
     if (own && own->has_acked) {

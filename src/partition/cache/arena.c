@@ -151,8 +151,8 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
         is_merged = buddy->is_free && buddy->bytes == block->bytes;
         if (is_merged) {
             free_remove(arenas, buddy);
-            struct arena_block *upper = buddy > block ? buddy : block;
-            block = buddy > block ? block : buddy;
+            struct arena_block *upper = MAX(buddy, block);
+            block = MIN(block, buddy);
             block->bytes *= 2;
             upper->bytes = 0;
         }

@@ -123,7 +123,7 @@ static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
 {
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
     size_t most = space < 2 * needed ? (size_t)space : 2 * needed;
-    return most > needed ? most : needed;
+    return MAX(most, needed);
 }
 
 /* Allocate a block of between @needed and @wanted bytes, evicting chunks or adding an arena as
@@ -190,7 +190,7 @@ static enum pyr_err chunk_create_large(struct cache *cache,
         return PYR_ERR_NO_MEMORY;
     }
     struct arena_block *block = NULL;
-    size_t least = needed > CACHE_CHUNK_BYTES_MAX ? needed : CACHE_CHUNK_BYTES_MAX;
+    size_t least = MAX(needed, CACHE_CHUNK_BYTES_MAX);
     enum pyr_err err = block_alloc(cache, least, wanted, &block);
     if (err != PYR_OK) {
         chunk->next = cache->spare_first;
@@ -298,7 +298,7 @@ struct arena_block *cache_prefault_start(struct cache *cache)
         return block;
     }
     size_t half = cache->arenas.arena_bytes / 2;
-    size_t ahead = cache->next_bytes > half ? cache->next_bytes : half;
+    size_t ahead = MAX(cache->next_bytes, half);
     if (cache_free_bytes(cache) >= ahead || cache_footprint(cache) > cache->bytes_max) {
         return NULL;
     }
@@ -418,7 +418,7 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
     while (4 * preferred <= log->last->bytes_max) {
         preferred *= 2;
     }
-    log->chunk_bytes = preferred < log->chunk_bytes ? preferred : log->chunk_bytes;
+    log->chunk_bytes = MIN(preferred, log->chunk_bytes);
 }
 
 /* Cache chunks are evicted in the order in which they became evictable. A partition's chunks become
@@ -465,7 +465,7 @@ void cache_age(struct cache *cache)
     }
     /* A steady load reuses what was just dropped, and prefaulting keeps up to two arenas ready. */
     uint64_t ready = arenas->bytes_used > 0 ? 2 * (uint64_t)arenas->arena_bytes : 0;
-    arena_trim(arenas, arenas->bytes_used > ready ? arenas->bytes_used : ready);
+    arena_trim(arenas, MAX(arenas->bytes_used, ready));
 }
 
 void cache_evict_below(struct cache_log *log, int64_t offset)
@@ -493,8 +493,8 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
     size_t most = cache->arenas.arena_bytes > 0 ? cache->arenas.arena_bytes : share;
     most = bytes <= CACHE_CHUNK_BYTES_MAX && most > CACHE_CHUNK_BYTES_MAX ? CACHE_CHUNK_BYTES_MAX
                                                                           : most;
-    size_t preferred = log->chunk_bytes < most ? log->chunk_bytes : most;
-    return preferred > CACHE_CHUNK_BYTES_MIN ? preferred : CACHE_CHUNK_BYTES_MIN;
+    size_t preferred = MIN(log->chunk_bytes, most);
+    return MAX(preferred, CACHE_CHUNK_BYTES_MIN);
 }
 
 /* Double the size that @log prefers for its next write cache buffer (chunk). Called after
@@ -514,8 +514,8 @@ static void log_grow_chunk_bytes(struct cache *cache,
             preferred *= 2;
         }
     }
-    size_t doubled = 2 * preferred < most ? 2 * preferred : most;
-    log->chunk_bytes = doubled > log->chunk_bytes ? doubled : log->chunk_bytes;
+    size_t doubled = MIN(2 * preferred, most);
+    log->chunk_bytes = MAX(doubled, log->chunk_bytes);
     size_t next = log_preferred_chunk_bytes(cache, log, bytes);
     if (next >= CACHE_CHUNK_BYTES_MAX) {
         cache->next_bytes = next;
@@ -539,10 +539,7 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
         needed = preferred;
     }
     struct cache_chunk *chunk = NULL;
-    enum pyr_err err = chunk_alloc(cache, needed, wanted, &chunk);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(chunk_alloc(cache, needed, wanted, &chunk));
     chunk->cache = cache;
     chunk->serial = ++cache->serial_last;
     atomic_store_explicit(&chunk->references, 1, memory_order_relaxed);
@@ -669,7 +666,7 @@ void cache_mark_written(struct cache *cache, struct cache_log *log, size_t bytes
     for (struct cache_chunk *chunk = cache_unwritten(log); chunk && bytes > 0;
          chunk = chunk->next) {
         size_t left = chunk->bytes_used - chunk->bytes_written;
-        size_t taken = bytes < left ? bytes : left;
+        size_t taken = MIN(bytes, left);
         chunk->bytes_written += taken;
         bytes -= taken;
         evictable_update(chunk);
@@ -685,7 +682,7 @@ static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t
     struct cache_log *log = chunk->log;
     ASSERT(bytes_used <= chunk->bytes_used);
 
-    size_t written = chunk->bytes_written < bytes_used ? chunk->bytes_written : bytes_used;
+    size_t written = MIN(chunk->bytes_written, bytes_used);
     size_t gone = (chunk->bytes_used - chunk->bytes_written) - (bytes_used - written);
     log->bytes_unwritten -= gone;
     chunk->cache->bytes_unwritten -= gone;

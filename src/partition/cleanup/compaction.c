@@ -72,7 +72,7 @@ static int64_t cleanable_end(struct partition *partition)
 static int64_t compaction_limit(struct partition *partition)
 {
     int64_t end = cleanable_end(partition);
-    return partition->recovery_segment_durable < end ? partition->recovery_segment_durable : end;
+    return MIN(partition->recovery_segment_durable, end);
 }
 
 /* Return whether @span_ms have passed since @since_ms, by the clock that @partition uses for
@@ -85,9 +85,9 @@ static bool has_passed(struct partition *partition, int64_t since_ms, uint64_t s
     if (passed_ms >= span_ms) {
         return true;
     }
-    uint64_t wait_ms = span_ms - passed_ms < UINT32_MAX ? span_ms - passed_ms : UINT32_MAX;
+    uint64_t wait_ms = MIN(span_ms - passed_ms, UINT32_MAX);
     uint64_t wake_ns = io_now_mono_ns(shard->io) + wait_ms * NS_PER_MS;
-    shard->cleaner.wake_ns = wake_ns < shard->cleaner.wake_ns ? wake_ns : shard->cleaner.wake_ns;
+    shard->cleaner.wake_ns = MIN(wake_ns, shard->cleaner.wake_ns);
     return false;
 }
 
@@ -135,8 +135,7 @@ static void tombstones_age(struct partition *partition)
          MUTANT(tombstones_not_retained))) {
         partition->retained_to = partition->retaining_to;
     }
-    int64_t end = partition->tombstones_end < partition->cleaned_to ? partition->tombstones_end
-                                                                    : partition->cleaned_to;
+    int64_t end = MIN(partition->tombstones_end, partition->cleaned_to);
     if (partition->is_replicated && end > 0) {
         end = replica_purge_limit(partition->replica, end, retention_ms);
     }
@@ -164,9 +163,8 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
     ASSERT(partition->keyless_end <= partition->offset_committed);
 
-    int64_t done = end < partition->keyless_end ? end : partition->keyless_end;
-    int64_t before = partition->keyless_done > partition->offset_start ? partition->keyless_done
-                                                                       : partition->offset_start;
+    int64_t done = MIN(end, partition->keyless_end);
+    int64_t before = MAX(partition->keyless_done, partition->offset_start);
     int64_t had = partition->offset_end - partition->offset_start;
     /* Number of records in the log. This overestimates if compaction dropped some before the last
      * restart. */
@@ -236,7 +234,7 @@ static void compaction_start(struct partition *partition)
     };
     struct segment_compact *compact = NULL;
     enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
-    partition->keyless_done = limit < partition->keyless_end ? limit : partition->keyless_end;
+    partition->keyless_done = MIN(limit, partition->keyless_end);
     if (err == PYR_OK) {
         partition->purged_to = partition->purge_durable;
     }
@@ -290,8 +288,7 @@ static void compaction_end(struct partition *partition, bool is_done)
         }
     } else if (is_done) {
         shard_report_job(partition->shard, partition, "compaction", NULL);
-        partition->cleaned_to =
-            report.offset_end > partition->cleaned_to ? report.offset_end : partition->cleaned_to;
+        partition->cleaned_to = MAX(report.offset_end, partition->cleaned_to);
         partition->tombstones_end = report.tombstones_end;
         tombstones_age(partition);
     }
@@ -387,7 +384,7 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
     }
     /* A full node must be able to rewrite a segment in a quarter of its default reserve. */
     uint64_t bytes_max = partition->shard->disk_total_bytes / 32;
-    bytes_max = bytes_max < 256 * MIB ? bytes_max : 256 * MIB;
+    bytes_max = MIN(bytes_max, 256 * MIB);
     if (bytes_max > 0 && bytes > bytes_max) {
         bytes = bytes_max;
     }

@@ -61,7 +61,7 @@ static void hints_decode(struct shard *shard, struct bytes body)
         struct log_id id;
         memcpy(id.value, at, LOG_ID_BYTES);
         uint64_t waited_ms = get_le64(at + LOG_ID_BYTES);
-        waited_ms = waited_ms < (uint64_t)TIMEOUT_MS_MAX ? waited_ms : (uint64_t)TIMEOUT_MS_MAX;
+        waited_ms = MIN(waited_ms, (uint64_t)TIMEOUT_MS_MAX);
         hints->may_list_live_logs |= !deleted_set_waited(shard, &id, waited_ms * 1000000);
         at += ROW_BYTES;
     }
@@ -129,7 +129,7 @@ static uint8_t *hints_encode(struct shard *shard, size_t *ret_count)
     uint32_t rows = shard->deleted_count;
     /* Save at most HINTS_ROWS_MAX deleted logs. Leaving one out is safe: after a restart, it merely
      * waits longer before its files are removed. */
-    rows = rows < HINTS_ROWS_MAX ? rows : HINTS_ROWS_MAX;
+    rows = MIN(rows, HINTS_ROWS_MAX);
     size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
     if (!data) {

@@ -29,10 +29,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
                                      int64_t offset,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = partition_check(partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_check(partition, reterr));
     if (partition->is_replicated) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s': only the leader can advance the start of a replicated log",
@@ -286,7 +283,7 @@ void shard_retention_step(struct shard *shard)
     bool is_due = now_ns >= shard->retention_due_ns;
     if (is_due) {
         uint64_t left = shard->partition_count / RETENTION_LOGS_PER_INTERVAL;
-        left = left < RETENTION_SKIPS_MAX ? left : RETENTION_SKIPS_MAX;
+        left = MIN(left, RETENTION_SKIPS_MAX);
         shard->retention_due_ns = now_ns + (1 + left) * RETENTION_CHECK_NS;
         shard->retention_delayed_count = 0;
     }
@@ -296,7 +293,7 @@ void shard_retention_step(struct shard *shard)
         if (!shard->is_stopping) {
             retention_apply(at);
             uint64_t log_due_ns = check_due_ns(at, now_ns);
-            due_ns = log_due_ns < due_ns ? log_due_ns : due_ns;
+            due_ns = MIN(log_due_ns, due_ns);
         }
         shard->has_removals |= at->has_removal;
     }

@@ -45,7 +45,7 @@ void shard_scrub_start(struct shard *shard)
     scrub->due_ns = IO_TIME_NEVER;
     if (shard->options.scrub_bytes_per_s > 0) {
         uint64_t wait_ns = shard->options.scrub_interval_ns;
-        wait_ns = wait_ns < SCRUB_FIRST_NS ? wait_ns : SCRUB_FIRST_NS;
+        wait_ns = MIN(wait_ns, SCRUB_FIRST_NS);
         scrub_schedule(shard, io_now_mono_ns(shard->io) + wait_ns);
     }
 }
@@ -134,7 +134,7 @@ static void pass_end(struct shard *shard, uint64_t now_ns)
     shard->hints.is_stale = shard->hints.may_exist;
     /* Delay the next pass, so that a scrub with nothing to read does not busy-loop. */
     uint64_t soonest_ns = now_ns + SCRUB_YIELD_NS;
-    scrub_schedule(shard, scrub->pass_due_ns > soonest_ns ? scrub->pass_due_ns : soonest_ns);
+    scrub_schedule(shard, MAX(scrub->pass_due_ns, soonest_ns));
 }
 
 /* Finish scrubbing the current log and move to the next. */
@@ -214,7 +214,7 @@ static void scrub_apply(struct shard *shard, struct work *work)
     }
     /* Count each step as at least SCRUB_COST_BYTES_MIN against the scrub's rate limit, because
      * opening many small files has a cost too. */
-    uint64_t cost_bytes = bytes > SCRUB_COST_BYTES_MIN ? bytes : SCRUB_COST_BYTES_MIN;
+    uint64_t cost_bytes = MAX(bytes, SCRUB_COST_BYTES_MIN);
     uint64_t wait_ns = cost_bytes * UINT64_C(1000000000) / shard->options.scrub_bytes_per_s;
     wait_ns = err == PYR_ERR_NO_MEMORY && wait_ns < SCRUB_YIELD_NS ? SCRUB_YIELD_NS : wait_ns;
     scrub_schedule(shard, scrub->step_ns + wait_ns);

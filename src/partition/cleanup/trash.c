@@ -142,7 +142,7 @@ static int load(struct io *io, const char *path, struct bytes_mut *ret_body)
         return error;
     }
     error = io_bytes(io, file, &bytes);
-    bytes = bytes < STATE_FILE_BYTES_MAX ? bytes : STATE_FILE_BYTES_MAX;
+    bytes = MIN(bytes, STATE_FILE_BYTES_MAX);
     struct bytes_mut body = {NULL, (size_t)bytes};
     if (error == 0) {
         body.data = io_alloc(io, body.count + 1, 1);

@@ -428,15 +428,9 @@ enum pyr_err dir_open(struct io_loop *loop,
     }
     memcpy(dir.path, options->path, path_bytes + 1);
 
-    enum pyr_err err = dir_check(&dir, options->must_exist, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(dir_check(&dir, options->must_exist, reterr));
     enum dir_content content = CONTENT_FOREIGN;
-    err = content_read(&dir, &content, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(content_read(&dir, &content, reterr));
     if (content == CONTENT_FOREIGN) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "directory '%s' is not empty and is not a Pyralog store; choose another",
@@ -445,7 +439,7 @@ enum pyr_err dir_open(struct io_loop *loop,
     if (content == CONTENT_EMPTY && options->must_exist) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog data in '%s'", dir.path);
     }
-    err = lock_acquire(&dir, loop, reterr);
+    enum pyr_err err = lock_acquire(&dir, loop, reterr);
     if (err != PYR_OK) {
         return err; /* FLD-2 */
     }
@@ -489,10 +483,7 @@ enum pyr_err dir_set_ready(struct dir *dir, struct pyr_error *reterr)
     }
     struct dir changed = *dir;
     changed.is_new = false;
-    enum pyr_err err = marker_write(&changed, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(marker_write(&changed, reterr));
     dir->is_new = false;
     return PYR_OK;
 }
@@ -508,10 +499,7 @@ enum pyr_err dir_set_shards(struct dir *dir,
     struct dir changed = *dir;
     changed.shards = shards;
     changed.wal_generation = wal_generation;
-    enum pyr_err err = marker_write(&changed, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(marker_write(&changed, reterr));
     dir->shards = shards;
     dir->wal_generation = wal_generation;
     return PYR_OK;
@@ -569,10 +557,7 @@ enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error 
     char kept[PATH_BYTES_MAX];
     dir_path(dir, name, from);
     dir_path(dir, DIR_QUARANTINE_NAME, to);
-    enum pyr_err err = find_quarantine_path(dir, name, kept, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(find_quarantine_path(dir, name, kept, reterr));
     int error = io_rename(dir->io, from, kept);
     if (error == 0) {
         error = moves_sync(dir, to);
@@ -622,10 +607,7 @@ static int store_move(struct dir *dir, const char *path)
 
 enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_error *reterr)
 {
-    enum pyr_err err = find_quarantine_path(dir, "store", ret_path, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(find_quarantine_path(dir, "store", ret_path, reterr));
     int error = store_move(dir, ret_path);
     if (error != 0) {
         return err_set_errno(reterr, error, "cannot move the logs and WALs in '%s' to '%s'",

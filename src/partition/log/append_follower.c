@@ -214,11 +214,10 @@ enum pyr_err partition_append_follower(struct partition *partition,
 
     struct shard *shard = partition->shard;
     *ret_bytes = 0;
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err == PYR_OK) {
-        err = partition_check(partition, reterr);
-    }
+    TRY(shard_health(shard, reterr));
+    TRY(partition_check(partition, reterr));
     bool tries_run = true;
+    enum pyr_err err = PYR_OK;
     while (err == PYR_OK && *ret_bytes < batches.count) {
         struct bytes rest = {batches.data + *ret_bytes, batches.count - *ret_bytes};
         struct batch_header header;

@@ -104,7 +104,7 @@ int64_t clock_now_ms(struct partition *partition)
         partition->clock_mono_ns = mono_ns;
         expected_ms = wall_ms;
     }
-    return expected_ms > partition->clock_ms ? expected_ms : partition->clock_ms;
+    return MAX(expected_ms, partition->clock_ms);
 }
 
 int64_t partition_now_ms(struct partition *partition)
@@ -204,8 +204,8 @@ void clock_rewind(struct partition *partition, int64_t clock_ms)
         int64_t written_ms = partition->clock_written_ms;
         int64_t synced_ms = partition->clock_synced_ms;
         partition->clock_ms = clock_ms;
-        partition->clock_written_ms = written_ms < clock_ms ? written_ms : clock_ms;
-        partition->clock_synced_ms = synced_ms < clock_ms ? synced_ms : clock_ms;
+        partition->clock_written_ms = MIN(written_ms, clock_ms);
+        partition->clock_synced_ms = MIN(synced_ms, clock_ms);
         clock_set_base(partition, false);
     }
 }

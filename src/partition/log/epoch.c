@@ -50,12 +50,10 @@ enum pyr_err partition_promise(struct partition *partition, int32_t epoch, struc
     ASSERT(partition->is_replicated);
     ASSERT(partition->epoch_durable <= partition->epoch);
 
-    enum pyr_err err = shard_health(partition->shard, reterr);
-    if (err == PYR_OK) {
-        err = partition_check(partition, reterr);
-    }
-    if (err != PYR_OK || epoch == partition->epoch) {
-        return err;
+    TRY(shard_health(partition->shard, reterr));
+    TRY(partition_check(partition, reterr));
+    if (epoch == partition->epoch) {
+        return PYR_OK;
     }
     if (epoch < partition->epoch) {
         return err_set(reterr, PYR_ERR_CONDITION,

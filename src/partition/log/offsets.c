@@ -81,7 +81,7 @@ int64_t partition_raw_floor(const struct partition *partition, int64_t record_of
     int64_t count = cached_internal_count(partition, (struct target){record_offset, true});
     int64_t offset = count >= 0 ? record_offset + count
                                 : segment_log_raw_floor(partition->segments, record_offset);
-    return offset > partition->offset_start ? offset : partition->offset_start;
+    return MAX(offset, partition->offset_start);
 }
 
 struct record_bounds partition_record_bounds(const struct partition *partition)

@@ -45,10 +45,7 @@ enum pyr_err partition_view_acquire(struct partition *partition,
     ASSERT(partition->offset_committed <= partition->offset_end);
     ASSERT(partition->offset_start <= partition->offset_end);
 
-    enum pyr_err err = partition_check(partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_check(partition, reterr));
     if (offset < partition->offset_start || offset > partition->offset_committed) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " of log '%s' is outside of %" PRId64 " to %" PRId64,
@@ -73,7 +70,7 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         return PYR_OK;
     }
     partition_count_lookup(partition, false, offset, 0);
-    err = segment_log_view(partition->segments, offset, &view.segment, reterr);
+    enum pyr_err err = segment_log_view(partition->segments, offset, &view.segment, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
@@ -114,7 +111,7 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
      * below X. Data that starts at @offset always meets this for X = @offset + 1, even if
      * compaction never ran, because it has at most one record below X. */
     int64_t clean = marks.cleaned_to > offset ? marks.cleaned_to : offset + 1;
-    *cleaned_to = clean < *cleaned_to ? clean : *cleaned_to;
+    *cleaned_to = MIN(clean, *cleaned_to);
     return true;
 }
 
@@ -126,10 +123,9 @@ enum pyr_err partition_view_continue(struct partition *partition,
                                      struct pyr_error *reterr)
 {
     struct cache_cursor unused = {0};
-    enum pyr_err err =
-        partition_view_acquire(partition, offset, cursor ? cursor : &unused, ret_view, reterr);
-    if (err != PYR_OK || ret_view->kind == PARTITION_VIEW_NONE) {
-        return err;
+    TRY(partition_view_acquire(partition, offset, cursor ? cursor : &unused, ret_view, reterr));
+    if (ret_view->kind == PARTITION_VIEW_NONE) {
+        return PYR_OK;
     }
     struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
     if (ret_view->kind == PARTITION_VIEW_SEGMENT) {

@@ -57,11 +57,9 @@ static enum pyr_err read_bounded(struct log_reader *reader,
 {
     log_reader_release(reader);
     for (size_t bytes = reader->buffer_bytes_min; bytes <= buffer_bytes_max;) {
-        enum pyr_err err = buffer_reserve(reader, view->io, bytes, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(buffer_reserve(reader, view->io, bytes, reterr));
         want.buffer = reader->buffer;
+        enum pyr_err err = PYR_OK;
         if (reader->bypasses_page_cache) {
             struct bytes_mut staging = {want.buffer.data + want.buffer.count,
                                         want.buffer.count + DIRECT_READER_SLACK_BYTES};

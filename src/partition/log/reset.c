@@ -75,15 +75,13 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
 {
     ASSERT(partition->is_replicated);
 
-    enum pyr_err err = shard_health(partition->shard, reterr);
-    if (err == PYR_OK) {
-        err = partition_check(partition, reterr);
+    TRY(shard_health(partition->shard, reterr));
+    TRY(partition_check(partition, reterr));
+    if (cache_is_reserved(&partition->cached)) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
-    if (err == PYR_OK && cache_is_reserved(&partition->cached)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
-    }
-    err = err == PYR_OK ? partition_require_dir(partition, reterr) : err;
-    return err == PYR_OK ? segment_log_reset_check(partition->segments, reterr) : err;
+    TRY(partition_require_dir(partition, reterr));
+    return segment_log_reset_check(partition->segments, reterr);
 }
 
 /* Call after @partition's log is emptied to restart at a later offset. Syncing a WAL entry normally
@@ -128,10 +126,7 @@ enum pyr_err partition_reset(struct partition *partition,
     ASSERT(head->offset > partition->offset_committed);
     ASSERT(head->epoch <= partition->epoch); /* PAR-8 */
 
-    enum pyr_err err = partition_reset_check(partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_reset_check(partition, reterr));
     uint8_t payload[RESTART_BYTES];
     put_le64(payload, head->digest);
     put_le64(payload + 8, (uint64_t)head->clock_ms);
@@ -144,9 +139,8 @@ enum pyr_err partition_reset(struct partition *partition,
                                     .parts = {{payload, sizeof payload}},
                                     .commit_lag = wal_commit_lag(0, 0)};
     bool is_logged = !MUTANT(reset_in_memory_only);
-    err = is_logged ? append_state_entry(partition, &entry, head->offset, reterr) : PYR_OK;
-    if (err != PYR_OK) {
-        return err;
+    if (is_logged) {
+        TRY(append_state_entry(partition, &entry, head->offset, reterr));
     }
     pending_set_offsets(partition, 0, is_logged);
     reset_now(partition, head);
@@ -204,15 +198,13 @@ enum pyr_err reset_replay(struct partition *partition,
         return err_set(reterr, PYR_ERR_CORRUPT, "the directory of log '%s' is missing; restore it",
                        partition->name);
     }
-    enum pyr_err err = segment_log_reset_check(partition->segments, reterr);
-    if (err == PYR_OK) {
-        reset_now(partition, &(struct partition_reset_point){
-                                 .offset = entry->offset,
-                                 .epoch = entry->epoch,
-                                 .digest = get_le64(payload.data),
-                                 .clock_ms = (int64_t)get_le64(payload.data + 8),
-                                 .internal_count = (int64_t)get_le64(payload.data + 16)});
-        partition->is_replicated = true;
-    }
-    return err;
+    TRY(segment_log_reset_check(partition->segments, reterr));
+    reset_now(partition, &(struct partition_reset_point){
+                             .offset = entry->offset,
+                             .epoch = entry->epoch,
+                             .digest = get_le64(payload.data),
+                             .clock_ms = (int64_t)get_le64(payload.data + 8),
+                             .internal_count = (int64_t)get_le64(payload.data + 16)});
+    partition->is_replicated = true;
+    return PYR_OK;
 }

@@ -113,13 +113,8 @@ static enum pyr_err truncate_check(struct partition *partition,
     ASSERT(partition->offset_committed <= partition->offset_end);
     ASSERT(partition->offset_written <= partition->offset_end);
 
-    enum pyr_err err = shard_health(partition->shard, reterr);
-    if (err == PYR_OK) {
-        err = partition_check(partition, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_health(partition->shard, reterr));
+    TRY(partition_check(partition, reterr));
     if (offset > partition->offset_end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log '%s' ends at %" PRId64 ", so it cannot be truncated to %" PRId64,
@@ -150,9 +145,9 @@ enum pyr_err partition_truncate(struct partition *partition,
     ASSERT(partition->offset_durable <= partition->offset_end);
 
     struct shard *shard = partition->shard;
-    enum pyr_err err = truncate_check(partition, offset, reterr);
-    if (err != PYR_OK || offset == partition->offset_end) {
-        return err;
+    TRY(truncate_check(partition, offset, reterr));
+    if (offset == partition->offset_end) {
+        return PYR_OK;
     }
     const struct wal_entry entry = {.kind = WAL_ENTRY_TRUNCATE,
                                     .log = partition->id,
@@ -160,10 +155,7 @@ enum pyr_err partition_truncate(struct partition *partition,
                                     .number = partition->entry_number + 1,
                                     .commit_lag = append_commit_lag(partition, offset)};
     if (!MUTANT(truncate_in_memory_only)) {
-        err = append_state_entry(partition, &entry, offset, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(append_state_entry(partition, &entry, offset, reterr));
     }
     if (!MUTANT(truncate_keeps_pending)) {
         pending_clip(partition, offset);
@@ -189,8 +181,7 @@ void partition_advance_start(struct partition *partition, int64_t start, int64_t
     ASSERT(partition->is_replicated);
     ASSERT(start <= partition->offset_committed);
 
-    partition->offset_start = start > partition->offset_start ? start : partition->offset_start;
-    partition->record_start =
-        record_start > partition->record_start ? record_start : partition->record_start;
+    partition->offset_start = MAX(start, partition->offset_start);
+    partition->record_start = MAX(record_start, partition->record_start);
     shard_checkpoint_request(partition->shard);
 }

@@ -237,8 +237,7 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
     }
-    partition->cleaned_to =
-        partition->cleaned_to < left.offset_end ? partition->cleaned_to : left.offset_end;
+    partition->cleaned_to = MIN(partition->cleaned_to, left.offset_end);
     if (partition->purged_to > partition->cleaned_to) {
         partition->purge_wanted = partition->cleaned_to;
         partition->purge_written = partition->cleaned_to;
@@ -251,12 +250,9 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     partition->recovery_segment_written = left.offset_end;
     partition->recovery_segment_durable = left.offset_end;
     struct pyr_error ignored; /* The original error is more informative. */
-    enum pyr_err err = partition_segments_open(partition, &left, ret_found, &ignored);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_segments_open(partition, &left, ret_found, &ignored));
     int64_t record_end = segment_log_record_offset(partition->segments, left.offset_end);
-    partition->record_start = left.record_start < record_end ? left.record_start : record_end;
+    partition->record_start = MIN(left.record_start, record_end);
     partition->clock_ms = segment_log_clock(partition->segments);
     partition->clock_written_ms = partition->clock_ms;
     partition->clock_synced_ms = partition->clock_ms;
@@ -493,10 +489,7 @@ enum pyr_err log_load_add_to_shard(struct log_load *load,
                        "the directories of logs '%s' and '%s' have the same log id", other->name,
                        partition->name);
     }
-    enum pyr_err err = recovery_load_uncommitted(partition, load->state.cached, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(recovery_load_uncommitted(partition, load->state.cached, reterr));
     /* The batches just loaded into the cache were stored in the checkpoint file itself, so they are
      * already durable. */
     partition->offset_durable = partition->offset_end;

@@ -145,12 +145,9 @@ static enum pyr_err orphan_restore(struct shard *shard,
     struct bytes_mut body = {NULL, 0};
     struct log_state state;
     struct partition *partition = NULL;
-    enum pyr_err err = deleted_state_read(shard->io, path, &orphan->id, &body, &state, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(deleted_state_read(shard->io, path, &orphan->id, &body, &state, reterr));
     memcpy(state.name, orphan->name, sizeof state.name);
-    err = log_load_now(shard, &state, report, &partition, reterr);
+    enum pyr_err err = log_load_now(shard, &state, report, &partition, reterr);
     io_free(shard->io, body.data);
     if (err == PYR_OK) {
         partition->has_state_file = true;
@@ -260,10 +257,7 @@ enum pyr_err orphans_quarantine_rest(struct shard *shard,
         ASSERT(orphan->has_segments);
         ASSERT(!orphan->has_state);
         report->quarantined++;
-        enum pyr_err err = dir_quarantine(shard->dir, orphan->name, reterr); /* FLD-3 */
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(dir_quarantine(shard->dir, orphan->name, reterr)); /* FLD-3 */
     }
     return PYR_OK;
 }

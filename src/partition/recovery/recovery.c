@@ -196,16 +196,10 @@ static enum pyr_err open_checkpoint_logs(struct log_loader *loader,
 
     struct shard *shard = loader->shard;
     size_t position = checkpoint_header_bytes();
-    enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < count; index++) {
         struct log_state state;
-        err = checkpoint_entry_decode(body, &position, &state, reterr);
-        if (err == PYR_OK) {
-            err = entry_check_shard(shard, &state, reterr);
-        }
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(checkpoint_entry_decode(body, &position, &state, reterr));
+        TRY(entry_check_shard(shard, &state, reterr));
         if (deleted_has(shard, &state.id)) {
             continue; /* DEL-1 */
         }
@@ -229,14 +223,9 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
     }
     uint32_t count = 0;
     struct log_loader loader = {.shard = shard, .report = report, .on_loaded = entry_on_loaded};
-    enum pyr_err err = checkpoint_header_decode(body, &count, reterr);
-    if (err == PYR_OK) {
-        err = log_loader_init(&loader, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = open_checkpoint_logs(&loader, body, count, reterr);
+    TRY(checkpoint_header_decode(body, &count, reterr));
+    TRY(log_loader_init(&loader, reterr));
+    enum pyr_err err = open_checkpoint_logs(&loader, body, count, reterr);
     enum pyr_err end_err = log_loader_finish(&loader, reterr);
     /* The loader's error happened first, so it takes precedence. */
     err = end_err != PYR_OK ? end_err : err;
@@ -315,13 +304,10 @@ static enum pyr_err recover_truncate(struct partition *partition,
         segment_bypass_settle(partition->segments);
         return PYR_OK;
     }
-    enum pyr_err err = flush_now(shard, partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(flush_now(shard, partition, reterr));
     cache_clear(&shard->cache, &partition->cached);
     struct segment_truncate job;
-    err = segment_truncate_plan(partition->segments, &job, offset, reterr);
+    enum pyr_err err = segment_truncate_plan(partition->segments, &job, offset, reterr);
     if (err == PYR_OK) {
         segment_truncate_run(&job);
         err = segment_truncate_apply(partition->segments, &job, reterr);
@@ -395,10 +381,7 @@ static enum pyr_err recover_append(struct partition *partition,
         if (entry->epoch <= end.epoch || entry->epoch <= partition->epoch_replayed) {
             return PYR_OK; /* Already in a segment. */
         }
-        enum pyr_err err = recover_truncate(partition, entry->offset, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(recover_truncate(partition, entry->offset, reterr));
     }
     partition->epoch_replayed = entry->epoch;
     return recover_cache(partition, entry, reterr);
@@ -462,7 +445,7 @@ static void recover_commit(struct partition *partition, const struct wal_entry *
         return;
     }
     int64_t committed = wal_entry_commit(entry);
-    committed = committed < partition->offset_end ? committed : partition->offset_end;
+    committed = MIN(committed, partition->offset_end);
     if (committed > partition->offset_committed) {
         partition->offset_committed = committed;
         shard_dirty(partition->shard, partition);
@@ -485,17 +468,13 @@ static enum pyr_err recover_entry(struct shard *shard,
     ASSERT(entry->position < entry->position_end);
 
     struct partition *partition = NULL;
-    enum pyr_err err = PYR_OK;
     if (entry->entry.kind != WAL_ENTRY_CHECKPOINT) {
-        err = recover_log(shard, entry, report, &partition, reterr);
+        TRY(recover_log(shard, entry, report, &partition, reterr));
     }
-    if (err != PYR_OK || !partition) {
-        return err;
+    if (!partition) {
+        return PYR_OK;
     }
-    err = recover_number(partition, &entry->entry, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(recover_number(partition, &entry->entry, reterr));
     if (entry->entry.epoch > partition->epoch) {
         partition->epoch = entry->entry.epoch;
     }
@@ -558,11 +537,10 @@ static enum pyr_err recover_segment_ends(struct shard *shard, struct pyr_error *
                            bypass_position(at));
         }
     }
-    enum pyr_err err = PYR_OK;
-    for (struct partition *at = shard->partitions; at && err == PYR_OK; at = at->next) {
-        err = segment_log_trim(at->segments, reterr);
+    for (struct partition *at = shard->partitions; at; at = at->next) {
+        TRY(segment_log_trim(at->segments, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err recover_wal(struct shard *shard,
@@ -570,7 +548,8 @@ static enum pyr_err recover_wal(struct shard *shard,
                                 struct pyr_error *reterr)
 {
     const struct wal_replay_entry *entry = NULL;
-    enum pyr_err err = wal_replay_next(shard->wal, &entry, reterr);
+    TRY(wal_replay_next(shard->wal, &entry, reterr));
+    enum pyr_err err = PYR_OK;
     while (err == PYR_OK && entry) {
         shard->position_end = entry->position_end;
         err = recover_entry(shard, entry, report, reterr);

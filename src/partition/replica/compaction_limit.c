@@ -40,7 +40,7 @@ static int64_t slowest_follower_end(const struct replica *replica, int64_t limit
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         uint64_t heard_ns = replica->streams[peer].heard_ns;
         bool is_up = heard_ns > 0 && now_ns - heard_ns < SILENT_TIMEOUTS * consensus->timeout_ns;
-        int64_t end = consensus->matches[peer] > 0 ? consensus->matches[peer] : 0;
+        int64_t end = MAX(consensus->matches[peer], 0);
         limit = is_up && end < limit ? end : limit;
     }
     return limit;
@@ -156,9 +156,9 @@ int64_t replica_purge_limit(struct replica *replica, int64_t wanted, uint64_t re
     int64_t last = record_end > 0 ? partition_raw_floor(replica->partition, record_end - 1) : 0;
 
     uint64_t interval_ms = retention_ms / QUERIES_PER_RETENTION;
-    uint64_t interval_ns = (interval_ms < UINT32_MAX ? interval_ms : UINT32_MAX) * NS_PER_MS;
+    uint64_t interval_ns = MIN(interval_ms, UINT32_MAX) * NS_PER_MS;
     if (interval_ns < replica->consensus.timeout_ns) {
         interval_ns = replica->consensus.timeout_ns;
     }
-    return peers_cleaned_to(replica, last < wanted ? last : wanted, interval_ns);
+    return peers_cleaned_to(replica, MIN(last, wanted), interval_ns);
 }

@@ -102,15 +102,11 @@ static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct
     /* Cancel any space reserved at the log end; the append that reserved it will fail. */
     replica_unreserve(replica);
     uint64_t records = 0;
-    enum pyr_err err = quarantine_tail(replica, offset, &records, reterr);
-    if (err == PYR_OK) {
-        err = partition_truncate(replica->partition, offset, reterr);
-    }
-    if (err == PYR_OK) {
-        replica->counts.records_quarantined += records;
-        replica->quarantined_end = 0;
-    }
-    return err;
+    TRY(quarantine_tail(replica, offset, &records, reterr));
+    TRY(partition_truncate(replica->partition, offset, reterr));
+    replica->counts.records_quarantined += records;
+    replica->quarantined_end = 0;
+    return PYR_OK;
 }
 
 /* Build the error for a disk that has lost acknowledged writes (a rollback). The message names the
@@ -236,8 +232,7 @@ static void commit_early(struct replica *replica)
         const struct replica_effect *effect = &replica->deferred[index];
         if (effect->kind == CONSENSUS_EFFECT_COMMIT) {
             int64_t end = partition->offset_end;
-            enum pyr_err err =
-                partition_commit_to(partition, effect->offset < end ? effect->offset : end, NULL);
+            enum pyr_err err = partition_commit_to(partition, MIN(effect->offset, end), NULL);
             ASSERT(err == PYR_OK);
         }
     }
@@ -257,12 +252,11 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
                     epoch == consensus->promised_epoch && number == consensus->leader;
     if (is_known) {
         int64_t end = partition->offset_end;
-        enum pyr_err err = partition_commit_to(partition, committed < end ? committed : end, NULL);
+        enum pyr_err err = partition_commit_to(partition, MIN(committed, end), NULL);
         ASSERT(err == PYR_OK);
         /* Remember the leader's commit offset. It may cover batches that are still waiting to be
          * appended here, and the leader does not send it again while the log is idle. */
-        consensus->leader_commit =
-            committed > consensus->leader_commit ? committed : consensus->leader_commit;
+        consensus->leader_commit = MAX(committed, consensus->leader_commit);
     }
 }
 

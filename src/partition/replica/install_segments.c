@@ -232,7 +232,7 @@ static bool repair_init(struct replica_install *install)
 
     int64_t end = segment_log_close_at(partition->segments, replica->damage);
     int64_t cleaned_end = segment_log_cleaned_end(partition->segments);
-    end = end > cleaned_end ? end : cleaned_end;
+    end = MAX(end, cleaned_end);
     if (end <= partition->offset_start) {
         return false;
     }
@@ -349,9 +349,8 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
                     response->offset_end <= manifest->end.offset &&
                     response->checksum == checksum_crc32c(0, msg->batches);
     const struct compaction_marks marks = {.cleaned_to = response->cleaned_to,
-                                           .purged_to = response->purged_to < response->offset_end
-                                                            ? response->purged_to
-                                                            : response->offset_end};
+                                           .purged_to =
+                                               MIN(response->purged_to, response->offset_end)};
     int64_t cleaned_to = manifest->cleaned_to;
     bool is_complete = compaction_marks_accept(marks, install->offset, &cleaned_to) ||
                        MUTANT(install_ignores_purge);
@@ -495,10 +494,7 @@ enum pyr_err install_apply(struct replica *replica, struct pyr_error *reterr)
     if (install->state != INSTALL_SWITCHING) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is installing segments", partition->name);
     }
-    enum pyr_err err = io_task_result(&install->task, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(io_task_result(&install->task, reterr));
     install->state = INSTALL_APPLIED;
     replica->counts.installs++;
     repair_on_install(replica, manifest->end.offset);

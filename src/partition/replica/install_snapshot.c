@@ -114,10 +114,7 @@ static enum pyr_err reset_to_empty(struct replica *replica,
 
     /* This comes first, so that no snapshot of the old state is saved during the write. */
     replica_snapshot_await(replica, info->position);
-    enum pyr_err err = replica_snapshot_write(replica, snapshot, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(replica_snapshot_write(replica, snapshot, reterr));
     const struct partition_reset_point where = {.offset = head->position.end,
                                                 .epoch = head->position.epoch,
                                                 .digest = head->digest,

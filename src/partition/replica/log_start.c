@@ -52,9 +52,9 @@ static int64_t slowest_end(const struct replica *replica)
 
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
         int64_t end = consensus->matches[number];
-        slowest = end < slowest ? end : slowest;
+        slowest = MIN(end, slowest);
     }
-    return slowest > 0 ? slowest : 0;
+    return MAX(slowest, 0);
 }
 
 int64_t replica_start_limit(struct replica *replica, int64_t wanted)
@@ -84,16 +84,16 @@ static enum pyr_err start_check(struct replica *replica,
                                 struct pyr_error *reterr)
 {
     const char *name = replica->partition->name;
-    enum pyr_err err = propose_check(replica, reterr);
-    if (err == PYR_OK && !replica_can_propose(replica)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry", name);
+    TRY(propose_check(replica, reterr));
+    if (!replica_can_propose(replica)) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry", name);
     }
-    if (err == PYR_OK && (offset < 0 || offset > committed)) {
-        err = err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                      "log '%s': offset %" PRId64 " is past the high watermark %" PRId64, name,
-                      offset, committed);
+    if ((offset < 0 || offset > committed)) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "log '%s': offset %" PRId64 " is past the high watermark %" PRId64, name,
+                       offset, committed);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err start_propose(struct replica *replica,
@@ -177,7 +177,7 @@ static void report_first_offset(struct replica *replica)
 void replica_follow_start(struct replica *replica, int64_t start)
 {
     const struct partition *partition = replica->partition;
-    start = start < partition->offset_written ? start : partition->offset_written;
+    start = MIN(start, partition->offset_written);
     if (start > partition->offset_start) {
         replica->leader_start = start;
         replica_schedule(replica);

@@ -27,10 +27,7 @@
 
 enum pyr_err propose_check(const struct replica *replica, struct pyr_error *reterr)
 {
-    enum pyr_err err = replica_health(replica, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(replica_health(replica, reterr));
     uint32_t awaited = consensus_awaited_voters(&replica->consensus);
     if (awaited != 0) {
         return err_set(reterr, PYR_ERR_NOT_LEADER,
@@ -61,8 +58,7 @@ enum pyr_err replica_reserve(struct replica *replica,
     size_t least = CONTROL_BATCH_BYTES_MAX;
     enum pyr_err err = propose_check(replica, reterr);
     if (err == PYR_OK) {
-        err =
-            partition_reserve(replica->partition, bytes > least ? bytes : least, ret_space, reterr);
+        err = partition_reserve(replica->partition, MAX(bytes, least), ret_space, reterr);
     }
     replica->has_reserved = err == PYR_OK;
     return err;
@@ -99,15 +95,9 @@ enum pyr_err replica_append(struct replica *replica,
 {
     ASSERT(bytes > 0);
 
-    enum pyr_err err = propose_reserved(replica, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(propose_reserved(replica, reterr));
     int64_t offset = 0;
-    err = partition_append(replica->partition, bytes, since_ns, &offset, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_append(replica->partition, bytes, since_ns, &offset, reterr));
     replica->has_reserved = false;
     *ret_proposal = (struct replica_proposal){.epoch = replica->partition->epoch,
                                               .offset = offset,
@@ -166,9 +156,9 @@ int64_t propose_acknowledged_end(const struct replica *replica)
     int64_t end = consensus_quorum_buffered_offset(consensus);
     if (quorum_set_may_lose(&consensus->set)) {
         int64_t durable = quorum_durable_offset(&consensus->set, consensus->matches);
-        end = durable > end ? durable : end;
+        end = MAX(durable, end);
     }
-    return end > committed ? end : committed;
+    return MAX(end, committed);
 }
 
 enum replica_commit_status replica_commit_status(const struct replica *replica,

@@ -57,10 +57,7 @@ static enum pyr_err write_quarantine_file(struct replica *replica,
     (void)snprintf(place, sizeof place, "%s/" SEGMENT_QUARANTINE_NAME, dir);
     (void)snprintf(name, sizeof name, "%020" PRId64 ".%" PRId32 ".log", offset,
                    replica->consensus.promised_epoch);
-    enum pyr_err err = partition_require_dir(partition, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_require_dir(partition, reterr));
     const struct file_write_options options = {.loop = partition->shard->loop,
                                                .dir = place,
                                                .name = name,

@@ -89,10 +89,7 @@ enum pyr_err replica_read_start(struct replica *replica,
                                 struct replica_read *read,
                                 struct pyr_error *reterr)
 {
-    enum pyr_err err = replica_health(replica, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(replica_health(replica, reterr));
     if (!quorum_set_reads_allowed(&replica->consensus.set)) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "log '%s': quorum reads are not supported because its read and write "

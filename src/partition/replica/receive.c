@@ -147,16 +147,16 @@ enum pyr_err replica_receive(struct replica *replica,
     if (msg->message.kind == CONSENSUS_PREVOTE || msg->message.kind == CONSENSUS_VOTE) {
         replica_poll_heartbeats(replica);
     }
-    enum pyr_err err = replica_health(replica, reterr);
-    if (err == PYR_OK && (replica_has_deferred(replica) || replica->is_stopping)) {
+    TRY(replica_health(replica, reterr));
+    if ((replica_has_deferred(replica) || replica->is_stopping)) {
         replica->counts.msgs_busy++;
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for cache or WAL space",
-                      replica->partition->name);
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for cache or WAL space",
+                       replica->partition->name);
     }
-    if (err != PYR_OK || msg->message.kind == CONSENSUS_MESSAGE_NONE) {
-        return err;
+    if (msg->message.kind == CONSENSUS_MESSAGE_NONE) {
+        return PYR_OK;
     }
-    err = msg_check(replica, msg, reterr);
+    enum pyr_err err = msg_check(replica, msg, reterr);
     if (err != PYR_OK) {
         replica->counts.msgs_bad++;
         return err;

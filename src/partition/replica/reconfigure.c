@@ -67,8 +67,8 @@ static enum pyr_err row_reserve(struct replica *replica, const struct membership
     ASSERT(replica->consensus.role == CONSENSUS_LEADER);
     ASSERT(replica->membership.is_known);
 
-    enum pyr_err err = peers_reserve(replica, peer_count_of(row));
-    return err != PYR_OK ? err : membership_reserve(&replica->membership, 1);
+    TRY(peers_reserve(replica, peer_count_of(row)));
+    return membership_reserve(&replica->membership, 1);
 }
 
 enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct pyr_error *reterr)
@@ -331,13 +331,10 @@ static enum pyr_err row_append(struct replica *replica,
         .type = CONTROL_CONFIG,
         .as.config = {text, membership_write(row, (struct bytes_mut){text, sizeof text})}};
     struct bytes_mut space;
-    enum pyr_err err = partition_reserve(partition, CONTROL_CONFIG_BATCH_BYTES_MAX, &space, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(partition_reserve(partition, CONTROL_CONFIG_BATCH_BYTES_MAX, &space, reterr));
     int64_t offset = 0;
     size_t bytes = control_build(space, &control, clock_now_ms(partition)).count;
-    err = partition_append(partition, bytes, 0, &offset, reterr);
+    enum pyr_err err = partition_append(partition, bytes, 0, &offset, reterr);
     if (err != PYR_OK) {
         partition_unreserve(partition);
         return err;
@@ -473,7 +470,7 @@ static enum pyr_err catch_up_check(struct replica *replica,
     }
     int32_t election = quorum_election(&wanted->rules);
     int32_t write = wanted->rules.write_quorum;
-    int32_t least = election > write ? election : write;
+    int32_t least = MAX(election, write);
     if (MUTANT(voter_before_caught_up)) {
         return PYR_OK;
     }
@@ -574,13 +571,8 @@ enum pyr_err replica_reconfigure(struct replica *replica,
 {
     ASSERT(expected_end >= -1);
 
-    enum pyr_err err = quorum_config_check(wanted, reterr);
-    if (err == PYR_OK) {
-        err = propose_check(replica, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(quorum_config_check(wanted, reterr));
+    TRY(propose_check(replica, reterr));
     replica_sync_core(replica);
     struct replica_config now;
     replica_config(replica, &now);

@@ -61,7 +61,7 @@ int64_t replica_relaxed_ack_end(const struct replica *replica)
     /* Never return less than was acknowledged before (relaxed_ack_max). The offset that a quorum
      * holds in memory can decrease when a follower fails. */
     int64_t end = consensus_quorum_buffered_offset(consensus);
-    return end > replica->relaxed_ack_max ? end : replica->relaxed_ack_max;
+    return MAX(end, replica->relaxed_ack_max);
 }
 
 bool relaxed_ack_report(struct replica *replica)

@@ -190,7 +190,7 @@ void partition_check_read(struct partition *partition, struct log_read *read)
     if (is_corrupt) {
         read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
     }
-    partition_report_damage(partition, offset > base ? offset : base);
+    partition_report_damage(partition, MAX(offset, base));
 }
 
 static void repair_run(struct io_job *job)

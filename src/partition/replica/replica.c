@@ -106,10 +106,10 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     }
     uint64_t state_ns = replica_state_due_ns(replica);
     uint64_t start_ns = replica_start_due_ns(replica);
-    state_ns = state_ns < start_ns ? state_ns : start_ns;
+    state_ns = MIN(state_ns, start_ns);
     uint64_t repair_ns = repair_due_ns(replica);
-    state_ns = state_ns < repair_ns ? state_ns : repair_ns;
-    return core_ns < state_ns ? core_ns : state_ns;
+    state_ns = MIN(state_ns, repair_ns);
+    return MIN(core_ns, state_ns);
 }
 
 static void timer_set(struct replica *replica)
@@ -131,7 +131,7 @@ static void timer_set(struct replica *replica)
     }
     uint64_t replicator_ns =
         replica_accepts_events(replica) ? replicator_due_ns(replica) : UINT64_MAX;
-    deadline_ns = deadline_ns < replicator_ns ? deadline_ns : replicator_ns;
+    deadline_ns = MIN(deadline_ns, replicator_ns);
     if (deadline_ns == UINT64_MAX) {
         io_timer_stop(loop, &replica->timer);
         return;
@@ -264,10 +264,7 @@ bool replica_open_poll(struct replica *replica)
 enum pyr_err replica_open_finish(struct replica *replica, struct pyr_error *reterr)
 {
     struct partition *partition = replica->partition;
-    enum pyr_err err = config_open(replica, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(config_open(replica, reterr));
     partition->state = &replica->state;
     partition->replica = replica;
     partition->hooks = &replica_hooks;
@@ -449,7 +446,7 @@ static bool report_durable(struct replica *replica)
     /* Cap the durable offset at the log end that the consensus state machine knows: it must learn
      * of an append before learning that it is durable. */
     int64_t end = consensus->epochs.offset_end;
-    durable = durable < end ? durable : end;
+    durable = MIN(durable, end);
     bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
     if (!has_event || !effects_allow_durable(replica)) {
         return false;
@@ -501,7 +498,7 @@ static bool report_time(struct replica *replica)
     }
     const struct shard *shard = replica->partition->shard;
     uint64_t grace = shard->partition_count / LOGS_PER_GRACE_TIMEOUT;
-    grace = grace < GRACE_TIMEOUTS_MAX ? grace : GRACE_TIMEOUTS_MAX;
+    grace = MIN(grace, GRACE_TIMEOUTS_MAX);
     uint64_t grace_ns = grace * replica->consensus.timeout_ns;
     if (replica->consensus.role == CONSENSUS_LEADER) {
         grace_ns += replica->options.leader_grace_ns;

@@ -55,7 +55,7 @@ int64_t replica_replay_start(const struct replica *replica)
     const struct partition *partition = replica->partition;
     int64_t cleaned_end = segment_log_cleaned_end(partition->segments);
 
-    return cleaned_end > partition->offset_start ? cleaned_end : partition->offset_start;
+    return MAX(cleaned_end, partition->offset_start);
 }
 
 /* Read a whole file, or return NULL. The caller must free the result with io_free(). */
@@ -121,7 +121,7 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
         /* The snapshot is ahead of the local log, so membership changes in the log may be stale.
          * Track only those after both the snapshot's offset and the current log end. */
         int64_t end = replica->consensus.epochs.offset_end;
-        end = position.position.end > end ? position.position.end : end;
+        end = MAX(position.position.end, end);
         bool has_members = position.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
         if (membership_start(membership, has_members ? &position.members : NULL, end,
                              position.position.end) != PYR_OK) {
@@ -238,17 +238,15 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
         return err;
     }
     ASSERT(offset < partition->offset_written); /* PAR-9 */
-    err = segment_log_view(partition->segments, offset, &build->view, NULL);
-    if (err == PYR_OK) {
-        build->want = (struct segment_read){.offset = offset,
-                                            .offset_end = partition->offset_written,
-                                            .bytes_max = STATE_READ_BYTES};
-        build->state = replica->state;
-        replica->state =
-            (struct partition_state){.io = build->state.io, .membership = &replica->membership};
-        read_start(replica, segment_read);
-    }
-    return err;
+    TRY(segment_log_view(partition->segments, offset, &build->view, NULL));
+    build->want = (struct segment_read){.offset = offset,
+                                        .offset_end = partition->offset_written,
+                                        .bytes_max = STATE_READ_BYTES};
+    build->state = replica->state;
+    replica->state =
+        (struct partition_state){.io = build->state.io, .membership = &replica->membership};
+    read_start(replica, segment_read);
+    return PYR_OK;
 }
 
 /* Continue the build with the snapshot or the batches that have been read. If the snapshot is ahead
@@ -351,7 +349,7 @@ bool replica_state_build(struct replica *replica)
     replica->state_failures = 0;
     ASSERT(replica->state.conditions.offset_end == partition->offset_end); /* FOL-1 */
     int64_t stamp_ms = replica->state.producers.clock.stamp_ms;
-    clock_rewind(partition, stamp_ms > 0 ? stamp_ms : 0);
+    clock_rewind(partition, MAX(stamp_ms, 0));
     return true;
 }
 

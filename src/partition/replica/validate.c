@@ -27,10 +27,7 @@ static enum pyr_err check_can_validate(const struct replica *replica, struct pyr
 {
     const struct consensus *consensus = &replica->consensus;
 
-    enum pyr_err err = propose_check(replica, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(propose_check(replica, reterr));
     ASSERT(consensus->role == CONSENSUS_LEADER);
     if (replica->partition->offset_committed <= consensus->epoch_start_offset) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -163,11 +160,9 @@ static enum pyr_err append_refusal(struct replica *replica,
                                                      .sequence_first = batch->sequence_first,
                                                      .sequence_count = batch->sequence_count,
                                                      .reason = (enum control_reason)reason}};
-    enum pyr_err err = propose_control(replica, &control, &proposal, reterr);
-    if (err == PYR_OK) {
-        *ret_response = response_appended(replica, &proposal, reason); /* CND-2 */
-    }
-    return err;
+    TRY(propose_control(replica, &control, &proposal, reterr));
+    *ret_response = response_appended(replica, &proposal, reason); /* CND-2 */
+    return PYR_OK;
 }
 
 /* Parse the batch, @bytes long, that was written into the space reserved at the end of the log's
@@ -246,21 +241,12 @@ enum pyr_err replica_append_if(struct replica *replica,
     struct producer_batch batch;
     struct condition_response result = {.action = CONDITION_RESPONSE};
     struct replica_proposal proposal;
-    enum pyr_err err = propose_reserved(replica, reterr);
-    if (err == PYR_OK) {
-        err = check_can_validate(replica, reterr);
-    }
-    if (err == PYR_OK) {
-        err = batch_read(replica, bytes, request->is_restored, &batch, reterr);
-    }
-    if (err == PYR_OK) {
-        batch.is_strict = request->is_strict;
-        batch.resume_position = request->resume_position;
-        err = validate_batch(replica, &batch, request, &result, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(propose_reserved(replica, reterr));
+    TRY(check_can_validate(replica, reterr));
+    TRY(batch_read(replica, bytes, request->is_restored, &batch, reterr));
+    batch.is_strict = request->is_strict;
+    batch.resume_position = request->resume_position;
+    TRY(validate_batch(replica, &batch, request, &result, reterr));
     switch (result.action) {
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
@@ -274,11 +260,9 @@ enum pyr_err replica_append_if(struct replica *replica,
     case CONDITION_APPEND:
         break;
     }
-    err = replica_append(replica, bytes, request->since_ns, &proposal, reterr);
-    if (err == PYR_OK) {
-        *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
-    }
-    return err;
+    TRY(replica_append(replica, bytes, request->since_ns, &proposal, reterr));
+    *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
+    return PYR_OK;
 }
 
 enum pyr_err replica_check_producer(struct replica *replica,
@@ -289,16 +273,12 @@ enum pyr_err replica_check_producer(struct replica *replica,
     const struct replica_request request = {.token = CONDITION_NONE,
                                             .expected_end = CONDITION_NONE};
     struct condition_response result = {.action = CONDITION_APPEND};
-    enum pyr_err err = check_can_validate(replica, reterr);
-    if (err == PYR_OK) {
-        err = validate_batch(replica, batch, &request, &result, reterr);
-    }
-    if (err == PYR_OK) {
-        *ret_response = result.action == CONDITION_RESPONSE
-                            ? response_of(replica, &result)
-                            : (struct replica_response){.result = REPLICA_APPENDED};
-    }
-    return err;
+    TRY(check_can_validate(replica, reterr));
+    TRY(validate_batch(replica, batch, &request, &result, reterr));
+    *ret_response = result.action == CONDITION_RESPONSE
+                        ? response_of(replica, &result)
+                        : (struct replica_response){.result = REPLICA_APPENDED};
+    return PYR_OK;
 }
 
 enum pyr_err replica_raise_token(struct replica *replica,

@@ -65,13 +65,13 @@ enum pyr_err uncommitted_check(struct partition *partition,
 
     struct shard *shard = partition->shard;
     uint64_t share = shard->cache.bytes_max / UNCOMMITTED_SHARE;
-    uint64_t most = share < UNCOMMITTED_BYTES_MAX ? share : UNCOMMITTED_BYTES_MAX;
+    uint64_t most = MIN(share, UNCOMMITTED_BYTES_MAX);
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
     /* While the log is catching up on earlier leader epochs, allow more uncommitted bytes in the
      * write cache: nothing can commit until the log has all batches of those epochs. */
     if (is_old) {
-        most = share < UNCOMMITTED_OLD_BYTES_MAX ? share : UNCOMMITTED_OLD_BYTES_MAX;
+        most = MIN(share, UNCOMMITTED_OLD_BYTES_MAX);
     }
     uint64_t all_max = most + most / 4 * (slack - 1);
     bool is_within = partition->cached.bytes_unwritten + bytes <= log_max &&
@@ -112,7 +112,7 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
         wanted = held;
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;
-    wanted = wanted < most ? wanted : most;
+    wanted = MIN(wanted, most);
     if (partition->is_dirty || wanted <= cache->bytes_max) {
         /* Growing the cache is pointless: a flush will free space, or the WAL is the bottleneck. */
         return false;

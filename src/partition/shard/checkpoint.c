@@ -56,8 +56,7 @@ static void checkpoint_start(struct shard *shard)
      * the WAL for its own use and changes no log. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    shard->checkpoint_position =
-        usage.position_end > shard->position_end ? usage.position_end : shard->position_end;
+    shard->checkpoint_position = MAX(usage.position_end, shard->position_end);
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         partition->checkpoint_target = partition->offset_end;
         partition->checkpoint_number = partition->entry_number;
@@ -75,7 +74,7 @@ static int64_t sync_target(const struct partition *partition)
     ASSERT(partition->offset_written <= flush_end(partition));
 
     int64_t end = flush_end(partition);
-    return partition->checkpoint_target < end ? partition->checkpoint_target : end;
+    return MIN(partition->checkpoint_target, end);
 }
 
 /* Return whether the running checkpoint can cover @partition: its segments are synced up to
@@ -193,7 +192,7 @@ size_t checkpoint_entry_write(const struct partition *partition,
 static int64_t entry_start_offset(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(end->offset <= partition->offset_end);
-    return partition->offset_start < end->offset ? partition->offset_start : end->offset;
+    return MIN(partition->offset_start, end->offset);
 }
 
 /* Return where the log ended before recovery dropped a damaged tail, or zero once the segments
@@ -221,9 +220,9 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
         chunk = chunk->next;
     }
     int64_t line = MUTANT(purge_unsaved) ? INT64_MAX : partition->purge_wanted;
-    line = line < partition->cleaned_to ? line : partition->cleaned_to;
+    line = MIN(line, partition->cleaned_to);
     line = chunk && chunk->offset_first < line ? chunk->offset_first : line;
-    return line > partition->purge_written ? line : partition->purge_written;
+    return MAX(line, partition->purge_written);
 }
 
 /* Fill @state with the log's checkpoint entry, as of the end of its synced data. A replicated log
@@ -243,7 +242,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .promised_epoch = partition->epoch,
         .epoch_last = end.epoch,
         .offset_start = entry_start_offset(partition, &end),
-        .record_start = partition->record_start < record_end ? partition->record_start : record_end,
+        .record_start = MIN(partition->record_start, record_end),
         .offset_end = end.offset,
         .internal_count = end.internal_count,
         .segment_base = end.segment,
@@ -260,9 +259,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .is_inline = partition->is_inline,
         .assignment_epoch = partition->assignment_epoch,
         .has_assignment_epoch = partition->is_replicated,
-        .inline_committed = partition->offset_committed < partition->checkpoint_target
-                                ? partition->offset_committed
-                                : partition->checkpoint_target,
+        .inline_committed = MIN(partition->offset_committed, partition->checkpoint_target),
         .has_relaxed_acks = partition->relaxed_ack.is_wanted || partition->relaxed_ack.was_wanted,
         .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},
         .previous_log_end = entry_previous_end(partition, &end),

@@ -29,7 +29,7 @@ static void commit_advance(struct partition *partition)
     if (!partition->options.is_cached) {
         bool waits_for_sync = partition->options.sync_on_write;
         int64_t line = waits_for_sync ? partition->offset_synced : partition->offset_written;
-        offset = line < offset ? line : offset;
+        offset = MIN(line, offset);
     }
     if (offset <= partition->offset_committed) {
         return; /* PAR-3 */

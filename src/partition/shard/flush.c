@@ -155,10 +155,10 @@ static int64_t write_end(const struct partition *partition)
 {
     int64_t end = flush_end(partition);
     if (partition->bypass_pending != 0 && !MUTANT(bypass_flushed_early)) {
-        end = partition->offset_durable < end ? partition->offset_durable : end;
-        end = partition->offset_durable_before < end ? partition->offset_durable_before : end;
+        end = MIN(partition->offset_durable, end);
+        end = MIN(partition->offset_durable_before, end);
     }
-    return end > partition->offset_written ? end : partition->offset_written;
+    return MAX(end, partition->offset_written);
 }
 
 /* Return the batches of @chunk that are ready to be written to a segment. */
@@ -224,7 +224,7 @@ static uint64_t segment_bytes_max(const struct partition *partition)
     if ((uint64_t)segment_log_end(partition->segments).bytes >= bytes) {
         bytes += segment_log_bytes(partition->segments) / 16; /* A large log needs fewer files. */
     }
-    return bytes > FLUSH_BYTES_TARGET ? bytes : FLUSH_BYTES_TARGET;
+    return MAX(bytes, FLUSH_BYTES_TARGET);
 }
 
 /* Take references to the cached batches for one segment write. There must be at least one. */

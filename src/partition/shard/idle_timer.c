@@ -68,7 +68,7 @@ void shard_check_done(struct shard *shard, uint64_t due_ns)
     shard->needs_check = false;
     io_timer_stop(shard->loop, &shard->idle_timer);
     if (due_ns != IO_TIME_NEVER) {
-        idle_wake(shard, due_ns > shard->retention_due_ns ? due_ns : shard->retention_due_ns);
+        idle_wake(shard, MAX(due_ns, shard->retention_due_ns));
     }
 }
 

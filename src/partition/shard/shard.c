@@ -69,7 +69,7 @@ void pending_pop_durable(struct shard *shard)
             histogram_record(append_ns, now_ns - row->since_ns, 1);
         }
         if (row->partition->last_sync.end_ns != now_ns) {
-            uint64_t start_ns = sync_start_ns > row->since_ns ? sync_start_ns : row->since_ns;
+            uint64_t start_ns = MAX(sync_start_ns, row->since_ns);
             row->partition->last_sync =
                 (struct partition_sync){start_ns - row->since_ns, now_ns - start_ns, now_ns};
         }
@@ -214,7 +214,7 @@ void shard_set_space(struct shard *shard, uint64_t total_bytes, uint64_t spare_b
     enum { WAL_FILE_SHARE = 96, STEP_SHARE = 16, BUSY_LOGS_MAX = 32 };
 
     uint64_t logs = (uint64_t)(shard->partition_count + 1) * shard->dir->shards;
-    uint64_t step = spare_bytes / (STEP_SHARE * (logs < BUSY_LOGS_MAX ? logs : BUSY_LOGS_MAX));
+    uint64_t step = spare_bytes / (STEP_SHARE * MIN(logs, BUSY_LOGS_MAX));
     shard->files.allocate_bytes_max = step < SEGMENT_ALLOCATE_BYTES_MAX
                                           ? (int64_t)align_down(step, BLOCK_BYTES)
                                           : SEGMENT_ALLOCATE_BYTES_MAX;

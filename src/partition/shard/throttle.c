@@ -49,8 +49,8 @@ static uint64_t clamp_to(uint64_t value, uint64_t least, uint64_t most)
 {
     ASSERT(least <= most);
 
-    value = value > least ? value : least;
-    return value < most ? value : most;
+    value = MAX(value, least);
+    return MIN(value, most);
 }
 
 /* Return whether a follower is catching up, or was a moment ago. */
@@ -105,7 +105,7 @@ uint64_t throttle_schedule(struct throttle *throttle, size_t bytes, uint64_t now
         throttle->pause_ns = THROTTLE_PAUSE_NS_MAX / 4;
     }
     bool is_quiet = throttle->commit_ns == 0 || now_ns > throttle->commit_ns + QUIET_NS;
-    uint64_t from_ns = throttle->scheduled_ns > now_ns ? throttle->scheduled_ns : now_ns;
+    uint64_t from_ns = MAX(throttle->scheduled_ns, now_ns);
     uint64_t due_ns =
         is_quiet ? now_ns : from_ns + throttle->pause_ns * bytes / THROTTLE_CHUNK_BYTES;
     throttle->scheduled_ns = clamp_to(due_ns, now_ns, now_ns + THROTTLE_WAIT_NS_MAX); /* PAC-1 */
@@ -119,8 +119,8 @@ void throttle_debt_pay(struct throttle_debt *debt, int64_t records, int64_t offs
 
     int64_t owed = GAIN * offset_end;
     int64_t least = owed - DEBT_PIECES * records;
-    int64_t paid = debt->paid < owed ? debt->paid : owed;
-    debt->paid = (paid > least ? paid : least) + records; /* PAC-2 */
+    int64_t paid = MIN(debt->paid, owed);
+    debt->paid = MAX(paid, least) + records; /* PAC-2 */
 }
 
 bool throttle_debt_is_due(const struct throttle_debt *debt, int64_t offset_end)

@@ -114,8 +114,8 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
     conditions->internal_count += batch->is_control ? offset_end - conditions->offset_end : 0;
     conditions->offset_end = offset_end;
     conditions->last_data_offset = batch->is_control ? conditions->last_data_offset : offset_end;
-    conditions->token = batch->token > conditions->token ? batch->token : conditions->token;
-    conditions->start = batch->start > conditions->start ? batch->start : conditions->start;
+    conditions->token = MAX(batch->token, conditions->token);
+    conditions->start = MAX(batch->start, conditions->start);
     if (batch->record_start > conditions->record_start) {
         conditions->record_start = batch->record_start;
     }

@@ -64,7 +64,7 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
     if (membership->count_max - membership->count >= count) {
         return PYR_OK;
     }
-    uint32_t wanted = membership->count + (count > ROWS_FIRST ? count : ROWS_FIRST);
+    uint32_t wanted = membership->count + MAX(count, ROWS_FIRST);
     struct membership_row *rows =
         io_alloc(membership->io, wanted * sizeof *rows, _Alignof(struct membership_row));
     if (!rows) {
@@ -104,9 +104,8 @@ enum pyr_err membership_start(struct membership *membership,
     ASSERT(!row || row->offset_end <= offset);
 
     membership->count = 0;
-    enum pyr_err err = row ? membership_reserve(membership, 1) : PYR_OK;
-    if (err != PYR_OK) {
-        return err;
+    if (row) {
+        TRY(membership_reserve(membership, 1));
     }
     membership->offset_end = offset;
     membership->committed = committed;
@@ -143,15 +142,12 @@ enum pyr_err membership_append(struct membership *membership,
 
     int64_t end = batch_offset_end(header);
     if (header->base_offset < membership->offset_end) {
-        membership->offset_end = end > membership->offset_end ? end : membership->offset_end;
+        membership->offset_end = MAX(end, membership->offset_end);
         return PYR_OK;
     }
     if (batch_is_control(header) && membership_read_batch(batch, header, &row)) {
         drop_superseded_rows(membership);
-        enum pyr_err err = membership_reserve(membership, 1);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(membership_reserve(membership, 1));
         membership->rows[membership->count++] = row;
         membership->changes++;
     }
@@ -166,7 +162,7 @@ void membership_truncate(struct membership *membership, int64_t offset)
 
     /* Never drop committed configurations. @offset can be below the commit offset only if the log
      * was reset or damaged, and has not yet grown back to the offset of its snapshot. */
-    offset = offset > membership->committed ? offset : membership->committed;
+    offset = MAX(offset, membership->committed);
     if (offset >= membership->offset_end) {
         return;
     }

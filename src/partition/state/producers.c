@@ -397,7 +397,7 @@ static void row_evict(struct producers *producers, const struct producer_row *ro
         return;
     }
     struct producer_evicted *evicted = &producers->evicted;
-    evicted->id = row->id > evicted->id ? row->id : evicted->id;
+    evicted->id = MAX(row->id, evicted->id);
     /* This assignment never lowers evicted->offset_end: producers are evicted in the order of their
      * last writes, so this producer's last batch is newer than those of any evicted before. */
     evicted->offset_end = entry_newest(row)->offset_end;

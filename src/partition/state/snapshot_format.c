@@ -152,14 +152,11 @@ enum pyr_err partition_state_inspect(struct bytes data,
                                      const struct log_id *log,
                                      struct snapshot_info *ret_info)
 {
-    enum pyr_err err = header_check(data, log);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(header_check(data, log));
     int64_t clock_ms = (int64_t)get_le64(data.data + HEAD_BYTES + PRODUCERS_CLOCK_POSITION);
     ret_info->position.epoch = (int32_t)get_le32(data.data + 32);
     ret_info->position.end = (int64_t)get_le64(data.data + 24);
-    ret_info->clock_ms = clock_ms > 0 ? clock_ms : 0;
+    ret_info->clock_ms = MAX(clock_ms, 0);
     size_t members_bytes = get_le16(data.data + 6);
     const uint8_t *members = data.data + data.count - CRC_BYTES - members_bytes;
     ret_info->has_members = members_bytes > 0;
@@ -220,10 +217,7 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     ASSERT(committed <= epochs->offset_end);
 
     partition_state_clear(state);
-    enum pyr_err err = header_check(data, log);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(header_check(data, log));
     int64_t offset = (int64_t)get_le64(data.data + 24);
     int32_t epoch = (int32_t)get_le32(data.data + 32);
     int64_t users_end = (int64_t)get_le64(data.data + 40);
@@ -246,7 +240,8 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     state->conditions.record_start = (int64_t)record_start;
     state->conditions.internal_count = (int64_t)internal_count;
     size_t producers_bytes = get_le32(data.data + 36);
-    err = load_producers(state, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
+    enum pyr_err err =
+        load_producers(state, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
     if (err == PYR_OK && state->producers.offset_end > offset) {
         err = PYR_ERR_CORRUPT;
     }

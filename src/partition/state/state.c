@@ -53,7 +53,7 @@ static uint32_t grown(uint32_t count, uint32_t first, uint32_t most)
     ASSERT(first <= most);
 
     uint32_t wanted = count == 0 ? first : 2 * count;
-    return wanted < most ? wanted : most;
+    return MIN(wanted, most);
 }
 
 /* Ensure space for one more producer undo record, up to STATE_UNDOS_MAX. */

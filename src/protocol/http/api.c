@@ -38,12 +38,10 @@ enum pyr_err http_api_open_client(const struct http_api *api,
     options.timeout_ms = TIMEOUT_MS;
     /* Without a login, the client would have the permissions of the node's certificate. */
     ASSERT(!api->needs_login || login->password || login->token);
-    enum pyr_err err =
-        api_client_open(api->client_address, &options, login, api->tls, ret_client, reterr);
-    if (err == PYR_OK) { /* Waiting writes would take the request slots that reads need. */
-        client_fail_on_full_disk((*ret_client)->client);
-    }
-    return err;
+    TRY(api_client_open(api->client_address, &options, login, api->tls, ret_client, reterr));
+    /* Waiting writes would take the request slots that reads need. */
+    client_fail_on_full_disk((*ret_client)->client);
+    return PYR_OK;
 }
 
 enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *reterr)
@@ -181,15 +179,10 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
         strstr(page, "/api/") || strlen(page) > ADDRESS_BYTES_MAX / 2) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%.64s' is not a page about one node", page);
     }
-    enum pyr_err err =
-        parse_number(request->args[0], (struct parse_range){1, EPOCH_NODES - 1}, &id, reterr);
-    err = err ? err : http_query_int(request, "seconds", 0, 3600, &seconds, reterr);
-    err = err ? err
-              : view_find_http_address(request->client->client, (struct node_id){(int32_t)id},
-                                       address, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(parse_number(request->args[0], (struct parse_range){1, EPOCH_NODES - 1}, &id, reterr));
+    TRY(http_query_int(request, "seconds", 0, 3600, &seconds, reterr));
+    TRY(view_find_http_address(request->client->client, (struct node_id){(int32_t)id}, address,
+                               reterr));
     if (id != api->node.value && strcmp(address, api->http_address) == 0) {
         return err_set(reterr, PYR_ERR_IO,
                        "node %" PRId64 " serves HTTP only at %s on its own machine; change its "
@@ -207,7 +200,7 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
                              .out_bytes_max = HTTP_PAGES_BYTES_MAX,
                              .is_canceled = is_abandoned,
                              .ctx = request};
-    err = http_call(&call, reterr);
+    enum pyr_err err = http_call(&call, reterr);
     secret_erase(authorization, sizeof authorization);
     if (err == PYR_OK) {
         request->status = call.status;
@@ -273,7 +266,7 @@ static void table_settings_take(cJSON *body,
 /* Apply the rest of @body to @settings. Return the partition count, or 0 if it is not given. */
 static uint32_t settings_take(cJSON *body, struct wire_settings *settings, struct pyr_error *error)
 {
-    for (size_t index = 0; index < sizeof settings_table / sizeof *settings_table; index++) {
+    for (size_t index = 0; index < COUNT_OF(settings_table); index++) {
         const struct setting *row = &settings_table[index];
         struct parse_range range = {0,
                                     row->bytes == sizeof(uint64_t) ? BODY_NATURAL.max : INT32_MAX};
@@ -436,17 +429,18 @@ static enum pyr_err reset_group(struct http_request *request, struct pyr_error *
     int64_t to = body_take_choice(body, "to", ends, 2, reterr);
     int64_t offset = body_take_int(body, "offset", BODY_NATURAL, reterr);
     int64_t time_ms = body_take_int(body, "time", BODY_NATURAL, reterr);
-    enum pyr_err err = body_finish(body, reterr);
-    if (err == PYR_OK && (to >= 0) + (offset >= 0) + (time_ms >= 0) != 1) {
-        err =
-            err_set(reterr, PYR_ERR_INVALID, "give exactly one of the fields to, offset and time");
-    } else if (err == PYR_OK && time_ms >= 0) {
-        err = pyr_group_reset_time(request->client, group, topic, partition, time_ms, reterr);
-    } else if (err == PYR_OK) {
-        offset = to < 0 ? offset : to == 0 ? PYR_READ_FIRST : PYR_READ_END;
-        err = pyr_group_reset(request->client, group, topic, partition, offset, reterr);
+    TRY(body_finish(body, reterr));
+    if ((to >= 0) + (offset >= 0) + (time_ms >= 0) != 1) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "give exactly one of the fields to, offset and time");
     }
-    return err ? err : get_group(request, reterr);
+    if (time_ms >= 0) {
+        TRY(pyr_group_reset_time(request->client, group, topic, partition, time_ms, reterr));
+    } else {
+        offset = to < 0 ? offset : to == 0 ? PYR_READ_FIRST : PYR_READ_END;
+        TRY(pyr_group_reset(request->client, group, topic, partition, offset, reterr));
+    }
+    return get_group(request, reterr);
 }
 
 static enum pyr_err delete_group(struct http_request *request, struct pyr_error *reterr)

@@ -356,7 +356,7 @@ static enum pyr_err login_acquire(struct http_logins *logins,
     login = login ? login : login_find(logins, LOGIN_QUEUED, &key, caller);
     bool is_new = !login;
     if (is_new && paid_ns) {
-        *paid_ns = (*paid_ns > now_ns ? *paid_ns : now_ns) + NS_PER_S;
+        *paid_ns = MAX(*paid_ns, now_ns) + NS_PER_S;
     }
     login = login ? login : login_find(logins, LOGIN_FREE, NULL, NULL);
     if (!login) {

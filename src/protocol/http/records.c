@@ -29,11 +29,8 @@ static enum pyr_err topic_open(struct http_request *request,
 {
     const char *name = request->args[0];
     struct client_call call;
-    enum pyr_err err = api_check_topic(name, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = api_fetch_metadata(request->client, name, &call, reterr);
+    TRY(api_check_topic(name, reterr));
+    enum pyr_err err = api_fetch_metadata(request->client, name, &call, reterr);
     err =
         err ? err : client_topic_open_from(request->client->client, name, &call, ret_topic, reterr);
     client_call_release(request->client->client, &call);
@@ -62,7 +59,7 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
     struct bytes value = body_take_bytes(object, "value", error);
     int64_t timestamp_ms = body_take_int(object, "timestamp_ms", BODY_NATURAL, error);
     upload->records[upload->record_count++] =
-        (struct pyr_record){.timestamp_ms = timestamp_ms > 0 ? timestamp_ms : 0,
+        (struct pyr_record){.timestamp_ms = MAX(timestamp_ms, 0),
                             .key = key.data,
                             .key_bytes = key.count,
                             .value = value.data,
@@ -173,7 +170,7 @@ static enum pyr_err consumer_seek(struct http_request *request,
         int64_t end = 0;
         err = client_find_offset(client, client_topic_partition(client, topic, (uint32_t)number),
                                  CLIENT_POSITION_END, 0, &end, reterr);
-        offset = end + offset > 0 ? end + offset : 0;
+        offset = MAX(end + offset, 0);
     }
     return err ? err
                : pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
@@ -187,11 +184,9 @@ static enum pyr_err consumer_start(struct http_request *request,
 {
     struct client *client = request->client->client;
     struct client_topic *topic = NULL;
-    enum pyr_err err = topic_open(request, &topic, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(topic_open(request, &topic, reterr));
     struct parse_range range = {0, (int64_t)client_topic_partitions(client, topic) - 1};
+    enum pyr_err err = PYR_OK;
     if (partition && parse_number(partition, range, &range.min, reterr) != PYR_OK) {
         err_wrap(reterr, "no such partition");
         err = err_recode(reterr, PYR_ERR_NOT_FOUND);

@@ -217,7 +217,7 @@ unsigned route_status_of(enum pyr_err err)
         [PYR_ERR_TOO_LARGE] = 413, [PYR_ERR_IO] = 502,          [PYR_ERR_CLOSED] = 503,
         [PYR_ERR_TIMEOUT] = 504,   [PYR_ERR_DISK_FULL] = 507,   [PYR_ERR_UNAUTHENTICATED] = 401,
         [PYR_ERR_DENIED] = 403};
-    if ((size_t)err < sizeof statuses / sizeof *statuses && statuses[err] != 0) {
+    if ((size_t)err < COUNT_OF(statuses) && statuses[err] != 0) {
         return statuses[err];
     }
     return err_can_retry(err) ? 503 : 500;

@@ -276,7 +276,7 @@ static struct pyr_kv_write change_take(cJSON *object, struct bytes key, struct p
         .key_bytes = key.count,
         .value = value.data,
         .value_bytes = value.count,
-        .ttl_ms = ttl_ms > 0 ? ttl_ms : 0,
+        .ttl_ms = MAX(ttl_ms, 0),
         .condition =
             version >= 0 ? PYR_KV_IF_VERSION : (enum pyr_kv_condition)(PYR_KV_IF_ABSENT + choice),
         .version = version};

@@ -86,7 +86,7 @@ struct topic_op *kafka_topic_op(struct kafka_call *call,
     struct topic_op *op = KAFKA_NEW(call, struct topic_op, 1);
 
     op->op.kind = kind;
-    op->op.timeout_ms = (uint32_t)(timeout_ms > TIMEOUT_MS_MIN ? timeout_ms : TIMEOUT_MS_MIN);
+    op->op.timeout_ms = (uint32_t)MAX(timeout_ms, TIMEOUT_MS_MIN);
     op->name = name;
     return op;
 }

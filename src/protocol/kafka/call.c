@@ -123,7 +123,7 @@ struct working_memory call_charge(struct call_state *state)
         session->host->charge(session->connection, bytes - (int64_t)state->charged_bytes);
     int64_t node_left = node.bytes_max - node.bytes;
     int64_t call_left = (node.bytes_max / 2) - bytes;
-    int64_t left = node_left < call_left ? node_left : call_left;
+    int64_t left = MIN(node_left, call_left);
 
     state->charged_bytes = (size_t)bytes;
     state->region.bytes_max = state->region.bytes + (left > 0 ? (size_t)left : 0);
@@ -245,7 +245,7 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
         return;
     }
     uint32_t wait_ms = op->timeout_ms > 0 ? op->timeout_ms : QUEUED_MS_DEFAULT;
-    wait_ms = wait_ms < REQUEST_MS_MAX ? wait_ms : REQUEST_MS_MAX;
+    wait_ms = MIN(wait_ms, REQUEST_MS_MAX);
     entry->deadline_ns = now_ns(state) + wait_ms * (uint64_t)NS_PER_MS;
     *(state->queued ? &state->queued_last->next_queued : &state->queued) = entry;
     state->queued_last = entry;

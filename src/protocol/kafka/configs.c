@@ -167,7 +167,7 @@ static void describe_broker(const struct description *description)
     };
 
     describe_topic(description, &defaults);
-    for (size_t index = 0; index < sizeof numbers / sizeof *numbers; index++) {
+    for (size_t index = 0; index < COUNT_OF(numbers); index++) {
         add_config(description, numbers[index].name,
                    kafka_format(call, "%" PRId64, numbers[index].value), TOPIC_CONFIG_TYPE_INT);
     }

@@ -266,11 +266,11 @@ enum pyr_err kafka_decode_response(struct bytes frame,
     if (api->key != KAFKA_API_ApiVersions) {
         skip_tags(&decoder);
     }
-    enum pyr_err err = take_message(&decoder, api->response, response, reterr);
-    if (err == PYR_OK && decoder.at != frame.count) {
+    TRY(take_message(&decoder, api->response, response, reterr));
+    if (decoder.at != frame.count) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "trailing data: the response takes only %zu of the %zu bytes in its frame",
                        decoder.at, frame.count);
     }
-    return err;
+    return PYR_OK;
 }

@@ -403,8 +403,7 @@ void kafka_handle_fetch(struct kafka_call *call)
         return;
     }
     struct fetch *fetch = KAFKA_NEW(call, struct fetch, 1);
-    int64_t bytes_max = request->max_bytes < (int64_t)FETCH_BYTES_MAX ? request->max_bytes
-                                                                      : (int64_t)FETCH_BYTES_MAX;
+    int64_t bytes_max = MIN(request->max_bytes, (int64_t)FETCH_BYTES_MAX);
     /* Reads of this shard's partitions run as soon as they are submitted, before other shards
      * receive their reads. Hold back half of the budget until all are submitted, or the local
      * partitions could starve the others in every request. */

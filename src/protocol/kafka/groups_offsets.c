@@ -85,7 +85,7 @@ static uint32_t add_commits(struct kafka_call *call,
         }
         errors[index] = (struct kafka_partition_error){given->partition_index, error};
         rows[count].offset = given->committed_offset < 0 ? -1 : given->committed_offset;
-        rows[count].epoch = given->committed_leader_epoch < 0 ? 0 : given->committed_leader_epoch;
+        rows[count].epoch = MAX(0, given->committed_leader_epoch);
         rows[count].metadata = given->committed_metadata;
         count += error == KAFKA_NONE;
     }

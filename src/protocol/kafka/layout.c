@@ -10,14 +10,13 @@
 #define DEFAULT(value)          .default_value = (value)
 
 /* Each table stands in a function of its own, where `self` can name the struct for offsetof. */
-#define STRUCT(name, ...)                                                                    \
-    static const struct kafka_layout *layout_of_##name(void)                                 \
-    {                                                                                        \
-        typedef struct kafka_##name self;                                                    \
-        static const struct kafka_field fields[] = {__VA_ARGS__};                            \
-        static const struct kafka_layout layout = {fields, sizeof fields / sizeof fields[0], \
-                                                   sizeof(self)};                            \
-        return &layout;                                                                      \
+#define STRUCT(name, ...)                                                                   \
+    static const struct kafka_layout *layout_of_##name(void)                                \
+    {                                                                                       \
+        typedef struct kafka_##name self;                                                   \
+        static const struct kafka_field fields[] = {__VA_ARGS__};                           \
+        static const struct kafka_layout layout = {fields, COUNT_OF(fields), sizeof(self)}; \
+        return &layout;                                                                     \
     }
 #define MEMBER(member, TYPE, c_type, ...) \
     {.name = #member,                     \

@@ -331,7 +331,7 @@ static int wanted_compare(const void *left, const void *right)
 {
     const struct wanted *one = left;
     const struct wanted *other = right;
-    size_t count = one->name.count < other->name.count ? one->name.count : other->name.count;
+    size_t count = MIN(one->name.count, other->name.count);
     int order = count > 0 ? memcmp(one->name.data, other->name.data, count) : 0;
 
     order = order != 0

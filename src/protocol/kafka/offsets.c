@@ -70,7 +70,7 @@ static void list_offset(struct kafka_call *call,
 {
     enum offset_query query = OFFSET_AT_TIME;
 
-    for (size_t index = 0; index < sizeof named_offsets / sizeof *named_offsets; index++) {
+    for (size_t index = 0; index < COUNT_OF(named_offsets); index++) {
         if (wanted->timestamp == named_offsets[index].timestamp &&
             call->version >= named_offsets[index].version) {
             query = named_offsets[index].query;
@@ -191,8 +191,7 @@ static void delete_records(struct kafka_call *call,
     } else {
         deletion->op.kind = OP_DELETE_RECORDS;
         int32_t timeout_ms = call->request.delete_records.timeout_ms;
-        deletion->op.timeout_ms = kafka_remaining_ms(
-            call, timeout_ms > DELETE_RECORDS_MS_MIN ? timeout_ms : DELETE_RECORDS_MS_MIN);
+        deletion->op.timeout_ms = kafka_remaining_ms(call, MAX(timeout_ms, DELETE_RECORDS_MS_MIN));
         deletion->acks = ACKS_ALL;
         deletion->token = deletion->expected_end = -1;
         deletion->delete_before = before;

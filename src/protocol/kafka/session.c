@@ -46,9 +46,8 @@ void kafka_disconnect(struct kafka_call *call, const char *reason)
     }
     strbuf_put(&text, " from client '");
     size_t count = call->client_id.count;
-    strbuf_put_bytes(&text, (struct bytes){call->client_id.data, count < KAFKA_LOGGED_NAME_BYTES
-                                                                     ? count
-                                                                     : KAFKA_LOGGED_NAME_BYTES});
+    strbuf_put_bytes(&text,
+                     (struct bytes){call->client_id.data, MIN(count, KAFKA_LOGGED_NAME_BYTES)});
     strbuf_format(&text, "' (%s): %s",
                   session->software[0] ? session->software : "unknown software", reason);
     /* The client must not be able to break the log line. */
@@ -343,7 +342,7 @@ static const char *guess_client(const uint8_t *prefix)
         return "the client speaks TLS, but this listener does not; "
                "set security.protocol=PLAINTEXT in the client";
     }
-    for (size_t index = 0; index < sizeof methods / sizeof methods[0]; index++) {
+    for (size_t index = 0; index < COUNT_OF(methods); index++) {
         if (memcmp(prefix, methods[index], KAFKA_PREFIX_BYTES) == 0) {
             return "the client speaks HTTP, but this is the Kafka port; use the node's HTTP port";
         }

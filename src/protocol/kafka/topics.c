@@ -102,7 +102,7 @@ static bool take_creation(struct kafka_call *call,
         return kafka_reject(outcome, KAFKA_INVALID_PARTITIONS,
                             "the number of partitions must be at least 1, or -1 for the default");
     }
-    op->rules.voter_count = wanted->replication_factor > 0 ? wanted->replication_factor : 0;
+    op->rules.voter_count = MAX(wanted->replication_factor, 0);
     op->partition_count = wanted->num_partitions > 0
                               ? wanted->num_partitions
                               : (int32_t)broker_node_of(call->broker)->topic_partitions;

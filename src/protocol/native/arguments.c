@@ -275,8 +275,7 @@ static void table_in(struct topic_op *topic, const struct wire_settings *setting
         bytes_of_text(partitioner_name(settings->table_partitioner)),
         bytes_of_text(changes->memory), settings->table_indexes};
 
-    topic->configs =
-        (struct topic_config_changes){changes->items, sizeof values / sizeof *values, false};
+    topic->configs = (struct topic_config_changes){changes->items, COUNT_OF(values), false};
     for (uint32_t index = 0; index < topic->configs.count; index++) {
         const struct topic_config_info *info = topic_config_info(TOPIC_CONFIG_TABLE + index);
         bool is_default = bytes_equal(values[index], bytes_of_text(info->standard));

@@ -258,14 +258,14 @@ static enum pyr_err decode_request(struct broker_shard *broker,
                                    struct pyr_error *reterr)
 {
     struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
-    enum pyr_err err = wire_decode(frame, &space, ret_message, reterr);
+    TRY(wire_decode(frame, &space, ret_message, reterr));
 
     /* Requests have even kind numbers, and responses odd ones. */
-    if (err == PYR_OK && (wire_is_peer(ret_message->kind) || (int)ret_message->kind % 2 != 0)) {
+    if ((wire_is_peer(ret_message->kind) || (int)ret_message->kind % 2 != 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "received %s, which is not a client request",
                        wire_kind_name(ret_message->kind));
     }
-    return err;
+    return PYR_OK;
 }
 
 static void request_admit(struct native_request *request)
