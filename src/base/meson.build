@@ -3,6 +3,7 @@ base_sources = files(
   'assert.c',
   'err.c',
   'histogram.c',
+  'json.c',
   'parse.c',
   'prng.c',
   'mpsc_queue.c',

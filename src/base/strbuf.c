@@ -120,8 +120,7 @@ void strbuf_put_printable(struct strbuf *text, struct bytes value)
     }
 }
 
-/* Append the first character of @rest, escaped. Return the number of input bytes consumed. */
-static size_t put_json_character(struct strbuf *text, struct bytes rest)
+size_t strbuf_put_json_character(struct strbuf *text, struct bytes rest)
 {
     size_t count = utf8_bytes(rest);
     uint8_t lead = rest.data[0];
@@ -150,7 +149,7 @@ void strbuf_put_json_string(struct strbuf *text, struct bytes value)
     size_t count_before = text->count;
     strbuf_put(text, "\"");
     for (size_t done = 0; done < value.count && !text->is_truncated;) {
-        done += put_json_character(
+        done += strbuf_put_json_character(
             text, (struct bytes){.data = value.data + done, .count = value.count - done});
     }
     strbuf_put(text, "\"");

@@ -45,6 +45,9 @@ void strbuf_format(struct strbuf *text, const char *format, ...)
  * not fit is omitted entirely, and @text is marked as truncated. */
 void strbuf_put_json_string(struct strbuf *text, struct bytes value);
 
+/** Append the first character of @rest, escaped for JSON. Return how many bytes of @rest it has. */
+size_t strbuf_put_json_character(struct strbuf *text, struct bytes rest);
+
 /** Append @value with its control characters and invalid UTF-8 as \xNN, so that it cannot send
  * commands to a terminal. */
 void strbuf_put_printable(struct strbuf *text, struct bytes value);

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/json.h"
+
+#include <float.h>
+#include <inttypes.h>
+#include <math.h>
+#include <stdarg.h>
+
+#include "base/assert.h"
+
+static void emit_bytes(struct json *json, const void *data, size_t count)
+{
+    if (json->file) {
+        (void)fwrite(data, 1, count, json->file);
+    } else {
+        strbuf_put_bytes(json->text, (struct bytes){data, count});
+    }
+}
+
+static void emit(struct json *json, const char *text)
+{
+    emit_bytes(json, text, strlen(text));
+}
+
+static bool is_plain(uint8_t byte)
+{
+    return byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\';
+}
+
+static void emit_string(struct json *json, struct bytes value)
+{
+    emit(json, "\"");
+    while (value.count > 0) {
+        size_t count = 0;
+        while (count < value.count && is_plain(value.data[count])) {
+            count++;
+        }
+        if (count > 0) {
+            emit_bytes(json, value.data, count);
+        } else {
+            char buffer[sizeof "\\ufffd"];
+            struct strbuf escaped = strbuf_of(buffer, sizeof buffer);
+            count = strbuf_put_json_character(&escaped, value);
+            emit(json, buffer);
+        }
+        value = (struct bytes){value.data + count, value.count - count};
+    }
+    emit(json, "\"");
+}
+
+static void start_line(struct json *json)
+{
+    emit(json, "\n");
+    for (uint32_t level = 0; level < json->depth; level++) {
+        emit(json, "  ");
+    }
+}
+
+/* Write what precedes a value: the comma, the indentation and the key. */
+static void start_value(struct json *json, const char *name)
+{
+    bool is_in_object = json->depth > 0 && json->closers[json->depth - 1] == '}';
+    ASSERT(is_in_object == (name != NULL));
+
+    if (json->depth > 0 && json->depth <= json->indented_levels) {
+        emit(json, json->has_value ? "," : "");
+        start_line(json);
+    } else if (json->depth > 0 && json->has_value) {
+        emit(json, json->indented_levels > 0 ? ", " : ",");
+    }
+    if (name) {
+        emit_string(json, bytes_of_text(name));
+        emit(json, json->indented_levels > 0 ? ": " : ":");
+    }
+    json->has_value = true;
+}
+
+static void begin(struct json *json, const char *name, const char *opener, char closer)
+{
+    ASSERT(json->depth < JSON_DEPTH_MAX);
+
+    json_put_raw(json, name, opener);
+    json->closers[json->depth++] = closer;
+    json->has_value = false;
+}
+
+void json_begin_object(struct json *json, const char *name)
+{
+    begin(json, name, "{", '}');
+}
+
+void json_begin_array(struct json *json, const char *name)
+{
+    begin(json, name, "[", ']');
+}
+
+void json_end(struct json *json)
+{
+    ASSERT(json->depth > 0);
+
+    json->depth--;
+    if (json->has_value && json->depth < json->indented_levels) {
+        start_line(json);
+    }
+    emit_bytes(json, &json->closers[json->depth], 1);
+    json->has_value = true;
+}
+
+void json_finish(struct json *json)
+{
+    while (json->depth > 0) {
+        json_end(json);
+    }
+    emit(json, "\n");
+}
+
+void json_put_raw(struct json *json, const char *name, const char *value)
+{
+    start_value(json, name);
+    emit(json, value);
+}
+
+void json_put_null(struct json *json, const char *name)
+{
+    json_put_raw(json, name, "null");
+}
+
+void json_put_bool(struct json *json, const char *name, bool value)
+{
+    json_put_raw(json, name, value ? "true" : "false");
+}
+
+void json_put_int(struct json *json, const char *name, int64_t value)
+{
+    char digits[24];
+    (void)snprintf(digits, sizeof digits, "%" PRId64, value);
+    json_put_raw(json, name, digits);
+}
+
+void json_put_uint(struct json *json, const char *name, uint64_t value)
+{
+    json_put_known(json, name, true, value);
+}
+
+void json_put_known(struct json *json, const char *name, bool is_known, uint64_t value)
+{
+    char digits[24];
+    (void)snprintf(digits, sizeof digits, "%" PRIu64, value);
+    json_put_raw(json, name, is_known ? digits : "null");
+}
+
+void json_put_double(struct json *json, const char *name, double value, int decimals)
+{
+    char digits[DBL_MAX_10_EXP + 16];
+    (void)snprintf(digits, sizeof digits, "%.*f", decimals, value);
+    json_put_raw(json, name, isfinite(value) ? digits : "null");
+}
+
+void json_put_string(struct json *json, const char *name, struct bytes value)
+{
+    start_value(json, name);
+    emit_string(json, value);
+}
+
+void json_put_text(struct json *json, const char *name, const char *value)
+{
+    if (value) {
+        json_put_string(json, name, bytes_of_text(value));
+    } else {
+        json_put_null(json, name);
+    }
+}
+
+void json_put_format(struct json *json, const char *name, const char *format, ...)
+{
+    char text[1024];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    json_put_text(json, name, text);
+}
+
+static void put_base64(struct json *json, const char *name, struct bytes value)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    json_put_raw(json, name, "\"");
+    for (size_t at = 0; at < value.count; at += 3) {
+        size_t count = MIN(value.count - at, (size_t)3);
+        uint32_t group = 0;
+        for (size_t index = 0; index < 3; index++) {
+            group = group << 8 | (index < count ? value.data[at + index] : 0U);
+        }
+        char encoded[] = "====";
+        for (size_t index = 0; index <= count; index++) {
+            encoded[index] = digits[(group >> (18 - 6 * index)) & 63];
+        }
+        emit(json, encoded);
+    }
+    emit(json, "\"");
+    char key[64];
+    (void)snprintf(key, sizeof key, "%s_encoding", name);
+    json_put_text(json, key, "base64");
+}
+
+void json_put_bytes(struct json *json, const char *name, struct bytes value)
+{
+    if (!value.data) {
+        json_put_null(json, name);
+    } else if (strbuf_is_utf8(value)) {
+        json_put_string(json, name, value);
+    } else {
+        put_base64(json, name, value);
+    }
+}
+
+void json_put_portable(struct json *json, const char *name, struct bytes value)
+{
+    if (value.data && memchr(value.data, 0, value.count)) {
+        put_base64(json, name, value);
+    } else {
+        json_put_bytes(json, name, value);
+    }
+}
