@@ -954,11 +954,14 @@ TEST(kv, purges_tombstones_after_a_snapshot)
     bool is_compaction_done = false;
     for (int round = 0; purged_to < 20000 || !is_compaction_done; round++) {
         CHECK(round < 2000);
-        write_and_delete_keys(&fixture, number);
-        number += 500;
-        CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
+        /* While writes go on, one compaction may follow the other without a pause. */
+        if (purged_to < 20000) {
+            write_and_delete_keys(&fixture, number);
+            number += 500;
+            CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
+        }
         trigger_cleanup(&fixture);
-        (void)usleep(1000);
+        (void)usleep(10000);
         store_lock(fixture.kv->log->store);
         purged_to = partition->purged_to;
         is_compaction_done = !partition->compact;
