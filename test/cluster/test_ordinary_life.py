@@ -80,13 +80,13 @@ class OrdinaryLife(unittest.TestCase):
                 for name, value in resources(node).items():
                     samples[name, node.number].append(value)
             time.sleep(1)
-        for node in self.cluster.nodes.values():
-            changes = re.findall(r".* leader_(?:elected|stepped_down) .*", node.log.read_text())
-            self.assertEqual([line for line in changes if not REQUESTED.search(line)], [])
         medians = {key: [statistics.median_low(values[len(values) * part // 4:len(values) * (part + 1) // 4]) for part in range(4)]
                    for key, values in sorted(samples.items())}
         for (name, number), quarters in medians.items():
             print(f"# {name} of node {number}, by quarter: {quarters}")
+        for node in self.cluster.nodes.values():
+            changes = re.findall(r".* leader_(?:elected|stepped_down) .*", node.log.read_text())
+            self.assertEqual([line for line in changes if not REQUESTED.search(line)], [])
         self.assertEqual([key for key, quarters in medians.items() if quarters[3] - quarters[2] > GROWTH_MAX[key[0]]], [])
 
     def restart_each_node(self):

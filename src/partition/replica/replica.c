@@ -474,10 +474,12 @@ static bool report_appended(struct replica *replica)
  * have won the first election yet. A second candidate could depose it right after it wins. */
 static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
 {
+    /* A stall can delay each step: opening the log, the pre-vote, the vote, the first append. */
+    enum { ELECTION_STEPS = 4 };
     const struct consensus *consensus = &replica->consensus;
 
     return consensus->epochs.offset_end == 0 && consensus->number > 0 &&
-           now_ns < consensus->started_ns + replica->options.leader_grace_ns &&
+           now_ns < consensus->started_ns + ELECTION_STEPS * replica->options.leader_grace_ns &&
            !replica->options.is_down(replica->options.ctx, consensus_peer(consensus, 0));
 }
 

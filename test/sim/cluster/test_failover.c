@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/prng.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "sim/cluster/client.h"
@@ -95,6 +96,40 @@ TEST(failover, busy_nodes_keep_their_leaderships)
     }
 
     assert_string_equal(fixture.lines, "");
+    cluster_sim_destroy(fixture.cluster);
+}
+
+/* Stall random nodes again and again for about @ms, each time for less than the silence timeout. */
+static void stall_at_random(struct fixture *fixture, struct prng *prng, uint64_t ms)
+{
+    for (uint64_t passed_ms = 0; passed_ms < ms;) {
+        uint32_t nodes = (uint32_t)prng_below(prng, 1 << NODES);
+        uint64_t stall_ms = prng_below(prng, 600);
+        uint64_t run_ms = 3 + prng_below(prng, 30);
+        set_paused(fixture, nodes, true);
+        cluster_sim_run(fixture->cluster, stall_ms * NS_PER_MS);
+        set_paused(fixture, nodes, false);
+        cluster_sim_run(fixture->cluster, run_ms * NS_PER_MS);
+        passed_ms += stall_ms + run_ms;
+    }
+}
+
+TEST(failover, busy_nodes_create_and_delete_topics_without_a_leader_change)
+{
+    struct fixture fixture;
+    struct prng prng = prng_of(5, 0);
+    start(&fixture, 5);
+
+    for (uint8_t request = TOPICS + 1; request < 250; request += 2) {
+        cluster_sim_slow_disk(fixture.cluster, request % NODES, prng_below(&prng, 40) * NS_PER_MS);
+        CHECK_INT(ask_create(fixture.cluster, NODES, "scratch", request), PYR_OK);
+        stall_at_random(&fixture, &prng, 3000);
+        CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, WIRE_TOPIC_DELETE, "scratch",
+                                        request + 1),
+                  PYR_OK);
+        stall_at_random(&fixture, &prng, 1000);
+        assert_string_equal(fixture.lines, "");
+    }
     cluster_sim_destroy(fixture.cluster);
 }
 
