@@ -20,7 +20,8 @@
  * fail returns an enum pyr_err and, if the caller passes a struct pyr_error, fills it with a
  * message that says what failed. Initialize an options struct with its init function before setting
  * any field. The library never prints and never exits the process. Unless the application starts
- * the CPU profiler, it installs no signal handlers and keeps no global state.
+ * the CPU profiler, it installs no signal handlers and keeps no global state. A failed internal
+ * assertion aborts the process.
  */
 #ifndef PYRALOG_H
 #define PYRALOG_H

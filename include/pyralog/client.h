@@ -64,13 +64,13 @@ struct pyr_client_options {
     const char *token;
     const char *mechanism; /* For a password: "SCRAM-SHA-256" (the default) or "SCRAM-SHA-512". */
     /* Path of a client profile: a JSON file with the addresses, the TLS files and the login. It
-     * supplies those of them that are NULL. See pyr_client(3). */
+     * supplies those of them that are NULL. See docs/reference/client-profile.md. */
     const char *profile;
 };
 
 struct pyr_client;
 
-/** Set every field of @options to its default. */
+/** Set @options to the defaults: a timeout of 30 s, one connection per node, and 96 MiB. */
 PYR_API void pyr_client_options_init(struct pyr_client_options *options);
 
 /**

@@ -93,7 +93,7 @@ struct pyr_consumer;
 /* Pass as a partition number to select all partitions. */
 #define PYR_PARTITION_ALL (-1)
 
-/** Set every field of @options to its default. */
+/** Set @options to the defaults: PYR_LEVEL_LEADER, 1 MiB per fetch, 500 records per poll. */
 PYR_API void pyr_consumer_options_init(struct pyr_consumer_options *options);
 
 /** Open a consumer with no partitions assigned. @options may be NULL. Thread-safe. The caller must

@@ -74,8 +74,8 @@ struct pyr_kv_options {
     uint32_t sync_interval_ms; /* PYR_SYNC_BATCH: maximum time until a write is synced. */
     bool is_ordered;           /* Keep keys sorted, for pyr_kv_scan. Costs 12 bytes per key. */
     bool is_cache;             /* When full, evict cold keys instead of rejecting writes. */
-    /* Target hit rate in percent. The cache uses only as much memory as this rate requires. If 0,
-     * the cache uses all of memory_max_size. */
+    /* Target hit rate in percent. The cache uses only as much memory as this rate requires, but at
+     * least a quarter of memory_max_size. If 0, the cache uses all of memory_max_size. */
     uint8_t cache_hit_percent;
     uint64_t memory_max_size;   /* Memory limit for keys, values and indexes, in bytes. */
     uint64_t memory_warm_bytes; /* Memory to allocate and prefault at open, to speed up writes. */
@@ -195,7 +195,7 @@ struct pyr_kv_stat {
 struct pyr_kv;
 struct pyr_kv_reader;
 
-/** Set every field of @options to its default. */
+/** Set @options to the defaults, which include a memory limit of 1 GiB. */
 PYR_API void pyr_kv_options_init(struct pyr_kv_options *options);
 
 /**
@@ -257,7 +257,9 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_partition_open_as_of(
  *     applied at most once, however often the library resends it. After PYR_ERR_TIMEOUT, its
  *     outcome is unknown.
  *   - Nodes keep no old values. Where a pinned reader or a transaction would need one, the read
- *     fails with PYR_ERR_CONDITION.
+ *     fails with PYR_ERR_CONDITION. A read of a missing key or of a range can also fail after 256
+ *     deletions or expiring puts in its partition, and an index scan fails after any write. A view
+ *     from pyr_kv_partition_open_as_of never conflicts, but cannot be watched.
  *   - pyr_kv_snapshot returns PYR_ERR_UNSUPPORTED, and pyr_kv_log returns NULL.
  *
  * Errors: PYR_ERR_NOT_FOUND if there is no such topic; PYR_ERR_INVALID if it is not a table.

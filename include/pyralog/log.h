@@ -33,6 +33,13 @@ extern "C" {
  *                receipt.replicas_durable);
  *     }
  *     pyr_log_close(log);
+ *
+ * Retention and compaction run in the background, for every log that has been opened since the
+ * store was, even if the log has been closed again. Retention never deletes the active segment.
+ *
+ * The library's threads block all signals. In a forked child, every function that can fail returns
+ * PYR_ERR_FORKED, and the close functions do nothing. A write that would exceed RLIMIT_FSIZE is
+ * treated as a full disk, and does not raise SIGXFSZ.
  */
 
 /* The I/O backend used to write files. */
@@ -146,7 +153,8 @@ struct pyr_store;
 struct pyr_log;
 struct pyr_reader;
 
-/** Set every field of @options to its default. */
+/** Set @options to the defaults: deleted logs can be restored for an hour, and the scrub reads
+ * 4 MiB per second, once a week. */
 PYR_API void pyr_store_options_init(struct pyr_store_options *options);
 
 /** Set every field of @options to its default. */
@@ -161,7 +169,8 @@ PYR_API void pyr_log_options_init(struct pyr_log_options *options);
  * If options->shards differs from the store's number of shards, the store is resharded: it is
  * recovered, all data is flushed to segments, new WALs are created, and the new number is stored
  * last. A crash leaves the store with the old or the new number, and with all of its records. An
- * error before the last step, such as PYR_ERR_DISK_FULL, leaves the store as it was.
+ * error before the last step, such as PYR_ERR_DISK_FULL, leaves the store as it was. Resharding
+ * restarts the grace periods of deleted logs and the current scrub pass.
  *
  * Errors that leave the directory unchanged:
  *   PYR_ERR_LOCKED       Another handle or process has the store open.
@@ -192,7 +201,8 @@ PYR_API const char *pyr_store_describe(struct pyr_store *store);
  *
  * The background scrub periodically rereads all logs at a low rate, bypassing the page cache, to
  * detect corruption while another copy of the data may still exist. It only counts corruption and
- * does not modify any file. A reader that reaches corrupt data gets PYR_ERR_CORRUPT.
+ * does not modify any file. A reader that reaches corrupt data gets PYR_ERR_CORRUPT. The scrub
+ * starts or resumes a minute after the store is opened, and pauses while appends wait for the disk.
  */
 PYR_API void pyr_store_stat(struct pyr_store *store, struct pyr_store_stat *ret_stat);
 
@@ -285,7 +295,9 @@ PYR_API struct pyr_store *pyr_log_store(struct pyr_log *log);
  * Append one record, and wait until it is as durable as the log's sync policy requires.
  * @ret_receipt may be NULL. Thread-safe.
  *
- * Errors: PYR_ERR_TOO_LARGE, PYR_ERR_INVALID, and:
+ * Errors:
+ *   PYR_ERR_TOO_LARGE  The batch exceeds 16 MiB.
+ *   PYR_ERR_INVALID    A record is invalid, such as one without a key for a compacted log.
  *   PYR_ERR_DISK_FULL  Nothing was appended. Retry later.
  *   PYR_ERR_FAILED     An fsync failed, and the record may or may not be durable. Reads still work,
  *                      but appends fail until the store is closed and reopened.

@@ -105,7 +105,8 @@ struct pyr_append {
     int64_t expected_end; /* Required end offset, or PYR_END_ANY; see pyr_producer_append_if. */
 };
 
-/** Set @options to the defaults: PYR_ACKS_ALL, idempotent, partitioned by key. */
+/** Set @options to the defaults: PYR_ACKS_ALL, idempotent, partitioned by key, a linger of 1 ms,
+ * batches of 64 KiB or 10,000 records, 5 batches in flight, and 32 MiB of memory. */
 PYR_API void pyr_producer_options_init(struct pyr_producer_options *options);
 
 /**
@@ -137,6 +138,8 @@ PYR_API uint32_t pyr_producer_partitions(const struct pyr_producer *producer);
  * buffer is full, or no leader accepted it in time; retry. PYR_ERR_FENCED: a newer writer has taken
  * over. PYR_ERR_CONDITION: an earlier batch failed, or was lost after being acknowledged from
  * memory, so this one was rejected to preserve order. The next append starts a new sequence.
+ * PYR_ERR_NOT_LEADER: the partition had no leader before the timeout; retry. A table whose memory
+ * is full returns PYR_ERR_TOO_LARGE.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_append(struct pyr_producer *producer,
                                                         int32_t partition,

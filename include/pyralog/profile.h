@@ -51,7 +51,8 @@ struct pyr_profile_options {
     const char *name;      /* The default is "cpu". Copied. */
     uint64_t retention_ms; /* Delete older files with this name. Default: 7 days. 0: never. */
     /* If not NULL, called on the profiler's thread with each profile, for example to upload it.
-     * @error is NULL unless saving failed. @data is NULL if there was no memory for the profile. */
+     * @error is NULL unless saving failed. @data is NULL if there was no memory for the profile.
+     * The callback must not stop the profiler. */
     void (*on_export)(void *ctx, const void *data, size_t bytes, const struct pyr_error *error);
     void *ctx;
 };
@@ -99,7 +100,8 @@ enum pyr_profile_kind {
  * handler.
  *
  * The first heap or lock profile starts sampling stacks, until the store is closed. The stack
- * formats and the wait graph show everything that has been recorded, whatever the duration.
+ * formats and the wait graph show everything that has been recorded, whatever the duration. A
+ * cache trace (CSV) needs a duration, and fails with PYR_ERR_BUSY while another one is running.
  */
 PYR_API enum pyr_err pyr_store_profile(struct pyr_store *store,
                                        enum pyr_profile_kind kind,

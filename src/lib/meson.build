@@ -41,10 +41,11 @@ pyralog_dep = declare_dependency(link_with: pyralog_shared,
   include_directories: include_directories('../../include'))
 
 install_headers('../../include/pyralog.h')
-install_headers('../../include/pyralog/base.h', '../../include/pyralog/client.h',
+public_headers = files('../../include/pyralog/base.h', '../../include/pyralog/client.h',
   '../../include/pyralog/consumer.h', '../../include/pyralog/group.h', '../../include/pyralog/kv.h',
   '../../include/pyralog/log.h', '../../include/pyralog/producer.h', '../../include/pyralog/profile.h',
-  '../../include/pyralog/sql.h', subdir: 'pyralog')
+  '../../include/pyralog/sql.h')
+install_headers(public_headers, subdir: 'pyralog')
 import('pkgconfig').generate(name: 'pyralog', filebase: 'pyralog',
   description: 'An append-only log, embedded or replicated by a cluster', libraries: '-L${libdir} -lpyralog',
   requires_private: library_requires, libraries_private: library_flags)

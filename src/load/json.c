@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The JSON and CSV reports. Add fields but never rename one, and document each in
- * docs/man/pyralog-load.1.
+ * docs/reference/load-results.md.
  */
 #include "cli/common/json.h"
 

@@ -162,8 +162,7 @@ static const struct args_option load_table[] = {
      "also write the results to FILE: .html (with plots), .json, or .csv (one row per second); can "
      "be repeated",
      ARGS_LIST, FIELD(reports), .heading = "Results:"},
-    {"json", NULL, NULL, "print the results as one JSON object; see pyralog-load(1)", ARGS_FLAG,
-     FIELD(is_json)},
+    {"json", NULL, NULL, "print the results as one JSON object", ARGS_FLAG, FIELD(is_json)},
     {"quiet", NULL, NULL, "do not show the progress line", ARGS_FLAG, FIELD(is_quiet)},
     {"compare", NULL, NULL, "generate no load; compare two saved JSON results", ARGS_FLAG,
      FIELD(is_compare)},

@@ -3,7 +3,7 @@
  * Prints the results of a run as text, JSON or CSV.
  *
  * The JSON format is stable: "format" is 1, and fields are only added. Times are in nanoseconds if
- * the name ends in _ns, and otherwise in seconds. pyralog-load(1) lists the fields.
+ * the name ends in _ns, and otherwise in seconds. See docs/reference/load-results.md.
  */
 #ifndef LOAD_REPORT_H
 #define LOAD_REPORT_H

@@ -605,35 +605,3 @@ TEST(help, matches_golden_files)
     check_golden(PROGRAM("pyralog", "help", "log", "verify"),
                  "test/cli/golden/pyralog-log-verify.txt");
 }
-
-/* Check that @page has each option that the completion @script has. */
-static void check_options(const char *script, const char *page)
-{
-    for (const char *at = strstr(script, "--"); at; at = strstr(at + 2, "--")) {
-        char name[64];
-        size_t bytes = strspn(at + 2, "abcdefghijklmnopqrstuvwxyz-");
-        (void)snprintf(name, sizeof name, "Fl -%.*s", (int)bytes, at + 2);
-        if (bytes > 0 && !strstr(page, name)) {
-            CHECK_TEXT(page, name);
-        }
-    }
-}
-
-TEST(manual, names_every_option)
-{
-    static const char *const pages[][3] = {
-        {"pyralog", "completion", "docs/man/pyralog.1"},
-        {"pyralog-load", "--completion=bash", "docs/man/pyralog-load.1"},
-        {"pyralog-sim", "--completion=bash", "docs/man/pyralog-sim.1"},
-    };
-    for (size_t index = 0; index < sizeof pages / sizeof *pages; index++) {
-        char full[4096];
-        char *page = root_read(pages[index][2], full, sizeof full);
-        CHECK(page != NULL);
-        struct program *program = PROGRAM(pages[index][0], pages[index][1]);
-        CHECK(strstr(program->out, "--help") != NULL);
-        check_options(program->out, page);
-        free(program);
-        free(page);
-    }
-}

@@ -2,14 +2,14 @@
 """Check the man pages, the README and the libraries' exports against the public header."""
 import re
 import subprocess
-from pathlib import Path
 
 from shared import BUILD, HEADER, ROOT, Case, functions
 
-PAGES = sorted((ROOT / "docs" / "man").glob("*.[1-8]"))
-CALLS = sorted((ROOT / "docs" / "man").glob("*.3"))
-# mandoc warnings that concern the host system and not the page.
-HOST_WARNINGS = re.compile(r"mandoc\.db|referenced manual not found")
+MAN = BUILD / "docs" / "man"
+# The other files in that directory are links to these pages.
+PAGES = [page for page in sorted(MAN.glob("man?/*")) if not page.read_text().startswith(".so ")]
+# The generated pages have no date, so that builds are reproducible.
+ACCEPTED_WARNINGS = re.compile(r"missing date")
 
 
 def dedented(text):
@@ -24,39 +24,30 @@ class Pages(Case):
     def test_manual_pages_pass_the_linter(self):
         """pages: the man pages pass mandoc's linter"""
         self.assertTrue(PAGES)
-        for page in PAGES:
-            done = subprocess.run(["mandoc", "-T", "lint", str(page)], stdout=subprocess.PIPE,
-                                  stderr=subprocess.STDOUT, text=True, check=False)
-            found = [line for line in done.stdout.splitlines() if not HOST_WARNINGS.search(line)]
-            self.assertEqual(found, [])
+        done = subprocess.run(["mandoc", "-T", "lint", "-W", "warning", *PAGES, ROOT / "docs/man/pyralog-protocol.7"],
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        self.assertEqual([line for line in done.stdout.splitlines() if not ACCEPTED_WARNINGS.search(line)], [])
 
     def test_every_function_is_documented(self):
-        """pages: each public function has a prototype and a description in a man page"""
-        found = set()
-        for page in map(Path.read_text, CALLS):
-            synopsis, _, rest = page.partition(".Sh DESCRIPTION")
-            for name in set(re.findall(r"\.F[no] (pyr_\w+)", synopsis)):
-                self.assertRegex(rest, rf"\.Fn {name}\b")
-                found.add(name)
-            for name in set(re.findall(r"\.F[no] (pyr_\w+)", rest)):
-                self.assertIn(name, functions())
-        self.assertEqual(sorted(found), functions())
-
-    def test_every_error_and_option_is_documented(self):
-        """pages: each error code and each option is listed in a man page"""
-        pages = "\n".join(map(Path.read_text, CALLS))
-        for struct in re.findall(r"^struct pyr_\w+_options \{(.*?)\n\};", HEADER, re.S | re.M):
-            code = re.sub(r"/\*.*?\*/", "", struct, flags=re.S)
-            for name in re.findall(r"(\w+);", code):
-                self.assertRegex(pages, rf"\.It Va .*\b{name}\b")
-        for name in set(re.findall(r"\b(PYR_ERR_[A-Z_]+) = ", HEADER)):
-            self.assertIn(f".It Dv {name}\n", pages)
-
-    def test_every_call_can_be_found_by_man(self):
-        """pages: each function has a link, so that man finds it by its name"""
-        build = (ROOT / "docs" / "man" / "meson.build").read_text()
+        """pages: each public function has a link to a man page with its prototype and a description"""
         for name in functions():
-            self.assertIn(f"'{name}'", build)
+            page = MAN / (MAN / "man3" / f"{name}.3").read_text().split()[1]
+            self.assertRegex(page.read_text(), rf"\b{name}\(.*\);\\fR\n\.RS 4\n\w")
+
+    def test_every_error_and_field_is_documented(self):
+        """pages: each error code and each field of a struct is listed in a man page"""
+        terms = " ".join(re.findall(r"^\.TP\n\\fB(.*)", "".join(page.read_text() for page in PAGES if page.suffix == ".3"), re.M))
+        code = re.sub(r"/\*.*?\*/", "", HEADER, flags=re.S)
+        for name in re.findall(r"^    \w[^(\n]*?(\w+);", code, re.M) + re.findall(r"\bPYR_ERR_\w+ =", code):
+            self.assertIn(name, terms)
+
+    def test_every_option_is_documented(self):
+        """pages: each option that the shell completes is in a man page"""
+        pages = "".join(page.read_text() for page in PAGES if page.suffix == ".1").replace(r"\-", "-")
+        for program, argument in (("pyralog", "completion"), ("pyralog-load", "--completion=bash"), ("pyralog-sim", "--completion=bash")):
+            options = set(re.findall(r"--[a-z-]+", self.run_program([BUILD / "src/cli" / program, argument])))
+            self.assertIn("--help", options)
+            self.assertEqual([option for option in options if option not in pages], [])
 
     def test_readme_shows_code_that_runs(self):
         """pages: each C block in README.md is an exact excerpt of an example"""

@@ -2,13 +2,11 @@
 """Check that `meson install` installs every file, and that programs build against the result."""
 import os
 import re
-from pathlib import Path
 
 from shared import BUILD, C99, CXX, HEADERS, ROOT, Case, functions
 
 PREFIX = "usr/local"
-# Every installed program has a man page.
-PROGRAMS = sorted(path.stem for path in (ROOT / "docs" / "man").glob("*.1"))
+PROGRAMS = ("pyralog", "pyralog-load", "pyralog-sim")
 
 
 class Tree(Case):
@@ -109,7 +107,7 @@ class Tree(Case):
         for word in ("-luring", "-llz4", "-lisal", "-lz", "-lssl", "-lcrypto", "-pthread"):
             self.assertIn(word, static)
 
-    def test_installed_pages_are_those_of_the_source(self):
+    def test_functions_link_to_their_pages(self):
         """installed: man finds each function by its name"""
         page = self.prefix / "share/man/man3/pyr_log_append.3"
-        self.assertEqual(Path(page).read_text(), (ROOT / "docs/man/pyr_log.3").read_text())
+        self.assertEqual(page.read_text(), ".so man3/pyr_log.3\n")
