@@ -8,8 +8,8 @@
  */
 #include <stdlib.h>
 
-#include "base/limits.h"
 #include "bench.h"
+#include "config/config_limits.h"
 #include "embedded.h"
 
 enum {

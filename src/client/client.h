@@ -35,6 +35,7 @@
 
 #include <pthread.h>
 
+#include "client/client_limits.h"
 #include "pyralog/client.h"
 #include "transport/transport.h"
 #include "wire/messages.h"
@@ -55,7 +56,7 @@ struct client_login {
     const char *caller;    /* Only for a node: the "host:port" of the HTTP client that it serves. */
 };
 
-/* Zero selects the default from base/limits.h. */
+/* Zero selects the default from client_limits.h. */
 struct client_options {
     struct io *io;             /* Allocator, clock and randomness. Must outlive the client. */
     const char *addresses;     /* Bootstrap nodes: "host:port,host:port". Copied. */

@@ -17,8 +17,8 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "base/limits.h"
 #include "base/strbuf.h"
+#include "config/config_limits.h"
 
 /* One error message, without a trailing period. */
 struct config_problem {

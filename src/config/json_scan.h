@@ -20,8 +20,8 @@
 #include <stdbool.h>
 
 #include "base/bytes.h"
-#include "base/limits.h"
 #include "base/strbuf.h"
+#include "config/config_limits.h"
 
 /* JSON value types. */
 enum config_kind {

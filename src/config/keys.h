@@ -22,8 +22,8 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "base/limits.h"
 #include "base/strbuf.h"
+#include "config/config_limits.h"
 
 /* Value types, with the C type of the field. */
 enum config_type {

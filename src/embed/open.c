@@ -15,6 +15,7 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "embed/log.h"
 #include "io/fork_guard.h"
 #include "io/system.h"

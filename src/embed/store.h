@@ -38,6 +38,7 @@
 
 #include "pyralog.h"
 
+#include "embed/embed_limits.h"
 #include "io/mutex.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"

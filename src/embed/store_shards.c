@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "config/config_limits.h"
 #include "embed/store.h"
 #include "partition/reshard.h"
 

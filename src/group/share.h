@@ -15,7 +15,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "base/limits.h"
+#include "group/group_limits.h"
 
 enum { GROUP_OWNERS_MAX = 1024 };
 

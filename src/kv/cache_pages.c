@@ -2,6 +2,7 @@
 #include "kv/cache_pages.h"
 
 #include "base/assert.h"
+#include "kv/kv_limits.h"
 
 enum { PAGE_HEADER_BYTES = 64, ENTRY_ALIGNMENT = 16 };
 

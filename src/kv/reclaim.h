@@ -40,6 +40,7 @@
 
 #include "io/usage.h"
 #include "kv/cache_pages.h"
+#include "kv/kv_limits.h"
 #include "kv/queue.h"
 
 #define KV_CACHE_LINE 64

@@ -31,8 +31,8 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "base/limits.h"
 #include "io/io.h"
+#include "kv/kv_limits.h"
 
 struct kv_node;
 

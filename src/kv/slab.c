@@ -2,6 +2,7 @@
 #include "kv/slab.h"
 
 #include "base/assert.h"
+#include "kv/kv_limits.h"
 
 enum {
     SLAB_HEADER_BYTES = 64,

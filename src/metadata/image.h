@@ -34,6 +34,7 @@
 #define METADATA_IMAGE_H
 
 #include "io/io.h"
+#include "metadata/metadata_limits.h"
 #include "metadata/records.h"
 
 struct metadata_image;

@@ -39,9 +39,9 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "base/limits.h"
 #include "base/log_id.h"
 #include "base/node_id.h"
+#include "metadata/metadata_limits.h"
 #include "partition/log/partition.h"
 #include "quorum/config.h"
 #include "record/batch.h"

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "config/config_limits.h"
 
 /* Of an unknown name or an invalid value, an error message quotes at most this many bytes. */
 enum { QUOTED_BYTES_MAX = 80 };

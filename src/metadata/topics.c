@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "config/config_limits.h"
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
 #include "record/compress.h"

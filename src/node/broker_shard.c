@@ -13,10 +13,12 @@
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
+#include "node/leadership.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
+#include "node/peer/rpc.h"
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
 #include "node/service/backlog.h"

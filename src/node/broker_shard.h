@@ -28,7 +28,7 @@
  *   NOD-7  after a cluster node starts, it does not serve a log of which it is the only voter until
  *          up-to-date metadata shows that the log is still assigned to it
  *
- * Threads: one owner thread. Memory: bounded by base/limits.h; frame buffers belong to the server
+ * Threads: one owner thread. Memory: bounded by node_limits.h; frame buffers belong to the server
  * or simulator. See docs/internals/node.md.
  */
 #ifndef NODE_BROKER_SHARD_H
@@ -153,7 +153,7 @@ struct broker_node {
     bool use_mmap;             /* Read the segments of all topics through memory mappings. */
     struct table_pool *tables; /* The memory for served tables. */
 
-    /* Metadata log limits. Zeros select those of base/limits.h; tests use small values to trigger
+    /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger
      * trimming early. */
     uint64_t metadata_segment_bytes;
     uint32_t requests_max;

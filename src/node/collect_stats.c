@@ -11,6 +11,7 @@
 
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
+#include "node/leadership.h"
 #include "node/peer/heartbeat.h"
 #include "node/service/group_host.h"
 #include "node/service/table_host.h"

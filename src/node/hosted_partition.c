@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The replicas hosted on a shard, indexed by log id.
- *
- * A hosted partition combines a log, its replica, and the requests parked on it: appends waiting
- * for cache space or commit, and fetches waiting for records. Any event marks the partition active,
- * and each step polls only the active partitions.
- */
+#include "node/hosted_partition.h"
+
 #include <string.h>
 
 #include "base/endian.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/peer/leaders.h"
+#include "node/peer/rpc.h"
 #include "node/reassignment.h"
+#include "node/service/fetch.h"
 #include "node/service/group_host.h"
+#include "node/service/produce.h"
 #include "node/service/table_host.h"
 #include "node/service/validator.h"
 

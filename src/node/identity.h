@@ -24,6 +24,7 @@
 #define NODE_IDENTITY_H
 
 #include "metadata/records.h"
+#include "node/node_limits.h"
 #include "partition/datadir/datadir.h"
 
 enum identity_state {

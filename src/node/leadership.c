@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Leadership transfer. Only a leader can start one, so each shard handles its own logs.
- *
- * An OP_LEADER_MOVE request names the new leader. At shutdown, the most caught-up voter is chosen.
- * Every second, logs are also returned to their preferred leader if it is alive and caught up
- * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
- * transfer lasts at least that long.
- */
+#include "node/leadership.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "node/controller/metadata_manager.h"
+#include "node/leadership.h"
 #include "node/peer/leaders.h"
 #include "node/reassignment.h"
 #include "node/service/table_host.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
+#include "segment/segment_limits.h"
 
 /* A longer copy would hold up the event loop. */
 #define COPY_BYTES_MAX ((size_t)(64 * KIB))

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "segment/segment_limits.h"
 
 #define DIGEST_MAGIC        "PYRDIGST"
 #define DIGEST_VERSION      2

@@ -24,6 +24,7 @@
 
 #include "io/io.h"
 #include "segment/format.h"
+#include "segment/segment_limits.h"
 
 struct segment_handle;
 

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "io/full_io.h"
+#include "segment/segment_limits.h"
 
 void write_buffer_init(struct write_buffer *stream,
                        struct io *io,

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The limits on client connections, in addition to those in base/limits.h.
+ * The limits on client connections, in addition to those in server_limits.h.
  * docs/guides/operations.md describes their effect.
  */
 #ifndef SERVER_CHANNEL_LIMITS_H
 #define SERVER_CHANNEL_LIMITS_H
 
-#include "base/limits.h"
+#include "client/client_limits.h"
 
 /* Client requests and unsent responses may each use three eighths of the network memory. Part of
  * the requests' share is reserved for requests of up to CHANNEL_SMALL_BYTES. */

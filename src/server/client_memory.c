@@ -2,6 +2,7 @@
 #include "server/client_memory.h"
 
 #include "base/assert.h"
+#include "config/config_limits.h"
 #include "io/io.h"
 
 /* Size classes are powers of two plus space for a header, because large frames usually carry a

@@ -9,6 +9,7 @@
 #include "node/peer/node_heartbeat.h"
 #include "quorum/epoch.h"
 #include "security/tls_session.h"
+#include "server/server_limits.h"
 #include "transport/address.h"
 #include "wire/messages.h"
 

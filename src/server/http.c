@@ -11,14 +11,15 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "base/list.h"
 #include "base/strbuf.h"
 #include "client/consumer/fetcher.h"
+#include "config/config_limits.h"
 #include "io/memory.h"
 #include "node/service/access_ops.h"
 #include "protocol/http/authorization.h"
 #include "protocol/http/login.h"
+#include "protocol/protocol_limits.h"
 
 enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16, BODY_BYTES_MAX = 4 * MIB };
 

@@ -25,10 +25,11 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "io/system.h"
+#include "server/server_limits.h"
 
 #define PROBES_MAX   8U
 #define SINK_WAIT_MS 100

@@ -4,8 +4,13 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "partition/partition_limits.h"
+#include "protocol/protocol_limits.h"
+#include "segment/segment_limits.h"
 #include "server/channel_limits.h"
+#include "server/server_limits.h"
 #include "stats/snapshot.h"
+#include "wal/wal_limits.h"
 
 /* Copies of the statistics in memory: three snapshots plus the live counters. */
 #define STATS_COPIES 4U

@@ -14,9 +14,10 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "base/parse.h"
+#include "partition/partition_limits.h"
 #include "server/channel_limits.h"
+#include "server/server_limits.h"
 
 enum { SMALL_FILE_BYTES = 2048, NUMBER_BYTES = 32 };
 

@@ -11,6 +11,7 @@
 #include "base/time_units.h"
 #include "config/nodes.h"
 #include "config/validate.h"
+#include "embed/embed_limits.h"
 #include "io/process.h"
 #include "io/system.h"
 #include "node/disk_space.h"
@@ -35,6 +36,7 @@
 #include "server/memory_plan.h"
 #include "server/pages.h"
 #include "server/profiler.h"
+#include "server/server_limits.h"
 #include "server/tracer.h"
 
 /* Time allowed for an opened shard to start running. */

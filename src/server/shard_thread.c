@@ -10,6 +10,7 @@
 #include "io/process.h"
 #include "io/system.h"
 #include "partition/shard/shard.h"
+#include "server/server_limits.h"
 
 /* An idle thread wakes this often to show that it is alive and to publish statistics. */
 #define IDLE_NS UINT64_C(1000000000)

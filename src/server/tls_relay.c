@@ -8,10 +8,10 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
-#include "base/limits.h"
 #include "base/time_units.h"
 #include "io/process.h"
 #include "io/system.h"
+#include "protocol/protocol_limits.h"
 #include "security/pacer.h"
 #include "security/tls_session.h"
 

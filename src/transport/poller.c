@@ -9,10 +9,10 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "io/io.h"
 #include "io/mutex.h"
 #include "io/system.h"
+#include "transport/transport_limits.h"
 
 /* Bits of watch.state. The low bits (enum watch_direction) say whether the socket is ready to read
  * or write. The same bits shifted left say which of those a caller is waiting for. */

@@ -54,6 +54,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/node_id.h"
+#include "transport/transport_limits.h"
 
 struct io;
 struct tls_context;
@@ -172,7 +173,7 @@ struct transport_callbacks {
 
 /* -- The transport -- */
 
-/* Zero selects the default from base/limits.h. */
+/* Zero selects the default from transport_limits.h. */
 struct transport_limits {
     uint64_t buffer_bytes_max; /* Limit on the total size of all send and receive buffers. */
     /* Limit per connection on received bytes that are not yet released. A single frame may exceed

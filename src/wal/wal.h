@@ -70,8 +70,8 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/err.h"
-#include "base/limits.h"
 #include "base/log_id.h"
+#include "wal/wal_limits.h"
 
 struct io;
 struct io_file;

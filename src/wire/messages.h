@@ -23,11 +23,11 @@
 #define WIRE_MESSAGES_H
 
 #include "base/err.h"
-#include "base/limits.h"
 #include "base/log_id.h"
 #include "base/strbuf.h"
 #include "record/table_indexes.h"
 #include "wire/frame.h"
+#include "wire/wire_limits.h"
 
 /* Whether a topic is a table. */
 enum { WIRE_TABLE_UNCHANGED = 0, WIRE_TABLE_OFF = 1, WIRE_TABLE_ON = 2 };

@@ -121,7 +121,8 @@ def partition_layers(tree):
             continue
         higher = PARTITION_LAYERS[PARTITION_LAYERS.index(layer) + 1:]
         uses = [(line, name, partition_layer(f"src/{name}"))
-                for line, name, _ in source.includes() if name.startswith("partition/")]
+                for line, name, _ in source.includes()
+                if name.startswith("partition/") and name != "partition/partition_limits.h"]
         # Function names are checked too, because a local prototype needs no include.
         local = {function.name for function in source.functions}
         uses += [(source.line_of(match.start()), match[1], defined_in[match[1]])

@@ -10,6 +10,7 @@
 #include "base/checksum.h"
 #include "cli/backup/backup.h"
 #include "io/full_io.h"
+#include "metadata/metadata_limits.h"
 
 /* The first line of a manifest holds the checksum of all other lines. */
 #define CHECKSUM_LINE "{\"checksum\": \"%016" PRIx64 "\",\n"

@@ -51,7 +51,7 @@ struct client_assignment {
     int32_t epoch;  /* Leader epoch that was committed with the offset; 0: unknown. */
 };
 
-/* Zero selects the default from base/limits.h. */
+/* Zero selects the default from client_limits.h. */
 struct client_group_options {
     const char *name;          /* Group name. All strings are copied. */
     const char *const *topics; /* Must exist. */

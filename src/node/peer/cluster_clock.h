@@ -10,7 +10,15 @@
 #ifndef PEER_CLUSTER_CLOCK_H
 #define PEER_CLUSTER_CLOCK_H
 
-#include "node/internal.h"
+#include "node/broker_shard.h"
+
+struct peer;
+
+struct cluster_clock {
+    int64_t offset_ms; /* On shard 0: the agreed time minus the monotonic clock, or 0. */
+    uint64_t due_ns;
+    bool has_warned;
+};
 
 /** Record the untrusted wall clock @wall_ms of @peer. It is 0 if the peer's version sends none. */
 void cluster_clock_on_peer(struct broker_shard *broker, struct peer *peer, int64_t wall_ms);

@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "partition/partition_limits.h"
 
 /* Initial capacity; doubles as needed. */
 #define ROWS_FIRST 16U

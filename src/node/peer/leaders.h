@@ -38,7 +38,35 @@
 #ifndef PEER_LEADERS_H
 #define PEER_LEADERS_H
 
-#include "node/internal.h"
+#include "node/broker_shard.h"
+#include "node/service/metadata_view.h"
+#include "replication/consensus.h"
+#include "wire/messages.h"
+
+struct hosted_partition;
+struct peer;
+
+/* A leader's announcement to all nodes of its epoch and the partition's in-sync replicas. */
+struct leader_report {
+    struct log_id log;
+    int32_t epoch;   /* The leader epoch. Its low 10 bits are the leader's node id. */
+    bool is_leading; /* False once the node has stepped down. */
+    uint8_t in_sync_count;
+    uint16_t in_sync[VIEW_REPLICAS_MAX]; /* Node ids, including the leader's. The rest are 0. */
+    int64_t high_watermark;              /* A record offset, as of the leader's last check. */
+};
+
+/* A leader's record of its in-sync replicas; see peer/in_sync.c. */
+struct in_sync {
+    struct leader_report report;
+    /* The leader checks its followers' progress once a second. For each node in report.in_sync,
+     * this is the number of further failed checks after which the node is out of sync. */
+    uint8_t checks_left[VIEW_REPLICAS_MAX];
+    bool is_unreported;
+    /* For each consensus peer, the number of checks in a row at which it lacked records. */
+    uint32_t lagging_checks[CONSENSUS_PEERS_MAX];
+    int64_t committed; /* The commit offset at the previous check. */
+};
 
 /* -- leaders.c: the table -- */
 

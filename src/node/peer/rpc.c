@@ -1,9 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Sends replication messages by priority and routes incoming ones to their partition. If the log
- * has no cache space, the message and those after it wait in a bounded queue. Overflow is dropped,
- * which the protocol tolerates.
- */
+#include "node/peer/rpc.h"
+
 #include "node/internal.h"
 #include "node/peer/codec.h"
 #include "node/service/tracing.h"

@@ -2,6 +2,7 @@
 #include "node/service/backlog.h"
 
 #include "base/checksum.h"
+#include "node/internal.h"
 
 void backlog_refuse(struct broker_shard *broker, struct op *op)
 {

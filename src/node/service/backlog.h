@@ -13,7 +13,18 @@
 #ifndef SERVICE_BACKLOG_H
 #define SERVICE_BACKLOG_H
 
-#include "node/internal.h"
+#include "node/service/op.h"
+
+/* Reads that wait for the shard's next time slice. */
+struct backlog {
+    struct op_queue queues[BACKLOG_QUEUES];
+    uint32_t count;
+    uint32_t turn; /* The queue that was served last. */
+    /* When this event loop iteration's time slice for serving reads ends; 0 until its first
+     * read. */
+    uint64_t slice_end_ns;
+    bool is_behind; /* The time slice ended before the work did. */
+};
 
 /** Dispatch @op, or put it in the backlog if it has to wait. */
 void backlog_admit(struct broker_shard *broker, struct op *op);

@@ -1,16 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Runs OP_FETCH: returns whole batches up to the high watermark. All offsets in the operation are
- * those that users see, which do not count control batches (partition/log/offsets.h).
- *
- * A fetch first runs the check for its consistency level. `local` has none, `leader` confirms
- * leadership with a lease or a new round of heartbeats, and `quorum` queries a read quorum. Cached
- * batches are then returned immediately, and segments are read on the thread pool. If there are no
- * records, or no memory for them, the fetch waits until that changes or it times out. A fetch that
- * hits corruption waits briefly for a repair from another replica.
- */
+#include "node/service/fetch.h"
+
 #include <inttypes.h>
 
+#include "node/internal.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/endian.h"
+#include "node/internal.h"
 
 enum {
     SLICE_BYTES_MIN = 8 << 10, /* Smaller batches are copied. */

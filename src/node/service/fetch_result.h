@@ -21,7 +21,20 @@
 #ifndef SERVICE_FETCH_RESULT_H
 #define SERVICE_FETCH_RESULT_H
 
-#include "node/internal.h"
+#include "node/service/partition_ops.h"
+#include "partition/log/reader.h"
+
+/* The memory that a shard's fetch results hold. */
+struct fetch_memory {
+    uint64_t bytes_max;
+    uint64_t bytes;
+    /* `bytes` split by session: the index is the session id modulo FETCH_ACCOUNTS. */
+    uint64_t accounts[FETCH_ACCOUNTS];
+    /* Total size of the write cache chunks that fetch results keep in memory. A chunk is counted
+     * once for each result that refers to it. */
+    uint64_t cache_bytes;
+    bool has_waiting; /* A fetch is waiting for memory. */
+};
 
 /* Keeps a fetch's data in memory until the result is released. One allocation holds this struct,
  * then an array of the byte ranges to return, then any data that had to be copied. */

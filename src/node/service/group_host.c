@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "group/group_limits.h"
 #include "node/service/backlog.h"
 
 /* Maximum bytes of the `__offsets` log applied per step. That is a few thousand committed consumer

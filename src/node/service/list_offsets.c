@@ -1,16 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Runs OP_FIND_OFFSET.
- *
- * Any replica reports its own start offset and high watermark. Only the leader looks up a timestamp
- * or the end of an epoch, because a follower may not have the records yet.
- *
- * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
- * time and memory than the request's size suggests. A shard therefore runs one search at a time.
- *
- * The largest timestamp is found by bisection, with one such search for each guess. The maximum
- * that a segment's index stores would not do, because its record may have been deleted.
- */
+#include "node/service/list_offsets.h"
+
+#include "node/internal.h"
 #include "node/service/backlog.h"
 
 /* The search for a log's largest timestamp probes ever later times. After each probe that finds a

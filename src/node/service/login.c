@@ -1,14 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Logins, by certificate and by SASL. OP_LOGIN runs on the shard of its session.
- *
- * A failed login is answered only after a delay. While an address has FAILURES_MAX wrong passwords
- * in that state, its further passwords are refused without being checked, which limits the rate of
- * guesses. Tokens are too long to guess, so they are exempt.
- *
- * Hashing a PLAIN password takes a job of about 20 ms. The logins of an address take turns, and the
- * shard remembers recent results, so that many clients with the same password cost one job.
- */
+#include "node/service/login.h"
 
 #include <stdalign.h>
 

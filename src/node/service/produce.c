@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Runs OP_PRODUCE, OP_RAISE_TOKEN and OP_DELETE_RECORDS, and queues OP_TABLE_WRITE with them.
- *
- * A request passes through two FIFO queues, so a producer's pipelined batches keep their order. In
- * the first it waits to be validated and for memory to hold its batch; in the second, for its
- * commit. A request that times out in the first queue was not appended. One that times out in the
- * second gets STATUS_TIMEOUT and may still commit; an idempotent producer can safely resend it.
- */
+#include "node/service/produce.h"
+
 #include <inttypes.h>
 #include <string.h>
 
+#include "node/leadership.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
 #include "node/service/validator.h"

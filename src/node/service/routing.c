@@ -1,15 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Moves operations from the shard of the client's connection to the shard that runs them, and back.
- *
- * A shard has an outbox for every other shard, and posts each outbox as one message at the end of
- * the event loop step. Each operation embeds its list link (struct op_mail), so queuing it cannot
- * fail. If the receiver's mailbox is full, the outbox grows until the next attempt.
- *
- * A cancellation may still be on its way to the running shard when the result comes back. That
- * shard therefore echoes every cancellation, and a canceled operation completes only when both its
- * result and the echo have arrived. No shard can thus see a freed operation.
- */
+#include "node/service/routing.h"
+
 #include <stdalign.h>
 #include <string.h>
 

@@ -8,8 +8,12 @@
 #include <string.h>
 
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "node/controller/metadata_manager.h"
+#include "node/leadership.h"
+#include "node/service/fetch.h"
 #include "node/service/group_host.h"
+#include "node/service/produce.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
 

@@ -29,6 +29,7 @@
 #include "base/log_id.h"
 #include "base/node_id.h"
 #include "io/region.h"
+#include "node/node_limits.h"
 #include "trace/trace.h"
 
 struct broker_shard;

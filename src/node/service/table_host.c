@@ -8,6 +8,7 @@
 #include "base/time_units.h"
 #include "kv/replay.h"
 #include "node/service/backlog.h"
+#include "node/service/produce.h"
 
 enum {
     RUN_BYTES = 256 << 10, /* A table reads this much of its log at a time, or one larger batch. */

@@ -12,6 +12,7 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "node/service/backlog.h"
+#include "node/service/fetch.h"
 #include "node/service/fetch_result.h"
 #include "node/service/table_host.h"
 #include "partition/cleanup/cleanup.h"

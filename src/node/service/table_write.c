@@ -15,6 +15,7 @@
 #include "base/mutant.h"
 #include "base/time_units.h"
 #include "kv/replay.h"
+#include "node/service/produce.h"
 #include "node/service/table_host.h"
 #include "record/public_record.h"
 

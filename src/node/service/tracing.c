@@ -2,6 +2,13 @@
 #include "node/service/tracing.h"
 
 #include "base/time_units.h"
+#include "node/internal.h"
+
+void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage)
+{
+    broker->now_ns = io_now_mono_ns(broker->io);
+    trace_enter(&op->timer, stage, broker->now_ns);
+}
 
 bool tracing_find_parent(void *ctx, const struct record_view *record)
 {

@@ -9,14 +9,32 @@
 #ifndef SERVICE_TRACING_H
 #define SERVICE_TRACING_H
 
-#include "node/internal.h"
+#include "base/prng.h"
+#include "node/hosted_partition.h"
+#include "node/service/partition_ops.h"
+
+/* A follower that had not acknowledged a sampled write when the write completed. */
+struct late_ack {
+    struct node_id node; /* 0 once it has. */
+    struct log_id log;
+    int64_t offset_end;
+    uint64_t appended_ns;
+    struct trace_context context;
+};
+
+#define LATE_ACKS_MAX 128
+
+struct tracing {
+    struct broker_tracing options;
+    struct prng prng;
+    uint64_t second_end_ns;
+    uint32_t sample_count;               /* Samples taken in the second that ends then. */
+    struct late_ack late[LATE_ACKS_MAX]; /* A ring that overwrites its oldest entry. */
+    uint64_t late_count;
+};
 
 /** Read the clock into broker->now_ns, and move @op to @stage. */
-static inline void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage)
-{
-    broker->now_ns = io_now_mono_ns(broker->io);
-    trace_enter(&op->timer, stage, broker->now_ns);
-}
+void tracing_enter(struct broker_shard *broker, struct op *op, enum trace_stage stage);
 
 /** Continue the trace that the `traceparent` header of @record names, if it has one. @ctx is the
  * operation. Implements batch_validation.visit. */

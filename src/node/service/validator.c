@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/validator.h"
 
+#include "node/internal.h"
 #include "record/compress.h"
 
 /* The work of compressing a byte, relative to that of decompressing one. */

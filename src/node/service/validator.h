@@ -15,7 +15,22 @@
 #ifndef SERVICE_VALIDATOR_H
 #define SERVICE_VALIDATOR_H
 
-#include "node/internal.h"
+#include "node/hosted_partition.h"
+#include "node/service/partition_ops.h"
+
+/* The state of record validation on a shard. */
+struct validator {
+    /* Codec work, in bytes, done on the shard's thread in this event loop iteration. */
+    size_t step_cost;
+    bool has_waiting;                /* A batch did not fit into this step. */
+    struct hosted_partition *hosted; /* The partition of the running job; NULL if none runs. */
+    struct produce_op *produce;
+    enum batch_codec codec; /* The codec with which the job compresses the batch, if any. */
+    uint64_t compress_ns;
+    struct io_job job;
+    enum pyr_err err;
+    struct pyr_error error;
+};
 
 /** Validate the records of @produce, unless that is already done. It must be the first request in
  * its partition's queue. On PYR_ERR_BUSY, call again in the next event loop iteration. */

@@ -32,8 +32,8 @@
 #ifndef CACHE_ARENA_H
 #define CACHE_ARENA_H
 
-#include "base/limits.h"
 #include "io/io.h"
+#include "partition/partition_limits.h"
 
 /* The size of the smallest block (one unit), and the maximum number of units per arena. */
 #define ARENA_UNIT_BYTES CACHE_CHUNK_BYTES_MAX

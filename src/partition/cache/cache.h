@@ -49,6 +49,7 @@
 
 #include "io/io.h"
 #include "partition/cache/arena.h"
+#include "partition/partition_limits.h"
 
 struct cache;
 

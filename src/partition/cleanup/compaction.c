@@ -31,6 +31,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
 #include "partition/replica/replica.h"

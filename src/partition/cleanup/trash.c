@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
+#include "config/config_limits.h"
 #include "io/full_io.h"
 #include "partition/shard/internal.h"
 #include "segment/writer.h"

@@ -15,7 +15,7 @@
 #ifndef SHARD_JOBS_H
 #define SHARD_JOBS_H
 
-#include "base/limits.h"
+#include "partition/partition_limits.h"
 #include "segment/compact.h"
 #include "segment/log.h"
 #include "segment/remove.h"

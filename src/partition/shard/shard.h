@@ -18,7 +18,7 @@
  *   SHD-1  a checkpoint's recovery points cover only synced segment data
  *   SHD-2  pending appends become durable in WAL order
  *
- * Threads: one thread at a time. All queues are bounded; see base/limits.h.
+ * Threads: one thread at a time. All queues are bounded; see partition_limits.h.
  */
 #ifndef SHARD_SHARD_H
 #define SHARD_SHARD_H

@@ -2,7 +2,7 @@
 #include "partition/shard/throttle.h"
 
 #include "base/assert.h"
-#include "base/limits.h"
+#include "partition/partition_limits.h"
 
 enum {
     /* The delay between sends to a lagging follower changes in steps of 1/STEP_PARTS of its

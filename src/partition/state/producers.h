@@ -49,7 +49,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "base/err.h"
-#include "base/limits.h"
+#include "partition/partition_limits.h"
 
 enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1, PRODUCER_ANY_COUNT = 0 };
 

@@ -15,6 +15,7 @@
 #include "io/io.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
+#include "protocol/protocol_limits.h"
 #include "record/partitioner.h"
 #include "security/credential.h"
 

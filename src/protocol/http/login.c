@@ -7,12 +7,12 @@
 
 #include "admin/json.h"
 #include "base/endian.h"
-#include "base/limits.h"
 #include "base/time_units.h"
 #include "client/admin/access.h"
 #include "client/api.h"
 #include "io/system.h"
 #include "protocol/http/authorization.h"
+#include "protocol/protocol_limits.h"
 #include "security/credential.h"
 
 enum {

@@ -6,8 +6,10 @@
 #include <inttypes.h>
 
 #include "base/time_units.h"
+#include "group/group_limits.h"
 #include "node/broker_shard.h"
 #include "protocol/kafka/admin.h"
+#include "protocol/protocol_limits.h"
 
 enum {
     RESOURCE_TOPIC = 2,

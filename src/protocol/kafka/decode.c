@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/endian.h"
-#include "base/limits.h"
 #include "protocol/kafka/codec.h"
+#include "protocol/protocol_limits.h"
 
 /* After the first error, every read returns zero or nothing, so callers check only at the end. */
 struct decoder {

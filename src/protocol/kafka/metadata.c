@@ -17,6 +17,7 @@
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/call.h"
+#include "protocol/protocol_limits.h"
 
 enum {
     FIRST_VERSION_WITH_IDS = 12,

@@ -3,7 +3,7 @@
  * The APIs that find or move offsets in a partition: ListOffsets, OffsetForLeaderEpoch and
  * DeleteRecords. Only a partition's leader serves them.
  */
-#include "base/limits.h"
+#include "config/config_limits.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/call.h"
 

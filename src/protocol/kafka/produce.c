@@ -16,7 +16,7 @@
  */
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "base/limits.h"
+#include "config/config_limits.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/session.h"
 #include "record/batch.h"

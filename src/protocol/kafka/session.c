@@ -6,6 +6,7 @@
 #include "base/endian.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "protocol/protocol_limits.h"
 
 enum { REASON_BYTES_MAX = 512 };
 

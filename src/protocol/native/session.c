@@ -7,6 +7,7 @@
 
 #include "base/endian.h"
 #include "protocol/native/request.h"
+#include "transport/transport_limits.h"
 
 ASSERT_STATIC(sizeof(struct native_request) <= OP_BLOCK_BYTES, "a request fits the service's pool");
 

@@ -7,6 +7,7 @@
 
 #include "base/prng.h"
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "lib/case.h"
 #include "sim/cluster/client.h"
 

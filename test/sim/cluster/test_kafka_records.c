@@ -8,6 +8,7 @@
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
+#include "node/leadership.h"
 #include "partition/state/producers.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"

@@ -23,6 +23,7 @@
 
 #include "base/prng.h"
 #include "group/coordinator.h"
+#include "group/group_limits.h"
 #include "group/group_record.h"
 #include "io/testing.h"
 #include "lib/case.h"

@@ -10,6 +10,7 @@
 #include "base/endian.h"
 #include "kv/replay.h"
 #include "lib/case.h"
+#include "node/node_limits.h"
 #include "partition/state/conditions.h"
 #include "unit/kv/kv_case.h"
 

@@ -6,6 +6,7 @@
  */
 #include "lib/case.h"
 #include "metadata_case.h"
+#include "node/node_limits.h"
 
 /* -- Creating -- */
 

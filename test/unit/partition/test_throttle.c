@@ -3,9 +3,9 @@
  * Tests partition/shard/throttle.c against a model disk whose commits are late more often as
  * catch-up traffic grows.
  */
-#include "base/limits.h"
 #include "base/prng.h"
 #include "lib/case.h"
+#include "partition/partition_limits.h"
 #include "partition/shard/throttle.h"
 
 #define MS UINT64_C(1000000)

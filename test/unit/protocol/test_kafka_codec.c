@@ -5,9 +5,9 @@
  */
 #include <stdio.h>
 
-#include "base/limits.h"
 #include "generate.h"
 #include "lib/case.h"
+#include "protocol/protocol_limits.h"
 
 enum { LINE_BYTES = 1024 };
 

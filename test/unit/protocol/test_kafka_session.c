@@ -14,6 +14,7 @@
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/session.h"
+#include "protocol/protocol_limits.h"
 #include "sim/io/io.h"
 
 enum { CALLS_MAX = 16, TEXT_BYTES = 512, POLL_MS = 5, WORKING_BYTES = 16 << 20 };

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/case.h"
+#include "protocol/protocol_limits.h"
 #include "server/http.h"
 #include "server/pages.h"
 #include "transport/http_client.h"

@@ -8,10 +8,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/limits.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "server/logger.h"
+#include "server/server_limits.h"
 #include "server/turn_monitor.h"
 
 enum { TEXT_BYTES = 4 * 1024 * 1024, PIPE_READ = 0, PIPE_WRITE = 1 };

@@ -19,6 +19,7 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "base/time_units.h"
+#include "config/config_limits.h"
 #include "lib/case.h"
 #include "server/channel.h"
 #include "server/free_port.h"

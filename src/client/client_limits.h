@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/client, with the reasons for their values.
+ */
+#ifndef CLIENT_CLIENT_LIMITS_H
+#define CLIENT_CLIENT_LIMITS_H
+
+#include "base/limits.h"
+
+/* Limits per client: requests in flight, known nodes (including bootstrap addresses), and the
+ * default memory for requests and responses. */
+#define CLIENT_CALLS_MAX            4096
+#define CLIENT_NODES_MAX            (EPOCH_NODES + CONFIG_NODES_MAX)
+#define CLIENT_MEMORY_BYTES_DEFAULT ((uint64_t)(96 * MIB))
+
+/* Fetched data from one connection may use a sixth of the client's memory, so that fetching from
+ * four nodes still leaves space for other responses. */
+#define CLIENT_WINDOW_PARTS 6
+
+/* Default timeout of a client request. The connect timeout doubles after each failure, from
+ * CLIENT_CONNECT_MS_MIN to CLIENT_CONNECT_MS_MAX. The reconnect delay starts at CLIENT_RETRY_NS_MIN
+ * and grows to 32 times that value. */
+#define CLIENT_TIMEOUT_MS_DEFAULT 30000
+#define CLIENT_CONNECT_MS_MIN     250
+#define CLIENT_CONNECT_MS_MAX     1000
+#define CLIENT_RETRY_NS_MIN       UINT64_C(20000000)
+
+/* A retryable request is resent after CLIENT_RESEND_NS without a response. Nodes are asked to
+ * respond sooner, within CLIENT_RESPONSE_MS_MAX. */
+#define CLIENT_RESEND_NS       UINT64_C(10000000000)
+#define CLIENT_RESPONSE_MS_MAX 8000
+
+/* If a client has waited CLIENT_PING_NS on a connection without any response, it sends a ping. If
+ * the ping gets no response within CLIENT_UNRESPONSIVE_NS, the client asks other nodes for the
+ * leader. While those nodes still name the same leader, the client resends a request only every
+ * CLIENT_PATIENCE_NS. */
+#define CLIENT_PING_NS         UINT64_C(250000000)
+#define CLIENT_UNRESPONSIVE_NS UINT64_C(100000000)
+#define CLIENT_PATIENCE_NS     UINT64_C(2000000000)
+
+/* A client retries a request after CLIENT_BUSY_NS if the connection's send queue is full, and after
+ * CLIENT_POLL_NS if there is no connection yet. After a retryable error, the delay starts at
+ * CLIENT_BACKOFF_NS and doubles up to 64 times that value. */
+#define CLIENT_BUSY_NS    UINT64_C(1000000)
+#define CLIENT_POLL_NS    UINT64_C(20000000)
+#define CLIENT_BACKOFF_NS UINT64_C(2000000)
+
+/* Default fetch size, and how long a fetch waits at the node for new records. */
+#define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
+#define CLIENT_FETCH_WAIT_MS       1000
+
+/* Consumer group members: the default session and rebalance timeouts. A member sends a heartbeat
+ * every third of the session timeout, but at least every CLIENT_HEARTBEAT_MS_MAX. A request to the
+ * coordinator gets an extra CLIENT_STEP_MS_MORE, in case the group has no coordinator yet. */
+#define CLIENT_SESSION_MS_DEFAULT   10000
+#define CLIENT_REBALANCE_MS_DEFAULT 60000
+#define CLIENT_HEARTBEAT_MS_MAX     3000
+#define CLIENT_STEP_MS_MORE         2000
+
+/* Subscribed topics, per member and per group. */
+#define CLIENT_GROUP_TOPICS_MAX 1024
+
+/* How long a request to describe a consumer group waits for the controller and for log end offsets.
+ * A partition without a leader cannot report its end offset. */
+#define CLIENT_DESCRIBE_MS_MAX 3000
+
+/* A client polls a leadership transfer every CLIENT_TRANSFER_POLL_NS. After
+ * CLIENT_TRANSFER_RETRY_NS the leader has abandoned the transfer, so the client asks again. */
+#define CLIENT_TRANSFER_POLL_NS  50000000
+#define CLIENT_TRANSFER_RETRY_NS UINT64_C(2000000000)
+
+/* A client refreshes its metadata at most once per CLIENT_REFRESH_NS. While a partition has no
+ * known leader, it refreshes every CLIENT_LEADERLESS_NS. */
+#define CLIENT_REFRESH_NS    UINT64_C(50000000)
+#define CLIENT_LEADERLESS_NS UINT64_C(250000000)
+
+/* Interval between checks for new partitions of a topic. */
+#define CLIENT_TOPICS_NS UINT64_C(30000000000)
+
+/* Maximum connections from one client to each node. Each uses memory on both sides. */
+#define CLIENT_CONNECTIONS_MAX 64
+
+/* Producer defaults: linger time, batch size, in-flight batches per partition (as in Kafka) and
+ * total buffer memory. */
+#define PRODUCER_LINGER_MS_DEFAULT     1
+#define PRODUCER_BATCH_BYTES_DEFAULT   ((uint32_t)(64 * KIB))
+#define PRODUCER_BATCH_RECORDS_DEFAULT 10000
+#define PRODUCER_BATCHES_MAX_DEFAULT   5
+#define PRODUCER_MEMORY_BYTES_DEFAULT  ((uint64_t)(32 * MIB))
+
+/* Retry interval for a producer that waits for other users of the client to free memory. */
+#define PRODUCER_SPACE_NS UINT64_C(2000000)
+
+/* Records returned by one consumer poll. */
+#define CONSUMER_RECORDS_DEFAULT 500
+#define CONSUMER_RECORDS_MAX     100000
+
+/* Group consumers: interval between rebalance checks, maximum wait per check, and auto-commit
+ * interval (as in Kafka). */
+#define CONSUMER_GROUP_NS          UINT64_C(100000000)
+#define CONSUMER_STEP_MS_MAX       100
+#define CONSUMER_COMMIT_MS_DEFAULT 5000
+
+/* Extra time that a poll waits to commit the offsets of revoked partitions. Without that commit,
+ * the new owner rereads some records. */
+#define CONSUMER_REVOKE_COMMIT_MS_MAX 3000
+
+#endif /* CLIENT_CLIENT_LIMITS_H */

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/embed, with the reasons for their values.
+ */
+#ifndef EMBED_EMBED_LIMITS_H
+#define EMBED_EMBED_LIMITS_H
+
+#include "base/limits.h"
+
+/* Operations in flight on an embedded store's loop. */
+#define STORE_OPS_MAX 256
+
+/* Target size of a batch of appends in an embedded store. Larger batches are faster to read;
+ * smaller ones are closed and written sooner. */
+#define GATHER_BYTES_MAX ((size_t)(64 * KIB))
+
+/* Readahead size: READ_BYTES_FIRST after a seek, then multiplied by READ_BYTES_GROWTH on each
+ * sequential read, up to READ_BYTES_DEFAULT. */
+#define READ_BYTES_FIRST   ((size_t)(4 * KIB))
+#define READ_BYTES_GROWTH  4
+#define READ_BYTES_DEFAULT ((size_t)(1 * MIB))
+
+/* How long closing a log waits for space on a full disk. */
+#define CLOSE_FULL_NS UINT64_C(1000000000)
+
+/* A thread that waits while another thread runs the event loop yields the CPU before it sleeps.
+ * These constants limit the number of yields and their total time. */
+#define SPIN_YIELDS 16
+#define SPIN_NS     UINT64_C(1000000)
+
+/* How long an asynchronous append waits for others to share its WAL write; about the duration of
+ * one such write. */
+#define SEAL_LINGER_NS UINT64_C(200000)
+
+/* Default memory limit of a table: about seven million 16-byte keys with 100-byte values. */
+#define KV_TABLE_BYTES_DEFAULT ((uint64_t)(1024 * MIB))
+
+/* A key-value table is snapshotted once its log has grown by both this amount and the size of the
+ * last snapshot. When the table is closed, both thresholds are a quarter as large. */
+#define KV_SAVE_BYTES       ((uint64_t)(64 * MIB))
+#define KV_SAVE_CLOSE_SHARE 4
+
+/* Key and value bytes that a transaction may read and write (its writes form one batch), and
+ * maximum attempts on conflict. */
+#define KV_TXN_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
+#define KV_TXN_TRIES_MAX 1000
+
+#endif /* EMBED_EMBED_LIMITS_H */

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/group, with the reasons for their values.
+ */
+#ifndef GROUP_GROUP_LIMITS_H
+#define GROUP_GROUP_LIMITS_H
+
+#include "base/limits.h"
+
+/* Memory for committed offsets per `__offsets` partition, at about 200 bytes each. */
+#define OFFSETS_BYTES_MAX ((uint64_t)(64 * MIB))
+
+/* An empty consumer group waits GROUP_DELAY_NS before its first rebalance, so that members that
+ * start together rebalance only once. Timeouts are checked every GROUP_POLL_NS. */
+#define GROUP_DELAY_NS UINT64_C(200000000)
+#define GROUP_POLL_NS  UINT64_C(50000000)
+
+/* How long a rebalance waits for a client that has been given a member id to join with it. */
+#define GROUP_PENDING_NS UINT64_C(3000000000)
+
+#endif /* GROUP_GROUP_LIMITS_H */

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/metadata, with the reasons for their values.
+ */
+#ifndef METADATA_METADATA_LIMITS_H
+#define METADATA_METADATA_LIMITS_H
+
+#include "base/limits.h"
+
+/* Number of producer ids that the controller gives a node at a time, as in Kafka. */
+#define PRODUCER_BLOCK_IDS 1000
+
+/* Maximum total size of the configuration values that are set on one topic. Setting all of Kafka's
+ * configurations to their defaults takes about half of this. */
+#define TOPIC_OVERRIDES_BYTES_MAX 512
+
+/* Memory limit for cluster metadata, which needs about 300 bytes per partition. */
+#define CLUSTER_META_BYTES_MAX ((uint64_t)(256 * MIB))
+
+/* Most recent controller request results that are kept to deduplicate retries. */
+#define CLUSTER_REQUESTS_MAX 4096
+
+/* How long a deleted topic's tombstone is kept after its grace period, so that a node that was down
+ * learns to delete its replicas. */
+#define CLUSTER_TOMBSTONE_MS   INT64_C(2592000000)
+#define CLUSTER_TOMBSTONES_MAX 50000
+
+/* The scatter width is the minimum number of other nodes that a node shares partitions with.
+ * PLACEMENT_GROUPS_MAX limits the replica groups (sets of nodes that share a partition) that are
+ * tracked. At the default width, 1,000 nodes form about 2,000 groups. */
+#define PLACEMENT_SCATTER_WIDTH_DEFAULT 10
+#define PLACEMENT_GROUPS_MAX            16384
+
+/* Recent metadata changes that are kept individually. A reader that is further behind rescans
+ * everything. */
+#define CLUSTER_CHANGES_MAX 16384
+
+#endif /* METADATA_METADATA_LIMITS_H */

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/node, with the reasons for their values.
+ */
+#ifndef NODE_NODE_LIMITS_H
+#define NODE_NODE_LIMITS_H
+
+#include "base/limits.h"
+
+/* Bytes that a shard decompresses per event loop iteration to validate produced batches (a few
+ * milliseconds of work). Further batches wait for the next iteration or go to a worker thread. */
+#define VALIDATE_STEP_BYTES_MAX ((size_t)(2 * MIB))
+
+/* Maximum size of one metadata change, which is written as a single batch. */
+#define CLUSTER_DECISION_BYTES_MAX ((size_t)(4 * MIB))
+
+/* Segment size of the metadata log. Compaction deletes whole segments, so up to this much obsolete
+ * data stays on disk. */
+#define METADATA_SEGMENT_BYTES ((uint64_t)(16 * MIB))
+
+/* Partitions of `__offsets`. Groups in the same partition share a coordinator. */
+#define OFFSETS_PARTITIONS 16
+
+/* A consumer group without members expires GROUP_IDLE_MS after its last commit. Expiry is checked
+ * every GROUP_EXPIRY_CHECK_NS. */
+#define GROUP_IDLE_MS         INT64_C(604800000)
+#define GROUP_EXPIRY_CHECK_NS UINT64_C(10000000000)
+
+/* How long new offset commits may be delayed while the deletion of a consumer group waits for
+ * writes in flight. */
+#define GROUP_DRAIN_NS UINT64_C(1000000000)
+
+/* GROUP_SAVES_MAX limits the uncommitted group membership records per `__offsets` partition.
+ * GROUP_RESPONSE_NS is how long a request may wait for the group coordinator to process it. */
+#define GROUP_SAVES_MAX   64
+#define GROUP_RESPONSE_NS UINT64_C(5000000000)
+
+/* The nodes with the lowest ids form a new cluster, at most this many. The others join it. */
+#define CLUSTER_FOUNDERS_MAX 16
+
+/* A shard stops reading requests while REQUESTS_MAX are pending. Long polls (fetch, group join,
+ * group sync) count against LONG_POLLS_MAX instead; any beyond that are answered at once. */
+#define REQUESTS_MAX   32768
+#define LONG_POLLS_MAX 131072
+
+/* Maximum size of the results of one operation, apart from the batches of a fetch. */
+#define OP_RESULTS_BYTES_MAX ((size_t)(32 * MIB))
+
+/* How soon a shard posts operations again after another shard's mailbox was full. */
+#define MAIL_RETRY_NS UINT64_C(1000000)
+
+/* A shard's memory for unsent fetch results (node/service/fetch_result.h), and the number of
+ * counters that track each session's share of it (indexed by session id modulo this number). */
+#define FETCH_MEMORY_BYTES_DEFAULT ((uint64_t)(64 * MIB))
+#define FETCH_ACCOUNTS             4093
+
+/* How long a shard serves reads before it does its other work; see node/service/backlog.h. */
+#define READ_SLICE_NS UINT64_C(10000000)
+
+/* When a shard is too busy to serve a read, the read waits in a backlog (node/service/backlog.h).
+ * These are the backlog's number of queues and its maximum wait. */
+#define BACKLOG_QUEUES      64
+#define BACKLOG_WAIT_NS_MAX UINT64_C(5000000000)
+
+/* Maximum segment reads that a shard runs at once. Each holds up to one response in memory. */
+#define SEGMENT_READ_JOBS_MAX 8
+
+/* Replication messages that a replica queues while its log is full. Later ones are dropped and
+ * resent. */
+#define MSGS_HELD_MAX 64
+
+/* Maximum fetch response, unless a single batch is larger. */
+#define FETCH_BYTES_MAX ((size_t)(8 * MIB))
+
+/* How long a fetch may spend confirming with other replicas that the local high watermark is
+ * current. */
+#define FETCH_READ_INDEX_NS UINT64_C(5000000000)
+
+/* Retry interval after a failed read of an internal log. */
+#define APPLIER_RETRY_NS UINT64_C(1000000000)
+
+/* Scratch space for the arrays of one decoded message. */
+#define BROKER_SCRATCH_BYTES ((size_t)(4 * MIB))
+#define BROKER_ROWS_BYTES    ((size_t)(2 * MIB))
+
+/* Maximum replicas in a shard's status response. A full response takes 1 to 2 ms to build. */
+#define STATUS_ROWS_MAX 1000
+
+/* Interval at which a shard polls for conditions that raise no event. */
+#define BROKER_POLL_NS UINT64_C(10000000)
+
+/* Memory for the table of partition leaders that serves metadata requests. */
+#define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))
+
+#endif /* NODE_NODE_LIMITS_H */

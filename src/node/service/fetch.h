@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs OP_FETCH: returns whole batches up to the high watermark. All offsets in the operation are
+ * those that users see, which do not count control batches (partition/log/offsets.h).
+ *
+ * A fetch first runs the check for its consistency level. `local` has none, `leader` confirms
+ * leadership with a lease or a new round of heartbeats, and `quorum` queries a read quorum. Cached
+ * batches are then returned immediately, and segments are read on the thread pool. If there are no
+ * records, or no memory for them, the fetch waits until that changes or it times out. A fetch that
+ * hits corruption waits briefly for a repair from another replica.
+ */
+#ifndef SERVICE_FETCH_H
+#define SERVICE_FETCH_H
+
+#include "node/hosted_partition.h"
+#include "node/service/partition_ops.h"
+
+/** Return PYR_OK if the read @op meets its consistency @level, or PYR_ERR_BUSY to wait. The caller
+ * must finish with read_check_end. */
+MUST_CHECK enum pyr_err read_check_poll(struct hosted_partition *hosted,
+                                        const struct op *op,
+                                        enum read_level level,
+                                        struct read_check *check,
+                                        struct pyr_error *reterr);
+
+/** Stop the quorum read of @check, if one is pending. */
+void read_check_end(struct hosted_partition *hosted, struct read_check *check);
+
+/** Start OP_FETCH. */
+void fetch_start(struct hosted_partition *hosted, struct op *op);
+
+/** Make @op stop waiting for records. */
+void fetch_cancel(struct hosted_partition *hosted, struct op *op);
+
+/** Respond to the waiting fetches that are ready. Return true if this function must be called again
+ * soon, or false if the remaining fetches only wait for a commit or a timer. */
+bool fetch_poll(struct hosted_partition *hosted);
+
+/** Fail all parked fetches with @error. */
+void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+
+#endif /* SERVICE_FETCH_H */

@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs OP_FIND_OFFSET.
+ *
+ * Any replica reports its own start offset and high watermark. Only the leader looks up a timestamp
+ * or the end of an epoch, because a follower may not have the records yet.
+ *
+ * The search for a timestamp reads and decompresses batches on the job pool, and can take far more
+ * time and memory than the request's size suggests. A shard therefore runs one search at a time.
+ *
+ * The largest timestamp is found by bisection, with one such search for each guess. The maximum
+ * that a segment's index stores would not do, because its record may have been deleted.
+ */
+#ifndef SERVICE_LIST_OFFSETS_H
+#define SERVICE_LIST_OFFSETS_H
+
+#include "kv/time_search.h"
+#include "node/hosted_partition.h"
+#include "node/service/partition_ops.h"
+
+/* A shard's offset lookups by timestamp. */
+struct time_lookups {
+    struct op_queue waiting;
+    struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
+    struct find_offset_op *find;
+    int64_t guess_ms; /* The timestamp being searched for. */
+    int64_t upper_ms; /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
+    /* The log's largest timestamp is found by repeatedly searching for a record at or after a
+     * guessed time. This limits how far past the largest timestamp found so far the next guess may
+     * be. */
+    int64_t stride_ms;
+    struct io_job job;
+    struct time_search search;
+};
+
+/** Start OP_FIND_OFFSET. */
+void list_offsets_start(struct hosted_partition *hosted, struct op *op);
+
+/** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
+ * ends. */
+struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);
+
+#endif /* SERVICE_LIST_OFFSETS_H */

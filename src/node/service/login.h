@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Logins, by certificate and by SASL. OP_LOGIN runs on the shard of its session.
+ *
+ * A failed login is answered only after a delay. While an address has FAILURES_MAX wrong passwords
+ * in that state, its further passwords are refused without being checked, which limits the rate of
+ * guesses. Tokens are too long to guess, so they are exempt.
+ *
+ * Hashing a PLAIN password takes a job of about 20 ms. The logins of an address take turns, and the
+ * shard remembers recent results, so that many clients with the same password cost one job.
+ */
+#ifndef SERVICE_LOGIN_H
+#define SERVICE_LOGIN_H
+
+#include "node/service/op.h"
+
+/* Number of hash buckets for slow and failed logins, which are keyed by the client's address. */
+#define LOGIN_HOSTS 64
+/* Number of recent checks of PLAIN passwords that a shard remembers. */
+#define LOGIN_CHECKS 128
+
+/* The pending password logins of the addresses in one hash bucket. */
+struct login_bucket {
+    struct op_queue failed; /* Logins whose refusal is being delayed. */
+    struct op_queue plain;  /* PLAIN logins. The password of the first is being hashed. */
+    uint32_t plain_count;
+};
+
+/** Run OP_LOGIN. */
+void login_start(struct broker_shard *broker, struct op *op);
+
+#endif /* SERVICE_LOGIN_H */

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The life of an operation inside the node: its rules, authorization, queuing and completion.
+ * Front ends use service.h instead.
+ */
+#ifndef SERVICE_OP_H
+#define SERVICE_OP_H
+
+#include "node/service/access_ops.h"
+
+struct hosted_partition;
+
+/* Waiting operations, oldest first. A zeroed queue is empty. */
+struct op_queue {
+    struct op *first;
+    struct op *last;
+};
+
+/* Where and how one kind of operation runs. Exactly one of the start functions is set. */
+struct op_rules {
+    const char *name; /* For traces and the slow log. */
+    /* Starts an operation that addresses a partition. */
+    void (*start_on)(struct hosted_partition *hosted, struct op *op);
+    void (*start)(struct broker_shard *broker, struct op *op);
+    /** Called if @op is canceled while it is in any queue. May be NULL. */
+    void (*cancel)(struct hosted_partition *hosted, struct op *op);
+    bool needs_shard_0;
+    /* True if the operation appends a client's data or commands to a partition. */
+    bool is_write;
+    /* True if the result can be large. A shard limits the time that it spends on such operations
+     * per event loop iteration, and queues the rest (service/backlog.h). */
+    bool is_read;
+    bool is_long_poll; /* True if the operation may wait for other clients until its timeout. */
+
+    /* The permission that the operation needs; authorize.c has the exceptions. */
+    enum acl_resource resource;
+    enum acl_operation operation;
+    bool is_listing; /* Any user may run it, and sees only what the ACLs allow. */
+    bool is_audited; /* It is an administrative change, which the audit log records. */
+};
+
+/* -- service.c -- */
+
+/** Return the status for the error @err of a lower layer. */
+enum status status_of(enum pyr_err err);
+
+/** Return the rules for the kind of @op. */
+const struct op_rules *op_rules_of(const struct op *op);
+
+/** Check @op and pass it to its handler. */
+void op_dispatch(struct broker_shard *broker, struct op *op);
+
+/** Cancel @op, which was sent to this shard and may have completed. */
+void op_cancel(struct broker_shard *broker, struct op *op);
+
+/** Compare the leader epoch that the client of @op expects with that of @hosted. */
+enum status op_check_epoch(const struct hosted_partition *hosted, const struct op *op);
+
+/** Return when the timeout of @op expires. A long poll that was canceled has no time left. */
+uint64_t op_timeout_ns(const struct op *op);
+
+/** Give @op a copy of @message instead of the default message of its status. */
+void op_set_message(struct op *op, const char *message);
+
+/** Complete @op, which must be in no queue and must not be used afterward. If its results did not
+ * fit into memory, it fails. */
+void op_complete(struct broker_shard *broker, struct op *op, enum status status);
+
+/** Complete @op with the failure @status and a copy of @message. */
+void op_fail_as(struct broker_shard *broker,
+                struct op *op,
+                enum status status,
+                const char *message);
+
+/** Complete @op with @error. @leader is a hint where to retry. */
+void op_fail(struct broker_shard *broker,
+             struct op *op,
+             const struct pyr_error *error,
+             struct node_id leader);
+
+/** Append @op to @queue. */
+void queue_push(struct op_queue *queue, struct op *op);
+
+/** Put @op at the front of @queue. */
+void queue_push_front(struct op_queue *queue, struct op *op);
+
+/** Remove @op from the queue in which it waits. */
+void queue_remove(struct op *op);
+
+/** Remove and return the first operation of the non-empty @queue. @queue may be a local copy of a
+ * queue that the caller has since zeroed. The caller must then pop every operation before it
+ * returns, because each one still points to the original queue. */
+struct op *queue_pop(struct op_queue *queue);
+
+/** Fail all operations in @queue with @error. */
+void queue_fail_all(struct broker_shard *broker,
+                    struct op_queue *queue,
+                    const struct pyr_error *error,
+                    struct node_id leader);
+
+/* -- authorize.c -- */
+
+/** Decide whether the session of @op may run it. This is the only place that does so. */
+MUST_CHECK enum status op_authorize(const struct op *op, struct pyr_error *reterr);
+
+/** Record the completed administrative change @op in the audit log. */
+void op_audit(const struct op *op);
+
+/** Record @event, a string literal, of @session in the audit log. */
+void session_audit(const struct session *session, const char *event, const char *text);
+
+/** Return the address of the client of @session, without its port. */
+struct bytes session_host(const struct session *session);
+
+/** Run OP_ACCESS_LIST. */
+void access_list_start(struct broker_shard *broker, struct op *op);
+
+/** Return a copy of @table in @region. Its count is 0 if memory runs out. */
+struct access_table access_table_copy(struct access_table table, struct region *region);
+
+#endif /* SERVICE_OP_H */

@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/partition, with the reasons for their values.
+ */
+#ifndef PARTITION_PARTITION_LIMITS_H
+#define PARTITION_PARTITION_LIMITS_H
+
+#include "base/limits.h"
+
+/* Recent batches tracked per producer and partition to detect duplicates. Kafka clients need five;
+ * a native producer has at most this many in flight. */
+#define PRODUCER_BATCHES_REMEMBERED 16
+
+/* Producer state expires after this much idle time (Kafka's producer.id.expiration.ms), measured by
+ * the times that the leader records in the log. */
+#define PRODUCER_EXPIRY_MS INT64_C(86400000)
+
+/* Initial and maximum number of producers tracked per log, at 512 bytes each. When the table is
+ * full, the longest-idle producer is evicted. */
+#define STATE_PRODUCERS_FIRST 4
+#define STATE_PRODUCERS_MAX   4096
+
+/* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
+ * batch. The undo log starts with space for STATE_UNDOS_FIRST entries. If it needs more than
+ * STATE_UNDOS_MAX, a truncation rebuilds the state from the log instead. An empty undo log is freed
+ * if it has grown beyond STATE_UNDOS_KEPT. */
+#define STATE_UNDOS_FIRST 8U
+#define STATE_UNDOS_MAX   65536U
+#define STATE_UNDOS_KEPT  256U
+
+/* A log's derived state (such as producer sequences) is snapshotted every STATE_SAVE_BYTES of
+ * appends, which bounds replay at startup. At shutdown, the threshold is divided by
+ * STATE_SAVE_STOP_SHARE. A rebuild of the state reads STATE_READ_BYTES at a time, and backs off
+ * exponentially if it fails. */
+#define STATE_SAVE_BYTES      ((uint64_t)(16 * MIB))
+#define STATE_SAVE_STOP_SHARE 16
+#define STATE_READ_BYTES      ((size_t)(256 * KIB))
+#define STATE_RETRY_NS        UINT64_C(1000000000)
+#define STATE_RETRY_DOUBLINGS 10
+
+/* A checkpoint is due once this many bytes went through the WAL only for lack of one (PAR-12). */
+#define BYPASS_CHECKPOINT_BYTES (16 * MIB)
+
+/* Write cache chunk sizes. Chunks start small for idle partitions and double up to an efficient
+ * write size, half a huge page. */
+#define CACHE_CHUNK_BYTES_MIN ((size_t)(16 * KIB))
+#define CACHE_CHUNK_BYTES_MAX ((size_t)(1 * MIB))
+
+/* Size of the arenas from which the write cache allocates large buffers. An arena fits seven
+ * batches of just over 1 MiB, wasting only an eighth. */
+#define CACHE_ARENA_BYTES_MAX ((size_t)(8 * MIB))
+
+/* A small cache is divided into at least this many chunks, so that one log cannot take all of
+ * it. */
+#define CACHE_CHUNKS_MIN 8
+
+/* Allocations too large for an arena are rounded up to this, so that similar batches can reuse
+ * them. */
+#define CACHE_CHUNK_LARGE_STEP_BYTES ((size_t)(64 * KIB))
+
+/* Freed cache memory is kept for reuse, up to this many bytes in total, to avoid page faults. */
+#define CACHE_FREE_BYTES_MAX ((uint64_t)(64 * MIB))
+
+/* Batches per shard that may wait for the WAL. Further appends are blocked. */
+#define SHARD_PENDING_MAX 65536
+
+/* A log's cached data is flushed to its segment once it reaches the target size. The other two
+ * constants limit the bytes and buffers of one flush. */
+#define FLUSH_BYTES_TARGET ((size_t)(1 * MIB))
+#define FLUSH_BYTES_MAX    ((size_t)(8 * MIB))
+#define FLUSH_PARTS_MAX    32
+
+/* Segment flushes yield to WAL writes until appends have paused for this long, or until a quarter
+ * of the cache is dirty. */
+#define FLUSH_QUIET_NS    UINT64_C(5000000)
+#define FLUSH_YIELD_SHARE 4
+
+/* Segment flushes are postponed in favor of WAL writes only above this append rate (a tenth of a
+ * fast disk's speed). At lower rates, postponing gains nothing and would stall appends later. */
+#define FLUSH_BURST_BYTES_PER_US 64
+
+/* Concurrent background jobs per shard. */
+#define SHARD_JOBS_MAX 8
+
+/* Before a checkpoint is written, the logs that it covers must be synced. To sync several in
+ * parallel, it examines up to this many logs at a time, starting at the first unsynced one. */
+#define CHECKPOINT_LOOK_AHEAD 64
+
+/* Maximum open segments per shard, at two file descriptors each. Others are opened on demand, so a
+ * shard with 1,000 logs still works with a limit of 256 open files. */
+#define SHARD_SEGMENT_HANDLES_MAX 64
+
+/* Throttle for followers that are catching up. Data is sent in chunks that occupy the disk for
+ * under 1 ms. If that slows appends, the shard pauses after each chunk, but still allows 32 MB/s
+ * and serves each follower within a second. */
+#define THROTTLE_CHUNK_BYTES  ((size_t)(256 * KIB))
+#define THROTTLE_PAUSE_NS_MAX UINT64_C(8000000)
+#define THROTTLE_WAIT_NS_MAX  UINT64_C(1000000000)
+
+/* A follower that lags by this much is far behind: caching the data read for it would evict pages
+ * that are more useful. */
+#define FOLLOWER_FAR_BEHIND_BYTES (16 * MIB)
+
+/* Limits on uncommitted data, which cannot be written to segments yet. All logs of a shard together
+ * may fill half of the write cache with it, up to UNCOMMITTED_BYTES_MAX. One log may use half of
+ * that amount on its leader. On a follower the log may use all of that amount, so that the follower
+ * can accept everything that the leader has. */
+#define UNCOMMITTED_SHARE          2
+#define UNCOMMITTED_LOG_SHARE      2
+#define UNCOMMITTED_FOLLOWER_SLACK 2
+#define UNCOMMITTED_BYTES_MAX      ((uint64_t)(32 * MIB))
+
+/* Replaces UNCOMMITTED_BYTES_MAX while a follower catches up on batches of earlier epochs. It is
+ * higher because a new leader can commit nothing until its followers have all those batches. If
+ * they did not fit, nothing would commit, so no space would ever be freed. */
+#define UNCOMMITTED_OLD_BYTES_MAX (3 * UNCOMMITTED_BYTES_MAX)
+ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
+              "it fits a checkpoint");
+
+/* When the write cache is short of space, only one follower log at a time may add uncommitted
+ * batches of earlier epochs. If that log adds none for this long, any other log may take over. */
+#define UNCOMMITTED_TURN_NS UINT64_C(1000000000)
+
+/* How far the cache may exceed its configured size. A new leader cannot commit until its followers
+ * have its batches from earlier epochs, so even a full cache must accept those. */
+#define CACHE_GROWTH_BYTES_MAX (UNCOMMITTED_SHARE * UNCOMMITTED_OLD_BYTES_MAX)
+
+/* How often an embedded store's background thread polls while I/O is in flight, and the retry
+ * interval when waiting for space. */
+#define HOUSEKEEPER_POLL_NS UINT64_C(1000000)
+#define SPACE_RETRY_NS      UINT64_C(20000000)
+
+/* Maximum memory for compaction's key map, and the bytes processed per step. */
+#define COMPACT_MAP_BYTES  ((uint64_t)(32 * MIB))
+#define COMPACT_STEP_BYTES ((uint64_t)(8 * MIB))
+
+/* Logs that a shard compacts at the same time. Each has its own key map. */
+#define COMPACTIONS_MAX 2
+
+/* A compacted log rolls its active segment when that reaches the log's compacted size divided by
+ * COMPACT_SEGMENT_SHARE, but not before COMPACT_SEGMENT_BYTES_MIN. */
+#define COMPACT_SEGMENT_SHARE     8
+#define COMPACT_SEGMENT_BYTES_MIN ((uint64_t)(16 * MIB))
+
+/* Time until a failed compaction is tried again. */
+#define COMPACT_RETRY_MS 30000
+
+/* A shard's hints file saves the progress of the background corruption scan and how long each
+ * deleted log has awaited removal. It is written at this interval or, between scans, every 1/64 of
+ * the deletion grace period if that is longer. It lists up to HINTS_ROWS_MAX deleted logs; any
+ * others restart their grace period at each startup. */
+#define HINTS_INTERVAL_NS UINT64_C(60000000000)
+#define HINTS_GRACE_SHARE 64
+#define HINTS_ROWS_MAX    65536
+
+/* Background corruption scan: bytes read per step, minimum bytes that a step counts against the
+ * rate limit, delay before the first pass, and delay when the disk is busy. */
+#define SCRUB_STEP_BYTES     ((size_t)(256 * KIB))
+#define SCRUB_COST_BYTES_MIN ((uint64_t)(16 * KIB))
+#define SCRUB_FIRST_NS       UINT64_C(60000000000)
+#define SCRUB_YIELD_NS       UINT64_C(100000000)
+
+/* Minimum and maximum interval between retention checks. The maximum applies while waiting for an
+ * expiry time, in case the wall clock jumps forward. */
+#define RETENTION_CHECK_NS     UINT64_C(1000000000)
+#define RETENTION_CHECK_MAX_NS UINT64_C(60000000000)
+
+/* A retention check costs 1 us per log, which would dominate the cost of idle logs. So for every
+ * 256 logs in a shard, the interval between checks grows by RETENTION_CHECK_NS, at most
+ * RETENTION_SKIPS_MAX times. */
+#define RETENTION_LOGS_PER_INTERVAL 256U
+#define RETENTION_SKIPS_MAX         3U
+
+/* Maximum partitions per shard. */
+#define SHARD_PARTITIONS_MAX 65536
+
+/* Hash buckets in a shard's log tables, sized for a few thousand logs. */
+#define SHARD_LOG_BUCKETS 4096
+
+/* Logs opened concurrently at startup; enough to keep the job threads busy. */
+#define SHARD_LOADS_MAX 16
+
+#endif /* PARTITION_PARTITION_LIMITS_H */

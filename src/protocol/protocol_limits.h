@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/protocol, with the reasons for their values.
+ */
+#ifndef PROTOCOL_PROTOCOL_LIMITS_H
+#define PROTOCOL_PROTOCOL_LIMITS_H
+
+#include "base/limits.h"
+
+/* How long a request waits for this node's metadata to become current. */
+#define KAFKA_METADATA_WAIT_MS 1000
+
+/* How many topics one Metadata request may create, and how long it waits for their leaders. */
+#define KAFKA_AUTO_CREATE_TOPICS_MAX 100
+#define KAFKA_AUTO_CREATE_MS         5000
+
+/* The largest request, without its size field. Kafka's default is 100 MiB. */
+#define KAFKA_REQUEST_BYTES_MAX ((int32_t)FRAME_FIELDS_BYTES_MAX)
+
+/* Kafka's default for connections.max.idle.ms. */
+#define KAFKA_IDLE_MS 600000
+
+/* Array elements in one request: enough to name every topic and partition of a cluster. */
+#define KAFKA_ELEMENTS_MAX 262144
+
+/* A connection starts no further request while more than this much of its responses is unsent. */
+#define KAFKA_UNSENT_BYTES_MAX ((size_t)(256 * KIB))
+
+/* Concurrent HTTP connections, and the memory of each for request headers. Bodies are counted
+ * separately. */
+#define HTTP_CONNECTIONS_MAX      128
+#define HTTP_CONNECTION_BYTES_MAX (32 * KIB)
+
+/* The size up to which an HTTP body is always allowed, and the total for larger ones. Metrics for
+ * 10,000 partitions take 8 MiB. */
+#define HTTP_PAGE_BYTES_MIN  ((size_t)(32 * KIB))
+#define HTTP_PAGES_BYTES_MAX ((size_t)(32 * MIB))
+
+#endif /* PROTOCOL_PROTOCOL_LIMITS_H */

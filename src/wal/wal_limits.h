@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of src/wal, with the reasons for their values.
+ */
+#ifndef WAL_WAL_LIMITS_H
+#define WAL_WAL_LIMITS_H
+
+#include "base/limits.h"
+
+/* The first files of a new WAL start at this length and grow with the load (wal/grow.c). */
+#define WAL_FILE_BYTES_INITIAL (1 * MIB)
+
+/* Spare WAL files that appends may not use, so that a full WAL can still be checkpointed. The first
+ * spare takes non-append entries, such as truncations. The second is only for the entry that
+ * completes a checkpoint, after which older files can be reused. */
+#define WAL_FILES_RESERVED 2
+
+/* WAL flushes in flight. Two keep the device busy while the next one accumulates. */
+#define WAL_DEPTH_DEFAULT 2
+#define WAL_DEPTH_MAX     16
+
+/* WAL flush buffers: those in flight, one being filled, and a few queued. */
+#define WAL_GATHER_DEFAULT 8
+#define WAL_GATHER_MAX     64
+
+/* Direct writes to segments that one WAL flush can wait for. */
+#define WAL_BYPASS_WRITES_MAX 16
+
+/* A WAL flush is submitted at this size; devices gain little from larger writes. */
+#define WAL_FLUSH_BYTES_TARGET_DEFAULT (1 * MIB)
+
+/* With PYR_SYNC_OS, buffered WAL entries are written to the kernel once they reach this size. */
+#define WAL_WRITTEN_BYTES_MAX (256 * KIB)
+
+/* Maximum non-append entries, such as truncations, per WAL write. The next write repeats them for
+ * redundancy. */
+#define WAL_STATE_ENTRIES_MAX 64
+
+/* After this idle time the WAL writes a block with no new entries, which proves to recovery that
+ * the previous write completed. */
+#define WAL_IDLE_MS_DEFAULT 10
+
+#endif /* WAL_WAL_LIMITS_H */
