@@ -96,11 +96,11 @@ enum pyr_err err_recode(struct pyr_error *reterr, enum pyr_err err)
     return err;
 }
 
-enum pyr_err err_from_errno(int number)
+enum pyr_err err_from_errno(int errnum)
 {
-    ASSERT(number >= 0);
+    ASSERT(errnum >= 0);
 
-    switch (number) {
+    switch (errnum) {
     case 0:
         return PYR_OK;
     case ENOSPC:
@@ -125,15 +125,15 @@ enum pyr_err err_from_errno(int number)
     }
 }
 
-enum pyr_err err_set_errno(struct pyr_error *reterr, int number, const char *format, ...)
+enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
 {
-    ASSERT(number > 0);
+    ASSERT(errnum > 0);
 
-    enum pyr_err err = err_from_errno(number);
+    enum pyr_err err = err_from_errno(errnum);
     if (reterr) {
         char text[128];
         /* GNU strerror_r may return a static string instead of filling the buffer. */
-        const char *reason = strerror_r(number, text, sizeof text);
+        const char *reason = strerror_r(errnum, text, sizeof text);
         va_list arguments;
         va_start(arguments, format);
         int written = vsnprintf(reterr->message, sizeof reterr->message, format, arguments);

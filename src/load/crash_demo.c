@@ -122,11 +122,11 @@ static enum pyr_err child_start(struct demo *demo, struct pyr_error *reterr)
         (void)close(ends[0]);
         child_main(demo, ends[1]);
     }
-    int number = errno;
+    int errnum = errno;
     (void)close(ends[1]);
     demo->pipe_fd = ends[0];
     if (demo->child < 0) {
-        return err_set_errno(reterr, number, "start a process");
+        return err_set_errno(reterr, errnum, "start a process");
     }
     return PYR_OK;
 }

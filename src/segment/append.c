@@ -129,15 +129,15 @@ static enum pyr_err create_segment_files(struct segment_append *job)
     bool had_prepared = job->has_prepared;
     use_preallocated_file(job, path);
     bool is_prepared = had_prepared && !job->has_prepared;
-    int number = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (number != 0) {
-        return err_set_errno(&job->error, number, "open '%s'", path);
+    int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    if (errnum != 0) {
+        return err_set_errno(&job->error, errnum, "open '%s'", path);
     }
-    number = is_prepared ? io_bytes(job->io, file, &job->info.bytes_allocated)
+    errnum = is_prepared ? io_bytes(job->io, file, &job->info.bytes_allocated)
                          : io_truncate(job->io, file, 0);
     io_close(job->io, file);
-    if (number != 0) {
-        return err_set_errno(&job->error, number, "truncate '%s'", path);
+    if (errnum != 0) {
+        return err_set_errno(&job->error, errnum, "truncate '%s'", path);
     }
     struct segment_writer index_writer = {0};
     enum pyr_err err = segment_writer_open(&index_writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
@@ -226,8 +226,8 @@ static struct io_file *open_direct(struct segment_append *job)
                                            SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return NULL;
     }
-    int number = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_DIRECT, &file);
-    return number == 0 ? file : NULL;
+    int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_DIRECT, &file);
+    return errnum == 0 ? file : NULL;
 }
 
 /* Select the batches that fit in the segment, allocate their space and index them. */

@@ -266,11 +266,11 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
         uint8_t data[DIGEST_ENTRY_BYTES];
         struct digest_entry point;
         size_t count = 0;
-        int number = io_read_whole(compact->io, view->handle->digest,
+        int errnum = io_read_whole(compact->io, view->handle->digest,
                                    (struct bytes_mut){.data = data, .count = sizeof data},
                                    digest_entry_position(slot), &count);
-        if (number != 0) {
-            return err_set_errno(&compact->error, number, "cannot read a .digest file in '%s'",
+        if (errnum != 0) {
+            return err_set_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
                                  compact->dir);
         }
         if (count < sizeof data || !digest_entry_get(data, &view->info.identity, slot, &point)) {

@@ -87,8 +87,8 @@ static enum segment_step plan_direct_write(struct data_writer *writer,
     if (used > 0) {
         size_t got = 0;
         struct bytes_mut block = {transfer->data, BLOCK_BYTES};
-        int number = io_read_whole(writer->io, writer->direct, block, transfer->position, &got);
-        writer->error = number == 0 && got < used ? EIO : number;
+        int errnum = io_read_whole(writer->io, writer->direct, block, transfer->position, &got);
+        writer->error = errnum == 0 && got < used ? EIO : errnum;
     }
     while (used < end) {
         struct bytes data = take(writer, end - used);

@@ -42,12 +42,12 @@ static enum pyr_err read_block(const struct digest_index *points,
     /* The first entry is stored apart from the others, right after the file header. */
     ASSERT(first > 0);
     size_t bytes = 0;
-    int number = read_bytes(
+    int errnum = read_bytes(
         points,
         (struct bytes_mut){.data = block->data, .count = (size_t)count * DIGEST_ENTRY_BYTES},
         digest_entry_position(first), &bytes);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "read %020lld.digest",
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "read %020lld.digest",
                              (long long)points->info->identity.offset_base);
     }
     block->first = first;
@@ -411,9 +411,9 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
     ASSERT(offset_limit >= 0);
 
     int64_t bytes = 0;
-    int number = io_bytes(points->io, points->digest, &bytes);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "cannot get the size of %020lld.digest",
+    int errnum = io_bytes(points->io, points->digest, &bytes);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "cannot get the size of %020lld.digest",
                              (long long)points->info->identity.offset_base);
     }
     struct segment_restored restored = {.info = *points->info, .is_valid = true};

@@ -20,12 +20,12 @@ enum pyr_err direct_reader_open(struct direct_reader *reader,
                       SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s': the path is too long", view->dir);
     }
-    int number = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &reader->file);
-    if (number == EINVAL) {
-        number = io_open(view->io, path, IO_OPEN_READ, &reader->file);
+    int errnum = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &reader->file);
+    if (errnum == EINVAL) {
+        errnum = io_open(view->io, path, IO_OPEN_READ, &reader->file);
     }
-    if (number != 0) {
-        return err_set_errno(reterr, number, "open '%s'", path);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "open '%s'", path);
     }
     if (reader->serial != view->serial) {
         reader->serial = view->serial;
@@ -54,9 +54,9 @@ static int fill_buffer(struct direct_reader *stage, struct io *io, int64_t posit
     span.count = wanted < span.count ? (size_t)wanted : span.count;
     size_t got = 0;
     stage->count = 0;
-    int number = io_read_whole(io, stage->file, span, (int64_t)first, &got);
-    if (number != 0) {
-        return number;
+    int errnum = io_read_whole(io, stage->file, span, (int64_t)first, &got);
+    if (errnum != 0) {
+        return errnum;
     }
     uint64_t true_bytes = (uint64_t)stage->position_end - first;
     stage->position = (int64_t)first;
@@ -79,9 +79,9 @@ int direct_reader_read(struct direct_reader *reader,
     while (done < span.count && position + (int64_t)done < reader->position_end) {
         int64_t at = position + (int64_t)done;
         bool is_inside = at >= reader->position && at < reader->position + (int64_t)reader->count;
-        int number = is_inside ? 0 : fill_buffer(reader, io, at);
-        if (number != 0) {
-            return number;
+        int errnum = is_inside ? 0 : fill_buffer(reader, io, at);
+        if (errnum != 0) {
+            return errnum;
         }
         if (at >= reader->position + (int64_t)reader->count) {
             break; /* The file is shorter than expected. */

@@ -20,12 +20,12 @@ static enum pyr_err open_one(struct io *io,
         return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", options->dir);
     }
     uint32_t flags = IO_OPEN_READ | (options->is_writable ? (uint32_t)IO_OPEN_WRITE : 0);
-    int number = io_open(io, path, flags, ret_file);
-    if (number == ENOENT) {
+    int errnum = io_open(io, path, flags, ret_file);
+    if (errnum == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", path);
     }
-    if (number != 0) {
-        return err_set_errno(reterr, number, "open '%s'", path);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "open '%s'", path);
     }
     ASSERT(*ret_file);
     return PYR_OK;
@@ -37,12 +37,12 @@ static enum pyr_err map_log(struct segment_handle *handle, struct pyr_error *ret
     ASSERT(!handle->log_map);
 
     int64_t bytes = 0;
-    int number = io_bytes(handle->io, handle->log, &bytes);
-    if (number == 0 && bytes > 0) {
-        number = io_map(handle->io, handle->log, (size_t)bytes, &handle->log_map);
+    int errnum = io_bytes(handle->io, handle->log, &bytes);
+    if (errnum == 0 && bytes > 0) {
+        errnum = io_map(handle->io, handle->log, (size_t)bytes, &handle->log_map);
     }
-    if (number != 0) {
-        return err_set_errno(reterr, number, "map a segment");
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "map a segment");
     }
     handle->log_map_bytes = (size_t)bytes;
     ASSERT(handle->log_map || bytes == 0);

@@ -364,8 +364,8 @@ void segment_install_discard(struct segment_install *install)
 
 static enum pyr_err dir_sync(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    int number = io_sync_dir(io, dir);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "cannot sync directory '%s'", dir);
+    int errnum = io_sync_dir(io, dir);
+    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "cannot sync directory '%s'", dir);
 }
 
 enum pyr_err segment_install_commit(struct segment_install *install)
@@ -461,8 +461,8 @@ static enum pyr_err old_segments_remove(struct io *io,
                                         struct pyr_error *reterr)
 {
     struct io_entries entries = {0};
-    int number = io_list(io, dir, &entries);
-    enum pyr_err err = number == 0 ? PYR_OK : err_set_errno(reterr, number, "list '%s'", dir);
+    int errnum = io_list(io, dir, &entries);
+    enum pyr_err err = errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "list '%s'", dir);
     uint32_t next = 0; /* Index into the new segments; only grows, as file names are sorted. */
     for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
         int64_t base = 0;
@@ -488,14 +488,14 @@ static int state_read(struct io *io, const char *path, struct bytes_mut *ret_dat
 {
     struct io_file *file = NULL;
     int64_t bytes = 0;
-    int number = io_open(io, path, IO_OPEN_READ, &file);
-    number = number == 0 ? io_bytes(io, file, &bytes) : number;
-    if (number == 0 && bytes > 0) {
+    int errnum = io_open(io, path, IO_OPEN_READ, &file);
+    errnum = errnum == 0 ? io_bytes(io, file, &bytes) : errnum;
+    if (errnum == 0 && bytes > 0) {
         *ret_data = (struct bytes_mut){io_alloc(io, (size_t)bytes, 1), (size_t)bytes};
-        number = ret_data->data ? io_read_whole(io, file, *ret_data, 0, &ret_data->count) : ENOMEM;
+        errnum = ret_data->data ? io_read_whole(io, file, *ret_data, 0, &ret_data->count) : ENOMEM;
     }
     io_close(io, file);
-    return number;
+    return errnum;
 }
 
 enum pyr_err segment_install_finish(struct io *io,
@@ -505,13 +505,13 @@ enum pyr_err segment_install_finish(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     struct bytes_mut data = {0};
-    int number = segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME)
+    int errnum = segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME)
                      ? state_read(io, path, &data)
                      : ENOENT;
-    if (number == ENOENT) {
+    if (errnum == ENOENT) {
         return PYR_ERR_NOT_FOUND;
     }
-    enum pyr_err err = number == 0 ? PYR_OK : err_set_errno(reterr, number, "read '%s'", path);
+    enum pyr_err err = errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "read '%s'", path);
     if (err == PYR_OK &&
         !segment_manifest_decode((struct bytes){data.data, data.count}, ret_manifest)) {
         err = err_set(reterr, PYR_ERR_CORRUPT,
@@ -528,8 +528,8 @@ enum pyr_err segment_install_finish(struct io *io,
 enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    int number =
+    int errnum =
         segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME) ? io_remove(io, path) : ENOENT;
-    return number == 0 || number == ENOENT ? dir_sync(io, dir, reterr)
-                                           : err_set_errno(reterr, number, "remove '%s'", path);
+    return errnum == 0 || errnum == ENOENT ? dir_sync(io, dir, reterr)
+                                           : err_set_errno(reterr, errnum, "remove '%s'", path);
 }

@@ -267,16 +267,16 @@ enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
     }
     char path[PATH_BYTES_MAX] = "";
     struct io_file *file = NULL;
-    int number = segment_path(path, log->dir, last->info.identity.offset_base, SEGMENT_KIND_LOG,
+    int errnum = segment_path(path, log->dir, last->info.identity.offset_base, SEGMENT_KIND_LOG,
                               SEGMENT_SUFFIX_NONE)
                      ? io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file)
                      : ENAMETOOLONG;
-    if (number == 0) {
-        number = io_truncate(log->io, file, end);
+    if (errnum == 0) {
+        errnum = io_truncate(log->io, file, end);
         io_close(log->io, file);
     }
-    if (number != 0) {
-        return err_set_errno(reterr, number, "truncate '%s'", path);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "truncate '%s'", path);
     }
     last->info.bytes_allocated = end;
     return PYR_OK;

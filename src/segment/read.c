@@ -99,9 +99,9 @@ static enum pyr_err read_log(struct reader *reader,
         reader->has_bad_page |= *ret_count < span.count;
         return PYR_OK;
     }
-    int number = segment_view_read_raw(view, span, position, ret_count);
-    if (number != 0) {
-        return err_set_errno(reader->reterr, number,
+    int errnum = segment_view_read_raw(view, span, position, ret_count);
+    if (errnum != 0) {
+        return err_set_errno(reader->reterr, errnum,
                              "read '%s/%020" PRId64 ".log' at position %" PRIu32, view->dir,
                              view->info.identity.offset_base, position);
     }

@@ -32,12 +32,12 @@ enum pyr_err segment_file_open(struct io *io,
     if (!segment_path(path, name->dir, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", name->dir);
     }
-    int number = io_open(io, path, flags, &file);
-    if (number != 0 && (number != ENOENT || (flags & IO_OPEN_CREATE))) {
-        return err_set_errno(reterr, number, "open '%s'", path);
+    int errnum = io_open(io, path, flags, &file);
+    if (errnum != 0 && (errnum != ENOENT || (flags & IO_OPEN_CREATE))) {
+        return err_set_errno(reterr, errnum, "open '%s'", path);
     }
-    ASSERT(number != 0 || file);
-    *ret_file = number == 0 ? file : NULL;
+    ASSERT(errnum != 0 || file);
+    *ret_file = errnum == 0 ? file : NULL;
     return PYR_OK;
 }
 
@@ -308,10 +308,10 @@ static enum pyr_err scan_fill(struct walk *walk,
     bool is_there = position >= walk->buffer_position && skip + count <= walk->buffer_count;
     if (!is_there) {
         TRY(scan_grow(walk, count, reterr));
-        int number =
+        int errnum =
             io_read_whole(rebuild->io, walk->log, walk->buffer, position, &walk->buffer_count);
-        if (number != 0) {
-            return err_set_errno(reterr, number, "scan '%s/%020" PRId64 ".log'", rebuild->dir,
+        if (errnum != 0) {
+            return err_set_errno(reterr, errnum, "scan '%s/%020" PRId64 ".log'", rebuild->dir,
                                  rebuild->info.identity.offset_base);
         }
         walk->buffer_position = position;
@@ -528,10 +528,10 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     if (!digest) {
         return PYR_OK;
     }
-    int number = io_read_whole(rebuild->io, digest,
+    int errnum = io_read_whole(rebuild->io, digest,
                                (struct bytes_mut){.data = data, .count = sizeof data}, 0, &count);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "cannot read a .digest file in '%s'", rebuild->dir);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "cannot read a .digest file in '%s'", rebuild->dir);
     }
     if (count < sizeof data ||
         segment_digest_header_get(data, &rebuild->info.identity, &header) != PYR_OK ||
@@ -563,10 +563,10 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
         return segment_writer_sync(writer, reterr);
     }
     TRY(segment_writer_flush(writer, reterr));
-    int number = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
+    int errnum = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
                              digest_entry_position(rebuild->info.entry_count));
-    if (number != 0) {
-        return err_set_errno(reterr, number, "cannot truncate a .digest file in '%s'",
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "cannot truncate a .digest file in '%s'",
                              rebuild->dir);
     }
     return PYR_OK;
@@ -621,14 +621,14 @@ enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing", rebuild->dir,
                        offset_base);
     }
-    int number = io_bytes(rebuild->io, walk.log, &walk.log_bytes);
+    int errnum = io_bytes(rebuild->io, walk.log, &walk.log_bytes);
     size_t space = walk.log_bytes < SCAN_BYTES ? (size_t)walk.log_bytes + 1 : (size_t)SCAN_BYTES;
     walk.buffer =
         (struct bytes_mut){.data = io_alloc(rebuild->io, space, BLOCK_BYTES), .count = space};
     enum pyr_err err = PYR_OK;
-    if (number != 0) {
+    if (errnum != 0) {
         err =
-            err_set_errno(reterr, number, "cannot get the size of a segment of '%s'", rebuild->dir);
+            err_set_errno(reterr, errnum, "cannot get the size of a segment of '%s'", rebuild->dir);
     } else if (!walk.buffer.data) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
     } else {

@@ -45,9 +45,9 @@ enum pyr_err segment_log_create(struct io *io,
     if (io_stat(io, path, &stat) == 0) {
         return err_set(reterr, PYR_ERR_EXISTS, "'%s' already contains a log", dir);
     }
-    int number = io_create_dir(io, dir);
-    if (number != 0 && number != EEXIST) {
-        return err_set_errno(reterr, number, "create directory '%s'", dir);
+    int errnum = io_create_dir(io, dir);
+    if (errnum != 0 && errnum != EEXIST) {
+        return err_set_errno(reterr, errnum, "create directory '%s'", dir);
     }
     size_t count = segment_metadata_put(text, metadata);
     return segment_file_replace(io, dir, SEGMENT_METADATA_FILE_NAME,
@@ -67,18 +67,18 @@ enum pyr_err segment_log_identify(struct io *io,
     if (!segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
         return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
     }
-    int number = io_open(io, path, IO_OPEN_READ, &file);
-    if (number == ENOENT) {
+    int errnum = io_open(io, path, IO_OPEN_READ, &file);
+    if (errnum == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s", dir,
                        SEGMENT_METADATA_FILE_NAME);
     }
-    if (number == 0) {
-        number = io_read_whole(io, file, (struct bytes_mut){.data = text, .count = sizeof text}, 0,
+    if (errnum == 0) {
+        errnum = io_read_whole(io, file, (struct bytes_mut){.data = text, .count = sizeof text}, 0,
                                &count);
         io_close(io, file);
     }
-    if (number != 0) {
-        return err_set_errno(reterr, number, "read '%s'", path);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "read '%s'", path);
     }
     enum pyr_err err =
         segment_metadata_get((struct bytes){.data = text, .count = count}, ret_metadata);
@@ -253,13 +253,13 @@ static enum pyr_err extend_short_log(struct recovery *recovery,
     if (!file) {
         return PYR_OK;
     }
-    int number = io_bytes(io, file, &bytes);
-    if (number == 0 && bytes < info->end.position) {
-        number = io_truncate(io, file, info->end.position);
+    int errnum = io_bytes(io, file, &bytes);
+    if (errnum == 0 && bytes < info->end.position) {
+        errnum = io_truncate(io, file, info->end.position);
     }
     io_close(io, file);
-    return number == 0 ? PYR_OK
-                       : err_set_errno(recovery->reterr, number,
+    return errnum == 0 ? PYR_OK
+                       : err_set_errno(recovery->reterr, errnum,
                                        "cannot lengthen a segment of '%s'", recovery->log->dir);
 }
 
@@ -340,14 +340,14 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
         return PYR_OK;
     }
     int64_t bytes = 0;
-    int number = recovery->recovery_point->keeps_tail ? io_bytes(log->io, file, &bytes) : 0;
-    if (number == 0 && bytes <= rebuild->info.end.position) {
+    int errnum = recovery->recovery_point->keeps_tail ? io_bytes(log->io, file, &bytes) : 0;
+    if (errnum == 0 && bytes <= rebuild->info.end.position) {
         bytes = rebuild->info.end.position;
-        number = io_truncate(log->io, file, bytes);
+        errnum = io_truncate(log->io, file, bytes);
     }
     io_close(log->io, file);
-    if (number != 0) {
-        return err_set_errno(recovery->reterr, number, "cannot truncate a segment of '%s'",
+    if (errnum != 0) {
+        return err_set_errno(recovery->reterr, errnum, "cannot truncate a segment of '%s'",
                              log->dir);
     }
     rebuild->info.bytes_allocated = bytes;
@@ -680,11 +680,11 @@ static enum pyr_err visit_history(struct segment_log *log,
         uint8_t data[DIGEST_ENTRY_BYTES];
         struct digest_entry point;
         size_t count = 0;
-        int number =
+        int errnum =
             io_read_whole(log->io, digest, (struct bytes_mut){.data = data, .count = sizeof data},
                           digest_entry_position(slot), &count);
-        if (number != 0) {
-            return err_from_errno(number);
+        if (errnum != 0) {
+            return err_from_errno(errnum);
         }
         if (count == sizeof data && digest_entry_get(data, &info->identity, slot, &point)) {
             visit_epoch(&epochs->visit, &point);
@@ -778,16 +778,16 @@ static bool is_epoch_file_good(struct segment_log *log)
     size_t bytes = (log->epoch_count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;
     uint8_t *text = io_alloc(log->io, 2 * bytes, 1);
     size_t count = 0;
-    int number = text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME)
+    int errnum = text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME)
                      ? io_open(log->io, path, IO_OPEN_READ, &file)
                      : ENOMEM;
-    bool is_good = number == ENOENT && log->epoch_count == 0;
-    if (number == 0) {
-        number = io_read_whole(log->io, file, (struct bytes_mut){.data = text, .count = bytes}, 0,
+    bool is_good = errnum == ENOENT && log->epoch_count == 0;
+    if (errnum == 0) {
+        errnum = io_read_whole(log->io, file, (struct bytes_mut){.data = text, .count = bytes}, 0,
                                &count);
         size_t want =
             segment_epochs_put((char *)text + bytes, bytes, log->epochs, log->epoch_count);
-        is_good = number == 0 && want == count && memcmp(text, text + bytes, count) == 0;
+        is_good = errnum == 0 && want == count && memcmp(text, text + bytes, count) == 0;
         io_close(log->io, file);
     }
     io_free(log->io, text);

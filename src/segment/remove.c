@@ -29,9 +29,9 @@ static const enum segment_kind kinds_in_order[SEGMENT_KIND_COUNT] = {
 
 static enum pyr_err remove_path(struct io *io, const char *path, struct pyr_error *reterr)
 {
-    int number = io_remove(io, path);
-    if (number != 0 && number != ENOENT) {
-        return err_set_errno(reterr, number, "remove '%s'", path);
+    int errnum = io_remove(io, path);
+    if (errnum != 0 && errnum != ENOENT) {
+        return err_set_errno(reterr, errnum, "remove '%s'", path);
     }
     return PYR_OK;
 }
@@ -81,9 +81,9 @@ static enum pyr_err rename_kind(struct io *io,
         !segment_path(path, dir, place->offset_base, kind, suffixes[1])) {
         return too_long(dir, reterr);
     }
-    int number = io_rename(io, from, path);
-    if (number != 0 && number != ENOENT) {
-        return err_set_errno(reterr, number, "rename '%s'", from);
+    int errnum = io_rename(io, from, path);
+    if (errnum != 0 && errnum != ENOENT) {
+        return err_set_errno(reterr, errnum, "rename '%s'", from);
     }
     return PYR_OK;
 }
@@ -105,9 +105,9 @@ enum pyr_err segment_files_retire(struct io *io,
 
 static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    int number = MUTANT(no_dir_sync) ? 0 : io_sync_dir(io, dir);
-    if (number != 0) {
-        (void)err_set_errno(reterr, number, "cannot sync directory '%s'", dir);
+    int errnum = MUTANT(no_dir_sync) ? 0 : io_sync_dir(io, dir);
+    if (errnum != 0) {
+        (void)err_set_errno(reterr, errnum, "cannot sync directory '%s'", dir);
         return err_recode(reterr, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -128,9 +128,9 @@ enum pyr_err segment_quarantine(struct io *io,
         !segment_path_join(quarantine_dir, dir, SEGMENT_QUARANTINE_NAME)) {
         return too_long(dir, reterr);
     }
-    int number = io_create_dir(io, quarantine_dir);
-    if (number != 0 && number != EEXIST) {
-        return err_set_errno(reterr, number, "create '%s'", quarantine_dir);
+    int errnum = io_create_dir(io, quarantine_dir);
+    if (errnum != 0 && errnum != EEXIST) {
+        return err_set_errno(reterr, errnum, "create '%s'", quarantine_dir);
     }
     for (int try = 0; try < QUARANTINE_TRIES; try++) {
         char fresh[NAME_BYTES];
@@ -143,8 +143,8 @@ enum pyr_err segment_quarantine(struct io *io,
         if (io_stat(io, path, &stat) != ENOENT) {
             continue;
         }
-        number = io_rename(io, from, path);
-        return number == 0 ? PYR_OK : err_set_errno(reterr, number, "quarantine '%s'", from);
+        errnum = io_rename(io, from, path);
+        return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "quarantine '%s'", from);
     }
     return err_set(reterr, PYR_ERR_EXISTS,
                    "'%s' already holds too many numbered copies of '%s'; remove some",
@@ -163,9 +163,9 @@ static enum pyr_err remove_inputs(struct io *io,
     ASSERT(offset_end >= offset_base);
 
     struct io_entries entries = {0};
-    int number = io_list(io, dir, &entries);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", dir);
+    int errnum = io_list(io, dir, &entries);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "list '%s'", dir);
     }
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
@@ -355,9 +355,9 @@ static enum pyr_err recreate_missing_logs(struct io *io,
         if (!segment_path(path, dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
             return too_long(dir, reterr);
         }
-        int number = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-        if (number != 0) {
-            return err_set_errno(reterr, number, "recreate '%s'", path);
+        int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+        if (errnum != 0) {
+            return err_set_errno(reterr, errnum, "recreate '%s'", path);
         }
         io_close(io, file);
     }
@@ -484,9 +484,9 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
     const char *dir = log->dir;
 
     struct io_entries entries = {0};
-    int number = io_list(io, dir, &entries);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", dir);
+    int errnum = io_list(io, dir, &entries);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "list '%s'", dir);
     }
     enum pyr_err err = finish_swaps(io, dir, &log->log, &entries, reterr);
     if (err == PYR_OK && recovery_point->may_repair) {
@@ -496,9 +496,9 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
     if (err != PYR_OK) {
         return err;
     }
-    number = io_list(io, dir, &entries);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", dir);
+    errnum = io_list(io, dir, &entries);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "list '%s'", dir);
     }
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];

@@ -148,9 +148,9 @@ static enum pyr_err retire(struct segment_removal *job)
     for (uint32_t index = 0; index < job->count; index++) {
         TRY(segment_files_retire(job->io, job->dir, job->bases[index], &job->error));
     }
-    int number = io_sync_dir(job->io, job->dir);
-    return number == 0 ? PYR_OK
-                       : err_set_errno(&job->error, number, "cannot sync directory '%s'", job->dir);
+    int errnum = io_sync_dir(job->io, job->dir);
+    return errnum == 0 ? PYR_OK
+                       : err_set_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
 }
 
 static void remove_files(struct segment_removal *job, int64_t offset_base)

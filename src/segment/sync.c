@@ -144,9 +144,9 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     if (!job->syncs_dir || MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    int number = io_sync_dir(job->io, job->dir);
-    if (number != 0) {
-        (void)err_set_errno(&job->error, number, "cannot sync directory '%s'", job->dir);
+    int errnum = io_sync_dir(job->io, job->dir);
+    if (errnum != 0) {
+        (void)err_set_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
         return err_recode(&job->error, PYR_ERR_IO);
     }
     return PYR_OK;

@@ -49,10 +49,10 @@ enum pyr_err segment_tail_save(struct io *io,
     if (count == 0) {
         return PYR_OK;
     }
-    int number = io_read_whole(io, handle->log, (struct bytes_mut){.data = data, .count = count},
+    int errnum = io_read_whole(io, handle->log, (struct bytes_mut){.data = data, .count = count},
                                position, &got);
-    if (number != 0) {
-        (void)err_set_errno(reterr, number, "cannot back up the end of segment %020lld",
+    if (errnum != 0) {
+        (void)err_set_errno(reterr, errnum, "cannot back up the end of segment %020lld",
                             (long long)info->identity.offset_base);
         return err_recode(reterr, PYR_ERR_IO);
     }
@@ -67,15 +67,15 @@ enum pyr_err segment_tail_save(struct io *io,
     put_le32(header + 12, (uint32_t)count);
     put_le32(header + 16, sequence);
     put_le32(header + TAIL_CHECK_AT, tail_checksum(header, &info->identity, bytes));
-    number =
+    errnum =
         io_write_whole(io, handle->digest, bytes, slot_position(sequence) + BLOCK_BYTES, false);
-    if (number == 0) {
-        number = io_write_whole(io, handle->digest,
+    if (errnum == 0) {
+        errnum = io_write_whole(io, handle->digest,
                                 (struct bytes){.data = header, .count = sizeof header},
                                 slot_position(sequence), false);
     }
-    return number == 0 ? PYR_OK
-                       : err_set_errno(reterr, number, "cannot back up the end of segment %020lld",
+    return errnum == 0 ? PYR_OK
+                       : err_set_errno(reterr, errnum, "cannot back up the end of segment %020lld",
                                        (long long)info->identity.offset_base);
 }
 
@@ -96,24 +96,24 @@ static int read_slot(struct io *io,
     uint8_t header[TAIL_HEADER_BYTES];
     size_t got = 0;
     slot->count = 0;
-    int number =
+    int errnum =
         io_read_whole(io, digest, (struct bytes_mut){.data = header, .count = sizeof header},
                       slot_position(sequence), &got);
     size_t count = got == sizeof header ? get_le32(header + 12) : 0;
-    if (number != 0 || count == 0 || count >= BLOCK_BYTES ||
+    if (errnum != 0 || count == 0 || count >= BLOCK_BYTES ||
         memcmp(header, TAIL_MAGIC, TAIL_MAGIC_BYTES) != 0) {
-        return number;
+        return errnum;
     }
-    number = io_read_whole(io, digest, (struct bytes_mut){.data = slot->data, .count = count},
+    errnum = io_read_whole(io, digest, (struct bytes_mut){.data = slot->data, .count = count},
                            slot_position(sequence) + BLOCK_BYTES, &got);
     struct bytes bytes = {.data = slot->data, .count = count};
-    if (number == 0 && got == count &&
+    if (errnum == 0 && got == count &&
         tail_checksum(header, identity, bytes) == get_le32(header + TAIL_CHECK_AT)) {
         slot->position = get_le32(header + 8);
         slot->sequence = get_le32(header + 16);
         slot->count = count;
     }
-    return number;
+    return errnum;
 }
 
 /* Write @bytes at @position unless the .log already has them. */
@@ -139,10 +139,10 @@ static int restore_if_different(struct io *io,
     for (size_t at = 0; at < bytes.count && is_same; at += sizeof on_disk) {
         size_t got = 0;
         size_t count = MIN(bytes.count - at, sizeof on_disk);
-        int number = io_read_whole(io, log, (struct bytes_mut){.data = on_disk, .count = count},
+        int errnum = io_read_whole(io, log, (struct bytes_mut){.data = on_disk, .count = count},
                                    position + (int64_t)at, &got);
-        if (number != 0) {
-            return number;
+        if (errnum != 0) {
+            return errnum;
         }
         is_same = got == count && memcmp(on_disk, bytes.data + at, count) == 0;
     }
@@ -174,19 +174,19 @@ enum pyr_err segment_tail_restore(struct io *io,
             io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_LOG},
             IO_OPEN_READ | IO_OPEN_WRITE, &log, reterr);
     }
-    int number = 0;
+    int errnum = 0;
     if (err == PYR_OK && digest && log) {
-        number = read_slot(io, digest, identity, sequence, &slot);
+        errnum = read_slot(io, digest, identity, sequence, &slot);
     }
-    if (number == 0 && slot.count > 0) {
-        number =
+    if (errnum == 0 && slot.count > 0) {
+        errnum =
             restore_if_different(io, log, (struct bytes){.data = slot.data, .count = slot.count},
                                  slot.position, &has_changed);
     }
     io_close(io, digest);
     io_close(io, log);
-    if (number != 0) {
-        return err_set_errno(reterr, number,
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum,
                              "cannot restore the last block of segment %020lld from its backup",
                              (long long)identity->offset_base);
     }
@@ -205,19 +205,19 @@ enum pyr_err segment_tail_last_sequence(struct io *io,
     struct slot slot = {.count = 0};
     struct io_file *digest = NULL;
     uint32_t newest = 0;
-    int number = 0;
+    int errnum = 0;
     enum pyr_err err = segment_file_open(
         io, &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_DIGEST},
         IO_OPEN_READ, &digest, reterr);
-    for (uint32_t sequence = 0; sequence < 2 && digest && number == 0; sequence++) {
-        number = read_slot(io, digest, identity, sequence, &slot);
-        if (number == 0 && slot.count > 0 && (newest == 0 || slot.sequence - newest < INT32_MAX)) {
+    for (uint32_t sequence = 0; sequence < 2 && digest && errnum == 0; sequence++) {
+        errnum = read_slot(io, digest, identity, sequence, &slot);
+        if (errnum == 0 && slot.count > 0 && (newest == 0 || slot.sequence - newest < INT32_MAX)) {
             newest = slot.sequence;
         }
     }
     io_close(io, digest);
-    if (number != 0) {
-        return err_set_errno(reterr, number,
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum,
                              "cannot read the torn-write backup of a segment's last disk block");
     }
     *ret_sequence = newest;

@@ -175,14 +175,14 @@ static enum pyr_err truncate_and_sync(struct segment_truncate *job)
                                  : err_set(&job->error, PYR_ERR_CORRUPT,
                                            "a segment file disappeared during truncation");
         }
-        int number =
+        int errnum =
             kind == SEGMENT_KIND_LOG ? io_truncate(job->io, file, job->info.end.position) : 0;
-        if (number == 0) {
-            number = io_sync(job->io, file);
+        if (errnum == 0) {
+            errnum = io_sync(job->io, file);
         }
         io_close(job->io, file);
-        if (number != 0) {
-            (void)err_set_errno(&job->error, number, "truncate '%s'", job->dir);
+        if (errnum != 0) {
+            (void)err_set_errno(&job->error, errnum, "truncate '%s'", job->dir);
             return err_recode(&job->error, PYR_ERR_IO);
         }
     }
@@ -207,9 +207,9 @@ void segment_truncate_run(struct segment_truncate *job)
             segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error);
     }
     if (job->err == PYR_OK && !MUTANT(no_dir_sync)) {
-        int number = io_sync_dir(job->io, job->dir);
-        if (number != 0) {
-            (void)err_set_errno(&job->error, number, "cannot sync directory '%s'", job->dir);
+        int errnum = io_sync_dir(job->io, job->dir);
+        if (errnum != 0) {
+            (void)err_set_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
             job->err = PYR_ERR_IO;
         }
     }

@@ -85,9 +85,9 @@ static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
     ASSERT(pass->count == 0);
 
     struct io_entries entries = {0};
-    int number = io_list(pass->io, pass->dir, &entries);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "list '%s'", pass->dir);
+    int errnum = io_list(pass->io, pass->dir, &entries);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "list '%s'", pass->dir);
     }
     pass->bases = io_alloc(pass->io, (entries.count + 1) * sizeof *pass->bases, sizeof(int64_t));
     for (size_t index = 0; index < entries.count && pass->bases; index++) {

@@ -21,9 +21,9 @@ void write_buffer_init(struct write_buffer *stream,
 /* Write @data, and write back each SEGMENT_WRITE_BACK_BYTES range that it completes. */
 static int write_out(struct write_buffer *stream, struct bytes data)
 {
-    int number = io_write_whole(stream->io, stream->file, data, stream->position, false);
-    if (number != 0) {
-        return number;
+    int errnum = io_write_whole(stream->io, stream->file, data, stream->position, false);
+    if (errnum != 0) {
+        return errnum;
     }
     const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;
     int64_t chunk = stream->position / bytes * bytes;
@@ -47,9 +47,9 @@ int write_buffer_put(struct write_buffer *stream, struct bytes data)
     ASSERT(data.count > 0);
     ASSERT(stream->file);
 
-    int number = stream->count + data.count > SEGMENT_GATHER_BYTES ? write_buffer_flush(stream) : 0;
-    if (number != 0) {
-        return number;
+    int errnum = stream->count + data.count > SEGMENT_GATHER_BYTES ? write_buffer_flush(stream) : 0;
+    if (errnum != 0) {
+        return errnum;
     }
     if (data.count >= SEGMENT_GATHER_BYTES) {
         return write_out(stream, data);

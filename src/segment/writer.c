@@ -19,18 +19,18 @@ enum {
 
 static enum pyr_err file_error(const struct segment_writer *writer,
                                enum segment_kind kind,
-                               int number,
+                               int errnum,
                                const char *what,
                                struct pyr_error *reterr)
 {
-    ASSERT(number != 0);
+    ASSERT(errnum != 0);
 
     char path[PATH_BYTES_MAX] = "";
     if (!segment_path(path, writer->dir, writer->info->identity.offset_base, kind,
                       writer->suffix)) {
         path[0] = '\0';
     }
-    return err_set_errno(reterr, number, "%s '%s'", what, path);
+    return err_set_errno(reterr, errnum, "%s '%s'", what, path);
 }
 
 static enum pyr_err ensure_open(struct segment_writer *writer,
@@ -48,10 +48,10 @@ static enum pyr_err ensure_open(struct segment_writer *writer,
                       writer->suffix)) {
         return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", writer->dir);
     }
-    int number =
+    int errnum =
         io_open(writer->io, path, IO_OPEN_READ | IO_OPEN_WRITE | flags, &writer->files[kind]);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "open '%s'", path);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "open '%s'", path);
     }
     return PYR_OK;
 }
@@ -67,9 +67,9 @@ static enum pyr_err write_at(struct segment_writer *writer,
         return PYR_OK;
     }
     TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
-    int number = io_write_whole(writer->io, writer->files[kind], data, position, false);
-    if (number != 0) {
-        return file_error(writer, kind, number, "write", reterr);
+    int errnum = io_write_whole(writer->io, writer->files[kind], data, position, false);
+    if (errnum != 0) {
+        return file_error(writer, kind, errnum, "write", reterr);
     }
     return PYR_OK;
 }
@@ -131,16 +131,16 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
         write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
                           (int64_t)writer->info->end.position - (int64_t)data.count);
     }
-    int number = write_buffer_put(&writer->stream, data);
-    return number == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, number, "write", reterr);
+    int errnum = write_buffer_put(&writer->stream, data);
+    return errnum == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
 }
 
 static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *reterr)
 {
     ASSERT(writer->writes_log || !writer->stream.file);
 
-    int number = write_buffer_flush(&writer->stream);
-    return number == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, number, "write", reterr);
+    int errnum = write_buffer_flush(&writer->stream);
+    return errnum == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
 }
 
 /* -- Index files -- */
@@ -266,9 +266,9 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
             continue;
         }
         TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
-        int number = io_truncate(writer->io, writer->files[kind], 0);
-        if (number != 0) {
-            return file_error(writer, kind, number, "truncate", reterr);
+        int errnum = io_truncate(writer->io, writer->files[kind], 0);
+        if (errnum != 0) {
+            return file_error(writer, kind, errnum, "truncate", reterr);
         }
     }
     segment_digest_header_put(head, &header);
@@ -370,8 +370,8 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
     ASSERT(bytes >= 0);
 
     TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
-    int number = io_truncate(writer->io, writer->files[kind], bytes);
-    return number == 0 ? PYR_OK : file_error(writer, kind, number, "truncate", reterr);
+    int errnum = io_truncate(writer->io, writer->files[kind], bytes);
+    return errnum == 0 ? PYR_OK : file_error(writer, kind, errnum, "truncate", reterr);
 }
 
 enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error *reterr)
@@ -417,9 +417,9 @@ enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error
         if (!writer->files[kind]) {
             continue;
         }
-        int number = io_sync(writer->io, writer->files[kind]);
-        if (number != 0) {
-            (void)file_error(writer, kind, number, "sync", reterr);
+        int errnum = io_sync(writer->io, writer->files[kind]);
+        if (errnum != 0) {
+            (void)file_error(writer, kind, errnum, "sync", reterr);
             /* A failed fsync is permanent, whatever its errno. */
             return err_recode(reterr, PYR_ERR_IO);
         }
@@ -453,19 +453,19 @@ static enum pyr_err write_new(struct io *io,
                               struct pyr_error *reterr)
 {
     struct io_file *file = NULL;
-    int number = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (number != 0) {
-        return err_set_errno(reterr, number, "open '%s'", path);
+    int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    if (errnum != 0) {
+        return err_set_errno(reterr, errnum, "open '%s'", path);
     }
-    number = io_truncate(io, file, 0);
-    if (number == 0) {
-        number = io_write_whole(io, file, data, 0, false);
+    errnum = io_truncate(io, file, 0);
+    if (errnum == 0) {
+        errnum = io_write_whole(io, file, data, 0, false);
     }
-    if (number == 0 && syncs) {
-        number = io_sync(io, file);
+    if (errnum == 0 && syncs) {
+        errnum = io_sync(io, file);
     }
     io_close(io, file);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "write '%s'", path);
+    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "write '%s'", path);
 }
 
 /* Replace the file by a rename, without syncing the directory. Unless @syncs is set, a power
@@ -486,8 +486,8 @@ static enum pyr_err replace(struct io *io,
     memcpy(path_new, path, count + 1);
     memcpy(path_new + count, SEGMENT_NEW_SUFFIX, sizeof SEGMENT_NEW_SUFFIX);
     TRY(write_new(io, path_new, data, syncs, reterr));
-    int number = io_rename(io, path_new, path);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "rename '%s'", path_new);
+    int errnum = io_rename(io, path_new, path);
+    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "rename '%s'", path_new);
 }
 
 enum pyr_err segment_file_replace(struct io *io,
@@ -500,8 +500,8 @@ enum pyr_err segment_file_replace(struct io *io,
     if (MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    int number = io_sync_dir(io, dir);
-    return number == 0 ? PYR_OK : err_set_errno(reterr, number, "cannot sync directory '%s'", dir);
+    int errnum = io_sync_dir(io, dir);
+    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "cannot sync directory '%s'", dir);
 }
 
 enum pyr_err segment_epochs_write(struct io *io,

@@ -114,16 +114,16 @@ static enum pyr_err assemble(struct io *io,
     char path[PATH_BYTES_MAX] = "";
     struct io_file *file = NULL;
     size_t count = 0;
-    int number = segment_path(path, dir, ref->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)
+    int errnum = segment_path(path, dir, ref->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)
                      ? io_open(io, path, IO_OPEN_READ, &file)
                      : ENAMETOOLONG;
-    if (number == 0) {
-        number = io_read_whole(io, file, (struct bytes_mut){data + head, blocks},
+    if (errnum == 0) {
+        errnum = io_read_whole(io, file, (struct bytes_mut){data + head, blocks},
                                ref->position + (int64_t)head, &count);
         io_close(io, file);
     }
-    return number == 0 || number == ENOENT ? PYR_OK
-                                           : err_set_errno(reterr, number, "read '%s'", path);
+    return errnum == 0 || errnum == ENOENT ? PYR_OK
+                                           : err_set_errno(reterr, errnum, "read '%s'", path);
 }
 
 static bool is_well_formed(const struct wal_entry *entry)

@@ -86,10 +86,10 @@ static bool writes_correctly(int64_t position, size_t bytes, size_t pieces, bool
     }
     const struct bytes parts[] = {{data, bytes}, {data + bytes, bytes}, {data + 2 * bytes, bytes}};
     fixture.start.is_padded = is_padded;
-    int number = append(&fixture, parts, pieces);
+    int errnum = append(&fixture, parts, pieces);
 
     size_t end = (size_t)position + total;
-    bool is_good = number == 0 && fixture.start.position == (int64_t)end;
+    bool is_good = errnum == 0 && fixture.start.position == (int64_t)end;
     size_t count = 0;
     uint8_t *on_disk = log_case_load(fixture.io, fixture.path, &count);
     is_good = is_good && count == (is_padded ? align_up(end, BLOCK_BYTES) : end);
