@@ -8,7 +8,7 @@
 #ifndef CLI_COMMANDS_H
 #define CLI_COMMANDS_H
 
-#include "cli/common/args.h"
+#include "cli/common/session.h"
 
 /* All commands, grouped by their first word. */
 extern const struct args_command topic_create_command;

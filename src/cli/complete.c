@@ -139,47 +139,32 @@ struct completion_options {
     int64_t shell;
 };
 
-static int completion_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err completion_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct completion_options options = {.shell = 0};
-    struct args_found found;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    if (options.shell == 0) {
+    const struct completion_options *options = session->options;
+    (void)reterr;
+    if (options->shell == 0) {
         print_pyralog(stdout);
     } else {
         complete_zsh(stdout);
     }
-    return 0;
+    return PYR_OK;
 }
 
-static const struct args_option completion_table[] = {
-    {.name = "shell",
-     .value = "SHELL",
-     .default_value = "bash",
-     .kind = ARGS_CHOICE,
-     .field = offsetof(struct completion_options, shell),
-     .names = shells,
-     .name_count = COUNT_OF(shells),
-     .help = "target shell: bash or zsh"},
-};
+#define FIELD(name) .field = offsetof(struct completion_options, name)
 
-static const char *const completion_usage[] = {"pyralog completion [--shell=SHELL]", NULL};
-static const char *const completion_about[] = {
-    "Prints a shell completion script. The packages install it automatically.", NULL};
-static const char *const completion_examples[] = {
-    "source <(pyralog completion)", "pyralog completion --shell=zsh > ~/.zfunc/_pyralog", NULL};
+static const struct args_option completion_table[] = {
+    {"shell", "SHELL", "bash", "target shell: bash or zsh", ARGS_CHOICE, FIELD(shell),
+     NAMES(shells)},
+};
 
 const struct args_command completion_command = {
     .words = "pyralog completion",
     .summary = "print a completion script for bash or zsh",
-    .usage = completion_usage,
-    .about = completion_about,
-    .options = completion_table,
-    .option_count = COUNT_OF(completion_table),
-    .operand = "argument",
-    .examples = completion_examples,
+    .usage = LINES("pyralog completion [--shell=SHELL]"),
+    .about = LINES("Prints a shell completion script. The packages install it automatically."),
+    OPTIONS(completion_table, struct completion_options),
+    .examples =
+        LINES("source <(pyralog completion)", "pyralog completion --shell=zsh > ~/.zfunc/_pyralog"),
     .run = completion_run,
 };

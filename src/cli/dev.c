@@ -16,8 +16,8 @@
 #include "cli/cluster/setup.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
-#include "cli/common/connect.h"
 #include "cli/common/interrupt.h"
+#include "cli/common/session.h"
 #include "server/dev_cluster.h"
 
 enum { NODES_DEFAULT = 3 };
@@ -115,8 +115,8 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
     (void)fflush(stdout);
 }
 
-/* Run @dev_cluster until a stop signal arrives. Return the exit status. */
-static int dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
+/* Run @dev_cluster until a stop signal arrives. */
+static void dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
 {
     struct force_exit second;
     while (signals_wait(&dev->signals, -1) != SIGNALS_STOP) {
@@ -132,123 +132,88 @@ static int dev_serve(struct dev *dev, struct dev_cluster *dev_cluster)
         (void)fputs("pyralog: dev: shutdown timed out; the next start will run recovery\n", stderr);
         _exit(1);
     }
-    return 0;
 }
 
-/* Unless --nodes is given, choose as many nodes as the configuration file needs. Returns -1 on
- * success, or the exit status if the file is invalid. */
-static int choose_node_count(const struct args_command *command, struct dev_options *options)
+/* Unless --nodes is given, choose as many nodes as the configuration file needs. */
+static enum pyr_err choose_node_count(const struct args_command *command,
+                                      struct dev_options *options,
+                                      struct pyr_error *reterr)
 {
     if (options->nodes > 0 || !options->file) {
         options->nodes = options->nodes > 0 ? options->nodes : NODES_DEFAULT;
-        return -1;
+        return PYR_OK;
     }
     struct settings *settings = NULL;
-    int status = config_args_load(command, options->file, &options->assignments, &settings);
-    if (status < 0) {
-        const struct config *config = &settings->loaded.config;
-        int64_t listed = (int64_t)config->node.cluster_nodes.count;
-        int64_t replicas = config->topic.replication_factor;
-        listed = MIN(listed, DEV_CLUSTER_NODES_MAX);
-        options->nodes = MAX(listed, replicas);
-        settings_free(settings);
-    }
-    return status;
+    TRY(config_args_load(command, options->file, &options->assignments, &settings, reterr));
+    const struct config *config = &settings->loaded.config;
+    int64_t listed = (int64_t)config->node.cluster_nodes.count;
+    int64_t replicas = config->topic.replication_factor;
+    listed = MIN(listed, DEV_CLUSTER_NODES_MAX);
+    options->nodes = MAX(listed, replicas);
+    settings_free(settings);
+    return PYR_OK;
 }
 
-static int dev_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err dev_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct dev dev = {.signals = {.signals = -1, .wake = -1}};
-    struct dev_options options = {.dir = NULL};
-    struct args_found found;
-    struct pyr_error error;
+    struct dev_options *options = session->options;
+    struct dev dev = {.has_failed = false};
     struct dev_cluster *dev_cluster = NULL;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0) {
-        status = choose_node_count(command, &options);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    (void)snprintf(options.secure_dir, sizeof options.secure_dir, "%s/secure", options.dir);
-    if (write_secure(&options, NULL, &error) != PYR_OK ||
-        signals_open(&dev.signals, &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
+    TRY(choose_node_count(session->command, options, reterr));
+    (void)snprintf(options->secure_dir, sizeof options->secure_dir, "%s/secure", options->dir);
+    TRY(write_secure(options, NULL, reterr));
+    TRY(signals_open(&dev.signals, reterr));
     const struct dev_cluster_options dev_cluster_options = {
-        .dir = options.dir,
-        .file = options.file,
-        .secure_dir = options.is_secure ? options.secure_dir : NULL,
-        .nodes = options.nodes,
-        .port = options.port,
-        .assignments = options.assignments.texts,
-        .assignment_count = options.assignments.count,
+        .dir = options->dir,
+        .file = options->file,
+        .secure_dir = options->is_secure ? options->secure_dir : NULL,
+        .nodes = options->nodes,
+        .port = options->port,
+        .assignments = options->assignments.texts,
+        .assignment_count = options->assignments.count,
         .ctx = &dev,
         .failed = dev_failed};
-    if (dev_cluster_start(&dev_cluster_options, &dev_cluster, &error) == PYR_OK) {
-        if (write_secure(&options, dev_cluster, &error) != PYR_OK) {
-            _exit(args_fail(command, &error));
+    enum pyr_err err = dev_cluster_start(&dev_cluster_options, &dev_cluster, reterr);
+    if (err == PYR_OK) {
+        if (write_secure(options, dev_cluster, reterr) != PYR_OK) {
+            _exit(args_fail(session->command, reterr));
         }
-        print_welcome(&options, dev_cluster);
-        status = dev_serve(&dev, dev_cluster);
-    } else {
-        status = args_fail(command, &error);
+        print_welcome(options, dev_cluster);
+        dev_serve(&dev, dev_cluster);
     }
     signals_close(&dev.signals);
-    return status;
+    return err;
 }
 
-static const struct args_option dev_table[] = {
-    {.name = "config",
-     .value = "FILE",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct dev_options, file),
-     .help = "configuration file for every node; its node ids, paths and addresses are ignored"},
-    {.name = "dir",
-     .value = "DIR",
-     .default_value = "pyralog-dev",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct dev_options, dir),
-     .help = "directory for the nodes' data and logs"},
-    {.name = "nodes",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct dev_options, nodes),
-     .range = {.min = 1, .max = DEV_CLUSTER_NODES_MAX},
-     .help = "number of nodes (default: 3, or as many as --config needs); fixed once the directory "
-             "has been created"},
-    {.name = "port",
-     .value = "PORT",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct dev_options, port),
-     .range = {.min = 1024, .max = 65000},
-     .help = "client port of the first node (default: 9192, or the next free range)"},
-    {.name = "secure",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct dev_options, is_secure),
-     .help = "turn on TLS and authentication, with files like those of pyralog cluster init"},
-    {.name = "set",
-     .value = "KEY=VALUE",
-     .kind = ARGS_LIST,
-     .field = offsetof(struct dev_options, assignments),
-     .help = "override a configuration key on every node; may be repeated"},
-};
+#define FIELD(name) .field = offsetof(struct dev_options, name)
 
-static const char *const dev_usage[] = {"pyralog dev [options]", NULL};
-static const char *const dev_about[] = {
-    "Runs a development cluster in this process. It needs no configuration. The",
-    "nodes replicate, elect leaders and persist their data like production nodes.", NULL};
-static const char *const dev_examples[] = {"pyralog dev", "pyralog dev --dir=/tmp/one --nodes=1",
-                                           "pyralog dev --config=configs/durability.json", NULL};
+static const struct args_option dev_table[] = {
+    {"config", "FILE", NULL,
+     "configuration file for every node; its node ids, paths and addresses are ignored", ARGS_TEXT,
+     FIELD(file)},
+    {"dir", "DIR", "pyralog-dev", "directory for the nodes' data and logs", ARGS_TEXT, FIELD(dir)},
+    {"nodes", "N", NULL,
+     "number of nodes (default: 3, or as many as --config needs); fixed once the directory has "
+     "been created",
+     ARGS_NUMBER, FIELD(nodes), .range = {1, DEV_CLUSTER_NODES_MAX}},
+    {"port", "PORT", NULL, "client port of the first node (default: 9192, or the next free range)",
+     ARGS_NUMBER, FIELD(port), .range = {1024, 65000}},
+    {"secure", NULL, NULL,
+     "turn on TLS and authentication, with files like those of pyralog cluster init", ARGS_FLAG,
+     FIELD(is_secure)},
+    {"set", "KEY=VALUE", NULL, "override a configuration key on every node; may be repeated",
+     ARGS_LIST, FIELD(assignments)},
+};
 
 const struct args_command dev_command = {
     .words = "pyralog dev",
     .summary = "run a development cluster in one process",
-    .usage = dev_usage,
-    .about = dev_about,
-    .options = dev_table,
-    .option_count = COUNT_OF(dev_table),
-    .operand = "argument",
-    .examples = dev_examples,
+    .usage = LINES("pyralog dev [options]"),
+    .about = LINES("Runs a development cluster in this process. It needs no configuration. The",
+                   "nodes replicate, elect leaders and persist their data like production nodes."),
+    OPTIONS(dev_table, struct dev_options),
+    .examples = LINES("pyralog dev",
+                      "pyralog dev --dir=/tmp/one --nodes=1",
+                      "pyralog dev --config=configs/durability.json"),
     .run = dev_run,
 };

@@ -6,15 +6,14 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 
 /* Stands in for a command in top-level errors and help. */
 static const struct args_command program = {.words = "pyralog", .summary = "an append-only log"};
 
 /* Options that may also come before the command. */
-static const struct args_option global_table[] = {CONNECT_ROWS(0, "")};
-static const struct args_command globals = {.options = global_table,
-                                            .option_count = COUNT_OF(global_table)};
+static const struct args_option global_table[] = {CONNECT_ROWS("")};
+static const struct args_command globals = {COMMON_OPTIONS(global_table)};
 
 static bool is_help(const char *word)
 {
@@ -66,5 +65,5 @@ int main(int argc, char **argv)
     int used = first + word_count;
     char **arguments = argv + used - leading_count;
     memmove(arguments, leading, (size_t)leading_count * sizeof *arguments);
-    return args_finish(command, command->run(command, argc - used + leading_count, arguments));
+    return cli_run(command, argc - used + leading_count, arguments);
 }

@@ -28,8 +28,8 @@ struct serve_options {
 
 /* Process-wide state outside the node. */
 struct serving {
-    const struct args_command *command;
-    struct serve_options options;
+    struct cli_session *session;
+    const struct serve_options *options;
     struct signals signals;
     struct settings *settings;
     struct io *io; /* Used by the logger. */
@@ -93,16 +93,18 @@ static void reload(struct serving *serving, const struct server *server)
     notify_service_manager(serving, "RELOADING=1");
     logger_reopen(serving->logger);
     server_reload(server);
-    int status = config_args_load(serving->command, serving->options.file,
-                                  &serving->options.assignments, &settings);
-    if (status < 0) {
+    struct pyr_error error;
+    if (config_args_load(serving->session->command, serving->options->file,
+                         &serving->options->assignments, &settings, &error) == PYR_OK) {
         logger_set_level(serving->logger,
                          (enum logger_level)settings->loaded.config.node.log_level);
+    } else {
+        (void)args_fail(serving->session->command, &error);
     }
-    LOG(serving->logger, status < 0 ? LOGGER_INFO : LOGGER_WARNING, "reloaded",
-        LOGGER_STRING("text", status < 0 ? "reopened log.file and reloaded log.level"
-                                         : "reopened log.file; log.level is unchanged because the "
-                                           "configuration is invalid"));
+    LOG(serving->logger, settings ? LOGGER_INFO : LOGGER_WARNING, "reloaded",
+        LOGGER_STRING("text", settings ? "reopened log.file and reloaded log.level"
+                                       : "reopened log.file; log.level is unchanged because the "
+                                         "configuration is invalid"));
     settings_free(settings);
     notify_service_manager(serving, "READY=1");
 }
@@ -156,96 +158,69 @@ static void print_recovery_advice(const struct config *config)
     }
 }
 
-/* Start the node, run and stop it. Return the exit status. */
-static int serve(struct serving *serving)
+/* Start the node, run and stop it. */
+static enum pyr_err serve(struct serving *serving, struct pyr_error *reterr)
 {
     struct server *server = NULL;
-    struct pyr_error error;
     struct host host = host_detect("");
     host.files_max = host_raise_files();
-    enum pyr_err err = log_open(serving, &error);
-    if (err != PYR_OK) {
-        return args_fail(serving->command, &error);
-    }
+    TRY(signals_open(&serving->signals, reterr));
+    TRY(log_open(serving, reterr));
     warn_if_insecure(serving);
     const struct server_options options = {.config = &serving->settings->loaded.config,
                                            .logger = serving->logger,
                                            .host = host,
                                            .ctx = serving,
                                            .failed = node_failed};
-    err = server_start(&options, &server, &error);
-    if (err != PYR_OK) {
-        int status = args_fail(serving->command, &error);
-        if (err == PYR_ERR_CORRUPT) {
-            print_recovery_advice(options.config);
-        }
-        return status;
+    enum pyr_err err = server_start(&options, &server, reterr);
+    if (err == PYR_ERR_CORRUPT) {
+        serving->session->status = args_fail(serving->session->command, reterr);
+        print_recovery_advice(options.config);
+        return PYR_OK;
     }
+    TRY(err);
     notify_service_manager(serving, "READY=1");
     if (run(serving, server) && stop(serving, server)) {
-        return 0;
+        return PYR_OK;
     }
     logger_close(serving->logger); /* Flush the last log lines, which explain the failure. */
     _exit(1);
 }
 
-static int serve_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err serve_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct serving serving = {.command = command, .signals = {.signals = -1, .wake = -1}};
-    struct args_found found;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &serving.options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    status = config_args_load(command, serving.options.file, &serving.options.assignments,
-                              &serving.settings);
-    if (status >= 0) {
-        return status;
-    }
-    if (signals_open(&serving.signals, &error) != PYR_OK) {
-        settings_free(serving.settings);
-        return args_fail(command, &error);
-    }
-    status = serve(&serving);
+    const struct serve_options *options = session->options;
+    struct serving serving = {.session = session,
+                              .options = options,
+                              .signals = {.signals = -1, .wake = -1}};
+    TRY(config_args_load(session->command, options->file, &options->assignments, &serving.settings,
+                         reterr));
+    enum pyr_err err = serve(&serving, reterr);
     logger_close(serving.logger);
     io_destroy(serving.io);
     signals_close(&serving.signals);
     settings_free(serving.settings);
-    return status;
+    return err;
 }
 
-static const struct args_option serve_table[] = {
-    {.name = "config",
-     .value = "FILE",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct serve_options, file),
-     .help = "configuration file (default: a single node on localhost)"},
-    {.name = "set",
-     .value = "KEY=VALUE",
-     .kind = ARGS_LIST,
-     .field = offsetof(struct serve_options, assignments),
-     .help = "override a configuration key; may be repeated"},
-};
+#define FIELD(name) .field = offsetof(struct serve_options, name)
 
-static const char *const serve_usage[] = {"pyralog serve [--config=FILE] [--set=KEY=VALUE]...",
-                                          NULL};
-static const char *const serve_about[] = {
-    "Runs one node. SIGTERM or SIGINT (Ctrl-C) transfers its leaderships and stops",
-    "it; a second signal exits immediately. SIGHUP reopens the log file and reloads",
-    "the TLS certificates.", NULL};
-static const char *const serve_examples[] = {
-    "pyralog serve --config=/etc/pyralog/node1.json",
-    "pyralog serve --set=node.data_dir=./data --set=log.level=debug", NULL};
+static const struct args_option serve_table[] = {
+    {"config", "FILE", NULL, "configuration file (default: a single node on localhost)", ARGS_TEXT,
+     FIELD(file)},
+    {"set", "KEY=VALUE", NULL, "override a configuration key; may be repeated", ARGS_LIST,
+     FIELD(assignments)},
+};
 
 const struct args_command serve_command = {
     .words = "pyralog serve",
     .summary = "run a node",
-    .usage = serve_usage,
-    .about = serve_about,
-    .options = serve_table,
-    .option_count = COUNT_OF(serve_table),
-    .operand = "argument",
-    .examples = serve_examples,
+    .usage = LINES("pyralog serve [--config=FILE] [--set=KEY=VALUE]..."),
+    .about = LINES("Runs one node. SIGTERM or SIGINT (Ctrl-C) transfers its leaderships and stops",
+                   "it; a second signal exits immediately. SIGHUP reopens the log file and reloads",
+                   "the TLS certificates."),
+    OPTIONS(serve_table, struct serve_options),
+    .examples = LINES("pyralog serve --config=/etc/pyralog/node1.json",
+                      "pyralog serve --set=node.data_dir=./data --set=log.level=debug"),
     .run = serve_run,
 };

@@ -17,14 +17,6 @@ void pyr_client_options_init(struct pyr_client_options *options)
                                            .memory_bytes_max = CLIENT_MEMORY_BYTES_DEFAULT};
 }
 
-void api_options_set_login(struct pyr_client_options *options, struct client_login login)
-{
-    options->user = login.user;
-    options->password = login.password;
-    options->mechanism = login.mechanism;
-    options->token = login.token;
-}
-
 /* Free @client, which may be partly initialized. */
 static void api_client_free(struct pyr_client *client)
 {

@@ -38,9 +38,6 @@ struct pyr_client {
     struct table_session sessions[TABLE_SESSIONS_MAX]; /* Idle; least recently used first. */
 };
 
-/** Make @options point to the strings of @login. */
-void api_options_set_login(struct pyr_client_options *options, struct client_login login);
-
 /** Like pyr_client_open, but use @login and @tls, which may be NULL, instead of the credentials,
  * the TLS files and the profile in @options. */
 MUST_CHECK enum pyr_err api_client_open(const char *addresses,

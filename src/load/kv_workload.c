@@ -375,8 +375,10 @@ static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error
     struct pyr_kv_options table;
     pyr_kv_options_init(&table);
     table.level = (enum pyr_level)options->level;
-    enum pyr_err err =
-        connect_open_client(&options->reach, "pyralog-load", &workload->client, reterr);
+    const struct pyr_client_options client = {.name = "pyralog-load",
+                                              .timeout_ms =
+                                                  (uint32_t)(options->timeout_ns / NS_PER_MS)};
+    enum pyr_err err = connect_open(&options->profile, &client, true, &workload->client, reterr);
     err = err ? err : pyr_topic_create(workload->client, options->topic, &topic, reterr);
     if (err == PYR_ERR_EXISTS && (options->sync_text || options->partitions > 0)) {
         return err_set(

@@ -25,6 +25,7 @@ int main(int argc, char **argv)
     if (status >= 0) {
         return status;
     }
+    options.profile = found.common.profile;
     if (load_options_resolve(&options, &storage, &error) != PYR_OK ||
         load_options_validate(&options, &found, &error) != PYR_OK) {
         return args_fail(command, &error);

@@ -42,7 +42,6 @@ static const char *const acks_names[] = {"all", "leader", "none"};
 static const char *const level_names[] = {"leader", "local", "quorum"};
 
 #define FIELD(name) .field = offsetof(struct load_options, name)
-#define NAMES(list) .names = (list), .name_count = COUNT_OF(list)
 
 static const struct args_option load_table[] = {
     {"embedded", "DIR", NULL, "use an embedded store in this directory, creating it if needed",
@@ -110,7 +109,7 @@ static const struct args_option load_table[] = {
      "read level: leader (committed records), quorum (confirmed by a read quorum), or local (any "
      "replica; may lag)",
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
-    PROFILE_ROWS(offsetof(struct load_options, reach.profile)),
+    PROFILE_ROWS,
     {"timeout", "TIME", "30s", "fail if an append takes longer than this", ARGS_DURATION,
      FIELD(timeout_ns), .range = {NS_PER_MS, TIMEOUT_MAX_NS}},
     {"table", "MIX", "none",
@@ -478,13 +477,12 @@ enum pyr_err load_options_resolve(struct load_options *options,
                                   struct profile_storage *storage,
                                   struct pyr_error *reterr)
 {
-    struct client_profile *profile = &options->reach.profile;
+    struct client_profile *profile = &options->profile;
     if (!options->cluster && (!profile->path || profile->path == getenv(PROFILE_VARIABLE))) {
         return PYR_OK;
     }
     profile->addresses = options->cluster;
-    options->reach.timeout_ns = options->timeout_ns;
-    enum pyr_err err = connect_resolve(&options->reach, storage, reterr);
+    enum pyr_err err = connect_resolve(profile, storage, reterr);
     options->cluster = profile->addresses;
     return err;
 }

@@ -34,8 +34,8 @@ enum load_report_kind {
  * says otherwise. */
 struct load_options {
     const char *dir;
-    const char *cluster;          /* Node addresses; NULL for an embedded store. */
-    struct connect_options reach; /* With `cluster`: its address, TLS files and login. */
+    const char *cluster;           /* Node addresses; NULL for an embedded store. */
+    struct client_profile profile; /* With `cluster`: its address, TLS files and login. */
     const char *ack_file;
     const char *verify_against;
     const char *topic;
@@ -98,7 +98,7 @@ struct load_options {
 /** Return the command-line definition of pyralog-load. */
 const struct args_command *load_command(void);
 
-/** If the target is a cluster, resolve options->reach (connect_resolve) and options->cluster. */
+/** If the target is a cluster, resolve options->profile (connect_resolve) and options->cluster. */
 MUST_CHECK enum pyr_err load_options_resolve(struct load_options *options,
                                              struct profile_storage *storage,
                                              struct pyr_error *reterr);

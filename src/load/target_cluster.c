@@ -50,7 +50,8 @@ struct lane {
 struct cluster_target {
     struct load_target target; /* Must be the first field. */
     struct load_options *options;
-    struct cli_session reach;
+    struct pyr_client *api;
+    uint32_t timeout_ms;
     struct client_topic *topic;
     struct lane *lanes;
     uint32_t lane_count;
@@ -87,14 +88,14 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
                                struct pyr_error *reterr)
 {
     size_t bytes = BATCH_HEADER_BYTES;
-    int64_t now_ms = io_now_wall_ms(cluster->reach.io);
+    int64_t now_ms = io_now_wall_ms(cluster->api->io);
     for (size_t index = 0; index < wanted->count; index++) {
         const struct pyr_record *one = &wanted->records[index];
         const struct record record = {.key = {one->key, one->key_bytes},
                                       .value = {one->value, one->value_bytes}};
         bytes += builder_record_bytes_max(&record);
     }
-    TRY(client_batch_begin(cluster->reach.client, bytes, ret_batch, reterr));
+    TRY(client_batch_begin(cluster->api->client, bytes, ret_batch, reterr));
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < wanted->count && err == PYR_OK; index++) {
         const struct pyr_record *one = &wanted->records[index];
@@ -115,7 +116,7 @@ static enum pyr_err get_producer(struct cluster_target *cluster,
                                  struct pyr_error *reterr)
 {
     struct client_producer **producer = &cluster->lanes[lane].producers[partition];
-    struct client *client = cluster->reach.client;
+    struct client *client = cluster->api->client;
     const struct client_producer_options options = {
         .partition = client_topic_partition(client, cluster->topic, partition),
         .acks = (enum client_acks)cluster->options->acks,
@@ -169,7 +170,7 @@ static void lane_append_end(struct cluster_target *cluster, struct lane_append *
         polls += must_stop && atomic_load(must_stop) ? 1 : 0;
     }
     if (polls == STOP_GRACE_POLLS) {
-        client_call_cancel(cluster->reach.client, &append->append.call);
+        client_call_cancel(cluster->api->client, &append->append.call);
         bool has_ended = lane_append_wait(append, -1);
         ASSERT(has_ended);
     }
@@ -212,7 +213,7 @@ static enum pyr_err cluster_append(struct load_target *target,
     TRY(get_producer(cluster, batch->lane, batch->partition, &producer, reterr));
     TRY(batch_make(cluster, batch, &made, reterr));
     if (lane->workspace.data) {
-        client_batch_compress(cluster->reach.client, &made, &lane->adaptive, lane->workspace);
+        client_batch_compress(cluster->api->client, &made, &lane->adaptive, lane->workspace);
     }
     next->append = (struct client_append){.done = lane_append_done, .ctx = next};
     *ret_append = (struct target_append){.lane = batch->lane,
@@ -241,7 +242,7 @@ static enum pyr_err cluster_bounds(struct load_target *target,
                                    struct pyr_error *reterr)
 {
     struct cluster_target *cluster = cluster_of(target);
-    struct client *client = cluster->reach.client;
+    struct client *client = cluster->api->client;
     struct client_partition *asked = client_topic_partition(client, cluster->topic, partition);
     struct pyr_error error = {.code = PYR_OK};
     enum pyr_err err =
@@ -259,7 +260,7 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
                                         struct pyr_error *reterr)
 {
     struct cluster_target *cluster = reader->cluster;
-    struct client *client = cluster->reach.client;
+    struct client *client = cluster->api->client;
     struct target_bounds bounds = {.first = 0};
     TRY(cluster_bounds(&cluster->target, reader->partition, &bounds, reterr));
     struct client_reader_options options = {
@@ -315,10 +316,9 @@ static enum pyr_err cluster_reader_next(struct target_reader *reader,
         return err_set(reterr, PYR_ERR_TIMEOUT,
                        "no committed records at or after the start offset");
     }
-    enum pyr_err err = client_reader_next(reader->reader,
-                                          reader->is_following ? (uint32_t)timeout_ms
-                                                               : reader->cluster->reach.timeout_ms,
-                                          &view, reterr);
+    enum pyr_err err = client_reader_next(
+        reader->reader, reader->is_following ? (uint32_t)timeout_ms : reader->cluster->timeout_ms,
+        &view, reterr);
     if (err == PYR_OK) {
         *ret_record = (struct pyr_record){.offset = view.offset,
                                           .key = view.key.data,
@@ -370,20 +370,20 @@ static uint64_t node_memory(struct client *client, int32_t node)
 
 static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
 {
-    struct cli_session *reach = &cluster_of(target)->reach;
+    struct pyr_client *api = cluster_of(target)->api;
     if (nodes[0] == 0) {
         struct client_call call;
         const struct wire_metadata_response *list = &call.response.as.metadata_response;
-        bool is_ok =
-            connect_get_metadata(reach, cluster_of(target)->options->topic, &call, NULL) == PYR_OK;
+        bool is_ok = view_get_metadata(api->client, CLIENT_CONTROLLER, 0,
+                                       cluster_of(target)->options->topic, &call, NULL) == PYR_OK;
         for (uint32_t index = 0; is_ok && index < list->node_count && index < TARGET_WATCHED_MAX;
              index++) {
             nodes[index] = list->nodes[index].node.value;
         }
-        client_call_release(reach->client, &call);
+        client_call_release(api->client, &call);
     }
     for (uint32_t index = 0; index < TARGET_WATCHED_MAX && nodes[index]; index++) {
-        bytes[index] = node_memory(reach->client, nodes[index]);
+        bytes[index] = node_memory(api->client, nodes[index]);
     }
 }
 
@@ -396,7 +396,7 @@ static void lane_end(struct cluster_target *cluster, struct lane *lane)
     for (; lane->completed < lane->started; lane->completed++) {
         struct lane_append *append = &lane->appends[lane->completed % cluster->appends_max];
         if (!lane_append_wait(append, 0)) {
-            client_call_cancel(cluster->reach.client, &append->append.call);
+            client_call_cancel(cluster->api->client, &append->append.call);
             bool has_ended = lane_append_wait(append, -1);
             ASSERT(has_ended);
         }
@@ -424,10 +424,10 @@ static void cluster_close(struct load_target *target)
     for (uint32_t index = 0; cluster->lanes && index < cluster->lane_count; index++) {
         lane_close(cluster, &cluster->lanes[index]);
     }
-    if (cluster->reach.client) {
-        client_topic_close(cluster->reach.client, cluster->topic);
+    if (cluster->api) {
+        client_topic_close(cluster->api->client, cluster->topic);
     }
-    connect_close(&cluster->reach);
+    pyr_client_close(cluster->api);
     free(cluster->lanes);
     free(cluster);
 }
@@ -472,7 +472,7 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
     const struct load_options *options = cluster->options;
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = client_request_id(cluster->reach.client),
+        .as.topic_create = {.request = client_request_id(cluster->api->client),
                             .name = bytes_of_text(options->topic),
                             .partition_count =
                                 options->partitions > 0 ? (uint32_t)options->partitions : 1,
@@ -480,10 +480,10 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
                                          .sync_interval_ms = options->sync_interval_ms,
                                          .segment_bytes = (uint64_t)options->segment_bytes,
                                          .retention_bytes = (uint64_t)options->retention_bytes},
-                            .timeout_ms = cluster->reach.timeout_ms}};
-    enum pyr_err err = client_call_controller(cluster->reach.client, &message, reterr);
+                            .timeout_ms = cluster->timeout_ms}};
+    enum pyr_err err = client_call_controller(cluster->api->client, &message, reterr);
     return err == PYR_OK || err == PYR_ERR_EXISTS
-               ? client_topic_await_leaders(cluster->reach.client, options->topic, reterr)
+               ? client_topic_await_leaders(cluster->api->client, options->topic, reterr)
                : err;
 }
 
@@ -523,7 +523,8 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
 {
     struct load_options *options = cluster->options;
     struct client_call call;
-    enum pyr_err err = connect_get_metadata(&cluster->reach, options->topic, &call, reterr);
+    enum pyr_err err = view_get_metadata(cluster->api->client, CLIENT_CONTROLLER, 0, options->topic,
+                                         &call, reterr);
     if (err == PYR_OK) {
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         describe_guarantees(cluster, topic);
@@ -547,7 +548,7 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
                         options->topic);
         }
     }
-    client_call_release(cluster->reach.client, &call);
+    client_call_release(cluster->api->client, &call);
     return err;
 }
 
@@ -556,16 +557,19 @@ static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_e
 {
     const struct load_options *options = cluster->options;
     uint32_t threads = load_writer_count(options) + load_reader_count(options);
-    struct connect_options reach = options->reach;
-    reach.timeout_ns = options->timeout_ns;
-    TRY(connect_try(&reach, MIN(threads, CONNECTIONS_PER_NODE_MAX), &cluster->reach, reterr));
+    cluster->timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
+    const struct pyr_client_options client = {.name = "pyralog-load",
+                                              .timeout_ms = cluster->timeout_ms,
+                                              .connections =
+                                                  MIN(threads, CONNECTIONS_PER_NODE_MAX)};
+    TRY(connect_open(&options->profile, &client, true, &cluster->api, reterr));
     enum pyr_err err = topic_describe(cluster, reterr);
     if (err == PYR_ERR_NOT_FOUND && options->mode != LOAD_MODE_READ && !options->must_exist) {
         err = topic_make(cluster, reterr);
         err = err == PYR_OK ? topic_describe(cluster, reterr) : err;
     }
     if (err == PYR_OK) {
-        err = client_topic_open(cluster->reach.client, options->topic, 0, &cluster->topic, reterr);
+        err = client_topic_open(cluster->api->client, options->topic, 0, &cluster->topic, reterr);
     }
     return err;
 }

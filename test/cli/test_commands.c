@@ -49,7 +49,7 @@ static void check_failed(struct program *program, int status, const char *messag
 }
 
 /* A wrong address fails quickly, without waiting for --timeout. */
-TEST(reach, fails_fast_on_refused_connection)
+TEST(connect, fails_fast_on_refused_connection)
 {
     check_failed(PROGRAM("pyralog", "topic", "list", "--server=127.0.0.1:1", "--timeout=1h"), 1,
                  "pyralog: topic list: --server: no node can be reached: connect to "
@@ -69,7 +69,7 @@ TEST(connect, uses_the_client_port_by_default)
 }
 
 /* A malformed address is a usage error. */
-TEST(reach, rejects_malformed_address)
+TEST(connect, rejects_malformed_address)
 {
     check_failed(PROGRAM("pyralog", "cluster", "status", "--server=no where"), 2,
                  "pyralog: cluster status: --server: the host of 'no where:9192' is neither a name "

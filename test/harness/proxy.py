@@ -145,11 +145,11 @@ class Links:
         if "cut" in (there.flow.state, there.other.flow.state):
             there.reset()
             return
-        task = asyncio.get_running_loop().create_task(self.reach(there, self.nodes[target]))
+        task = asyncio.get_running_loop().create_task(self.connect_target(there, self.nodes[target]))
         self.tasks.add(task)
         task.add_done_callback(self.tasks.discard)
 
-    async def reach(self, there, port):
+    async def connect_target(self, there, port):
         try:
             await asyncio.get_running_loop().create_connection(lambda: there.other, HOST, port)
         except OSError:

@@ -9,15 +9,14 @@
 #include "admin/users.h"
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 
 #define BIT(operation) (1U << (operation))
 
 enum { TOPICS, GROUPS, CLUSTER, TYPE_COUNT }; /* The order of enum acl_resource. */
 
 struct acl_options {
-    struct connect_options reach;
-    struct args_found users;
+    const struct args_found *users;
     struct args_list names[TYPE_COUNT]; /* For each type of resource. */
     struct args_list operation_names;
     uint32_t operations[TYPE_COUNT]; /* For each type of resource, a set of BIT()s. */
@@ -146,9 +145,9 @@ static enum pyr_err change_acls(struct client *client,
                                 struct selection *selection,
                                 struct pyr_error *reterr)
 {
-    for (size_t index = 0; index < options->users.operand_count; index++) {
+    for (size_t index = 0; index < options->users->operand_count; index++) {
         const struct wire_access acl = {.is_deletion = !is_add,
-                                        .user = bytes_of_text(options->users.operands[index]),
+                                        .user = bytes_of_text(options->users->operands[index]),
                                         .kind = ACCESS_ACL,
                                         .permission = options->is_deny ? ACL_DENY : ACL_ALLOW,
                                         .host = bytes_of_text(options->host)};
@@ -168,11 +167,11 @@ static enum pyr_err change_acls(struct client *client,
 static bool is_listed(const struct acl_options *options, const struct wire_access *acl)
 {
     bool has_user =
-        options->users.operand_count == 0 || bytes_equal(acl->user, bytes_of_text(ACCESS_ANY));
+        options->users->operand_count == 0 || bytes_equal(acl->user, bytes_of_text(ACCESS_ANY));
     bool has_resource = false;
     size_t resources = 0;
-    for (size_t index = 0; index < options->users.operand_count; index++) {
-        has_user |= bytes_equal(acl->user, bytes_of_text(options->users.operands[index]));
+    for (size_t index = 0; index < options->users->operand_count; index++) {
+        has_user |= bytes_equal(acl->user, bytes_of_text(options->users->operands[index]));
     }
     for (size_t type = 0; type < TYPE_COUNT; type++) {
         for (size_t index = 0; index < options->names[type].count; index++, resources++) {
@@ -214,55 +213,50 @@ static void print_acls(struct selection selection, const char *verb)
     }
 }
 
-static int acl_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct acl_options options = {.names[CLUSTER].texts = {ACCESS_CLUSTER_NAME}};
-    struct cli_session session;
+    struct acl_options *options = session->options;
     struct client_call call;
     struct access_table table;
-    struct pyr_error error;
-    bool is_add = command == &acl_add_command;
-    bool is_list = command == &acl_list_command;
-    int status = args_parse_or_help(command, argc, argv, &options, &options.users);
-    options.names[CLUSTER].count = options.is_cluster;
-    if (status < 0 && !is_list && choose_operations(&options, is_add, &error) != PYR_OK) {
-        return args_fail(command, &error);
+    bool is_add = session->command == &acl_add_command;
+    bool is_list = session->command == &acl_list_command;
+    options->users = &session->args;
+    if (options->is_cluster) {
+        options->names[CLUSTER] = (struct args_list){{ACCESS_CLUSTER_NAME}, 1};
     }
-    if (status >= 0 || (status = connect_open(command, &options.reach, &session)) >= 0) {
-        return status;
+    if (!is_list) {
+        TRY(choose_operations(options, is_add, reterr));
     }
+    TRY(cli_connect(session, reterr));
+
     struct selection selection = {.acls = calloc(WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls)};
     ASSERT(selection.acls);
-    enum pyr_err err = users_read(session.client, &call, &table, &error);
+    enum pyr_err err = users_read(session->client, &call, &table, reterr);
     for (uint32_t index = 0; is_list && index < table.count; index++) {
-        selection.acls[selection.count] = table.entries[index];
-        selection.count += is_listed(&options, &table.entries[index]);
+        if (is_listed(options, &table.entries[index])) {
+            selection.acls[selection.count++] = table.entries[index];
+        }
     }
-    err = err || is_list ? err
-                         : change_acls(session.client, &options, table, is_add, &selection, &error);
-    if (err == PYR_OK && options.reach.is_json) {
+    if (err == PYR_OK && !is_list) {
+        err = change_acls(session->client, options, table, is_add, &selection, reterr);
+    }
+    if (err == PYR_OK && session->is_json) {
         acls_put_json(stdout, (struct access_table){selection.acls, selection.count});
     } else if (err == PYR_OK) {
         print_acls(selection, is_list ? NULL : is_add ? "added" : "removed");
     }
     free(selection.acls);
-    client_call_release(session.client, &call);
-    connect_close(&session);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
+    client_call_release(session->client, &call);
+    return err;
 }
 
 /* -- Tables -- */
 
-#define FIELD(name) offsetof(struct acl_options, name)
-#define LINES(...)        \
-    (const char *const[]) \
-    {                     \
-        __VA_ARGS__, NULL \
-    }
+#define FIELD(name) .field = offsetof(struct acl_options, name)
 #define ACL_COMMAND(skipped, users_min)                                                \
     .options = acl_table + (skipped), .option_count = COUNT_OF(acl_table) - (skipped), \
     .operand = "USER", .operands_min = (users_min), .operands_max = ARGS_OPERANDS_MAX, \
-    .run = acl_run
+    .values_bytes = sizeof(struct acl_options), .run = acl_run
 
 enum { CHANGE_OPTION_COUNT = 6 }; /* `acl list` does not have the first rows of the table. */
 
@@ -270,23 +264,23 @@ static const struct args_option acl_table[] = {
     {"operation", "NAMES", NULL,
      "comma-separated operations: all, read, write, create, delete, alter, describe, "
      "describe-configs, alter-configs, cluster-action or idempotent-write",
-     ARGS_LIST, .field = FIELD(operation_names)},
+     ARGS_LIST, FIELD(operation_names)},
     {"producer", NULL, NULL, "write, describe and create the topics", ARGS_FLAG,
-     .field = FIELD(is_producer)},
+     FIELD(is_producer)},
     {"consumer", NULL, NULL, "read and describe the topics, and read the groups", ARGS_FLAG,
-     .field = FIELD(is_consumer)},
+     FIELD(is_consumer)},
     {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
-     .field = FIELD(is_deny)},
+     FIELD(is_deny)},
     {"host", "IP", ACCESS_ANY, "the client address to which the ACLs apply", ARGS_TEXT,
-     .field = FIELD(host)},
+     FIELD(host)},
     {"prefix", NULL, NULL, "the names of topics and groups are prefixes", ARGS_FLAG,
-     .field = FIELD(is_prefix)},
+     FIELD(is_prefix)},
     {"topic", "NAME", NULL, "a topic or a table, or * for all; may be repeated", ARGS_LIST,
      FIELD(names[TOPICS]), .aliases = {"table"}},
     {"group", "NAME", NULL, "a consumer group, or * for all; may be repeated", ARGS_LIST,
-     .field = FIELD(names[GROUPS])},
-    {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, .field = FIELD(is_cluster)},
-    CONNECT_ROWS(FIELD(reach), "print JSON"),
+     FIELD(names[GROUPS])},
+    {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, FIELD(is_cluster)},
+    CONNECT_ROWS("print JSON"),
 };
 
 const struct args_command acl_add_command = {

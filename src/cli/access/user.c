@@ -7,27 +7,24 @@
 #include "admin/format.h"
 #include "admin/users.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
 #include "cli/common/json.h"
+#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 
-/* The options and the state of a running user command. */
-struct context {
-    struct connect_options reach;
+struct user_options {
     const char *new_password_file;
     int64_t quotas[QUOTA_TYPE_COUNT]; /* -1 if the option was not given. */
-    struct args_found found;
-    struct client *client;
-    struct access_table table; /* All entries, before the command's change. */
 };
 
+static const struct user_options initial_options = {.quotas = {-1, -1, -1}};
+
 /* Print that @user has been changed: as {"@key":"@user"}, or after @text. */
-static void print_done(const struct context *context,
+static void print_done(const struct cli_session *session,
                        const char *key,
                        const char *text,
                        const char *user)
 {
-    if (context->reach.is_json) {
+    if (session->is_json) {
         json_open_object(stdout, key, user);
         (void)printf("}\n");
     } else {
@@ -50,81 +47,106 @@ static enum pyr_err prompt_twice(const char *user,
     return is_same ? PYR_OK : err_set(reterr, PYR_ERR_INVALID, "the passwords do not match");
 }
 
-static enum pyr_err set_password(struct context *context, bool is_new, struct pyr_error *reterr)
+/* Check that @user has no password yet if @is_new, or else that it exists. */
+static enum pyr_err check_user(struct client *client,
+                               const char *user,
+                               bool is_new,
+                               struct pyr_error *reterr)
 {
-    const char *user = context->found.operands[0];
-    char password[SECRET_BYTES_MAX];
-    if (is_new && (users_have_credential(context->table, user, CREDENTIAL_SHA_256, "") ||
-                   users_have_credential(context->table, user, CREDENTIAL_SHA_512, ""))) {
+    struct client_call call;
+    struct access_table table;
+    enum pyr_err err = users_read(client, &call, &table, reterr);
+    bool exists = access_of_user(table, bytes_of_text(user)).count > 0;
+    bool has_password = users_have_credential(table, user, CREDENTIAL_SHA_256, "") ||
+                        users_have_credential(table, user, CREDENTIAL_SHA_512, "");
+    client_call_release(client, &call);
+    TRY(err);
+    if (is_new && has_password) {
         return err_set(reterr, PYR_ERR_EXISTS,
                        "user '%s' already has a password; change it with pyralog user passwd",
                        user);
     }
-    if (!is_new && access_of_user(context->table, bytes_of_text(user)).count == 0) {
+    if (!is_new && !exists) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found; see pyralog user list",
                        user);
     }
-    enum pyr_err err = context->new_password_file
-                           ? secret_read_file(context->new_password_file, password, reterr)
-                           : prompt_twice(user, password, reterr);
-    err = err ? err : users_set_password(context->client, user, password, reterr);
-    secret_erase(password, sizeof password);
-    if (err == PYR_OK) {
-        print_done(context, is_new ? "created" : "changed",
-                   is_new ? "created" : "changed the password of", user);
-    }
-    return err;
+    return PYR_OK;
 }
 
-static enum pyr_err set_quotas(struct context *context, struct pyr_error *reterr)
+static enum pyr_err password_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct user_options *options = session->options;
+    const char *user = session->args.operands[0];
+    bool is_new = session->command == &user_create_command;
+    char password[SECRET_BYTES_MAX];
+    enum pyr_err err;
+    TRY(cli_connect(session, reterr));
+    TRY(check_user(session->client, user, is_new, reterr));
+    if (options->new_password_file) {
+        err = secret_read_file(options->new_password_file, password, reterr);
+    } else {
+        err = prompt_twice(user, password, reterr);
+    }
+    if (err == PYR_OK) {
+        err = users_set_password(session->client, user, password, reterr);
+    }
+    secret_erase(password, sizeof password);
+    TRY(err);
+    print_done(session, is_new ? "created" : "changed",
+               is_new ? "created" : "changed the password of", user);
+    return PYR_OK;
+}
+
+static enum pyr_err quota_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct user_options *options = session->options;
     struct wire_access entries[QUOTA_TYPE_COUNT];
     uint32_t count = 0;
     for (uint32_t type = 0; type < QUOTA_TYPE_COUNT; type++) {
-        if (context->quotas[type] >= 0) {
+        if (options->quotas[type] >= 0) {
             entries[count++] =
-                (struct wire_access){.is_deletion = context->quotas[type] == 0,
-                                     .user = bytes_of_text(context->found.operands[0]),
+                (struct wire_access){.is_deletion = options->quotas[type] == 0,
+                                     .user = bytes_of_text(session->args.operands[0]),
                                      .kind = ACCESS_QUOTA,
                                      .type = (uint8_t)type,
-                                     .number = (uint64_t)context->quotas[type]};
+                                     .number = (uint64_t)options->quotas[type]};
         }
     }
     if (count <= 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "no quota given; use --produce-bytes, --fetch-bytes or --requests");
     }
-    TRY(client_access_alter(context->client, entries, count, reterr));
-    print_done(context, "changed", "changed the quotas of", context->found.operands[0]);
+    TRY(cli_connect(session, reterr));
+    TRY(client_access_alter(session->client, entries, count, reterr));
+    print_done(session, "changed", "changed the quotas of", session->args.operands[0]);
     return PYR_OK;
 }
 
-/* Delete @user, or only its token called @token_name if that is not NULL. */
-static enum pyr_err delete_user(struct context *context,
-                                const char *user,
-                                const char *token_name,
-                                struct pyr_error *reterr)
+static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    TRY(users_delete(context->client, user, token_name, reterr));
-    print_done(context, token_name ? "changed" : "deleted",
-               token_name ? "deleted the token of" : "deleted", user);
+    TRY(cli_connect(session, reterr));
+    TRY(users_delete(session->client, session->args.operands[0], NULL, reterr));
+    print_done(session, "deleted", "deleted", session->args.operands[0]);
     return PYR_OK;
 }
 
-static enum pyr_err change_token(struct context *context, struct pyr_error *reterr)
+static enum pyr_err token_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const char *const *operands = context->found.operands;
+    const char *const *operands = session->args.operands;
     char token[SECRET_BYTES_MAX];
+    TRY(cli_connect(session, reterr));
     if (strcmp(operands[0], "delete") == 0) {
-        return delete_user(context, operands[1], operands[2], reterr);
+        TRY(users_delete(session->client, operands[1], operands[2], reterr));
+        print_done(session, "changed", "deleted the token of", operands[1]);
+        return PYR_OK;
     }
-    enum pyr_err err =
-        strcmp(operands[0], "create") == 0
-            ? users_create_token(context->client, operands[1], operands[2], token, reterr)
-            : err_set(reterr, PYR_ERR_INVALID, "unknown action '%s'; expected create or delete",
-                      operands[0]);
+    if (strcmp(operands[0], "create") != 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "unknown action '%s'; expected create or delete",
+                       operands[0]);
+    }
+    enum pyr_err err = users_create_token(session->client, operands[1], operands[2], token, reterr);
     if (err == PYR_OK) {
-        (void)printf(context->reach.is_json ? "{\"token\":\"%s\"}\n" : "%s\n", token);
+        (void)printf(session->is_json ? "{\"token\":\"%s\"}\n" : "%s\n", token);
     }
     secret_erase(token, sizeof token);
     return err;
@@ -168,51 +190,34 @@ static void print_users(struct access_table table, bool is_json)
     }
 }
 
-static int user_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct context context = {.quotas = {-1, -1, -1}};
-    struct cli_session session;
     struct client_call call;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &context, &context.found);
-    if (status >= 0 || (status = connect_open(command, &context.reach, &session)) >= 0) {
-        return status;
+    struct access_table table;
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = users_read(session->client, &call, &table, reterr);
+    if (err == PYR_OK) {
+        print_users(table, session->is_json);
     }
-    context.client = session.client;
-    enum pyr_err err = users_read(context.client, &call, &context.table, &error);
-    if (err == PYR_OK && command == &user_list_command) {
-        print_users(context.table, context.reach.is_json);
-    } else if (err == PYR_OK) {
-        err = command == &user_quota_command   ? set_quotas(&context, &error)
-              : command == &user_token_command ? change_token(&context, &error)
-              : command == &user_delete_command
-                  ? delete_user(&context, context.found.operands[0], NULL, &error)
-                  : set_password(&context, command == &user_create_command, &error);
-    }
-    client_call_release(context.client, &call);
-    connect_close(&session);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
+    client_call_release(session->client, &call);
+    return err;
 }
 
 /* -- Tables -- */
 
-#define FIELD(name) offsetof(struct context, name)
-#define LINES(...)        \
-    (const char *const[]) \
-    {                     \
-        __VA_ARGS__, NULL \
-    }
-#define USER_COMMAND(table, placeholder, count)                                    \
-    .options = (table), .option_count = COUNT_OF(table), .operand = (placeholder), \
-    .operands_min = (count), .operands_max = (count), .run = user_run
+#define FIELD(name) .field = offsetof(struct user_options, name)
+#define USER_COMMAND(table, placeholder, count, function)                                   \
+    OPTIONS(table, struct user_options), .initial_values = &initial_options,                \
+                                         .operand = (placeholder), .operands_min = (count), \
+                                         .operands_max = (count), .run = (function)
 
-static const struct args_option user_table[] = {CONNECT_ROWS(FIELD(reach), "print JSON")};
+static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
 
 static const struct args_option password_table[] = {
     {"new-password-file", "FILE", NULL,
      "read the new password from this file, instead of prompting", ARGS_TEXT,
-     .field = FIELD(new_password_file)},
-    CONNECT_ROWS(FIELD(reach), "print JSON"),
+     FIELD(new_password_file)},
+    CONNECT_ROWS("print JSON"),
 };
 
 static const struct args_option quota_table[] = {
@@ -222,7 +227,7 @@ static const struct args_option quota_table[] = {
      FIELD(quotas[QUOTA_FETCH_BYTES]), .range = {0, INT64_MAX}},
     {"requests", "N", NULL, "requests that the user may send per second", ARGS_NUMBER,
      FIELD(quotas[QUOTA_REQUESTS]), .range = {0, INT64_MAX}},
-    CONNECT_ROWS(FIELD(reach), "print JSON"),
+    CONNECT_ROWS("print JSON"),
 };
 
 const struct args_command user_create_command = {
@@ -232,7 +237,7 @@ const struct args_command user_create_command = {
     .about = LINES("Stores a password for SCRAM-SHA-256 and SCRAM-SHA-512. To give the user",
                    "permissions, run pyralog acl add."),
     .examples = LINES("pyralog user create alice"),
-    USER_COMMAND(password_table, "USER", 1),
+    USER_COMMAND(password_table, "USER", 1, password_run),
 };
 
 const struct args_command user_passwd_command = {
@@ -243,7 +248,7 @@ const struct args_command user_passwd_command = {
         LINES("Replaces a user's password, and ends the sessions that used the old one. A node",
               "with auth.admin_password_file takes the password of admin from that file instead."),
     .examples = LINES("pyralog user passwd --new-password-file=alice.password alice"),
-    USER_COMMAND(password_table, "USER", 1),
+    USER_COMMAND(password_table, "USER", 1, password_run),
 };
 
 const struct args_command user_delete_command = {
@@ -254,7 +259,7 @@ const struct args_command user_delete_command = {
         LINES("Deletes a user's password, tokens, quotas and ACLs. This does not revoke a client",
               "certificate, which keeps what the ACLs of the user * allow."),
     .examples = LINES("pyralog user delete alice"),
-    USER_COMMAND(user_table, "USER", 1),
+    USER_COMMAND(user_table, "USER", 1, delete_run),
 };
 
 const struct args_command user_list_command = {
@@ -264,7 +269,7 @@ const struct args_command user_list_command = {
     .about =
         LINES("Lists every user that has a password, a token, a quota or an ACL in the cluster."),
     .examples = LINES("pyralog user list"),
-    USER_COMMAND(user_table, "argument", 0),
+    USER_COMMAND(user_table, "argument", 0, list_run),
 };
 
 const struct args_command user_quota_command = {
@@ -275,7 +280,7 @@ const struct args_command user_quota_command = {
                    "the user * are the defaults for users who have none."),
     .examples = LINES("pyralog user quota --produce-bytes=10MiB alice",
                       "pyralog user quota --requests=0 '*'"),
-    USER_COMMAND(quota_table, "USER", 1),
+    USER_COMMAND(quota_table, "USER", 1, quota_run),
 };
 
 const struct args_command user_token_command = {
@@ -286,5 +291,5 @@ const struct args_command user_token_command = {
                    "cluster stores only its hash. NAME tells the tokens of a user apart."),
     .examples = LINES("(umask 077; pyralog user token create alice ci > ci.token)",
                       "pyralog user token delete alice ci"),
-    USER_COMMAND(user_table, "ACTION USER NAME", 3),
+    USER_COMMAND(user_table, "ACTION USER NAME", 3, token_run),
 };

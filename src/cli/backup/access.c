@@ -19,7 +19,7 @@ static void report(const struct backup *backup,
     for (uint32_t index = 0; index < list->row_count; index++) {
         counts[list->rows[index].kind <= ACCESS_ACL ? list->rows[index].kind : 0]++;
     }
-    if (backup->options.reach.is_json) {
+    if (backup->session->is_json) {
         (void)printf("{\"credentials\":%" PRIu64 ",\"quotas\":%" PRIu64 ",\"acls\":%" PRIu64 "}\n",
                      counts[ACCESS_CREDENTIAL], counts[ACCESS_QUOTA], counts[ACCESS_ACL]);
     } else {
@@ -63,7 +63,7 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
 {
     struct client_call call;
     enum pyr_err err = client_access_list(
-        backup->reach.client, (struct wire_access_list){.with_secrets = true}, &call, reterr);
+        backup->session->client, (struct wire_access_list){.with_secrets = true}, &call, reterr);
     if (err == PYR_OK) {
         err = save(backup, &call.response.as.access_response, reterr);
     } else if (err == PYR_ERR_DENIED) {
@@ -75,7 +75,7 @@ enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr)
         backup_warn(backup, reterr, false);
         err = PYR_OK;
     }
-    client_call_release(backup->reach.client, &call);
+    client_call_release(backup->session->client, &call);
     return err;
 }
 
@@ -100,7 +100,7 @@ enum pyr_err backup_access_load(struct backup *backup,
         err = err_set(reterr, PYR_ERR_CORRUPT, "the file is not a list of users and ACLs");
     }
     if (err == PYR_OK && restores) {
-        err = client_access_alter(backup->reach.client, list->rows, list->row_count, reterr);
+        err = client_access_alter(backup->session->client, list->rows, list->row_count, reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "users, quotas and ACLs");

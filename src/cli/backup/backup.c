@@ -20,13 +20,13 @@ enum pyr_err backup_fetch(struct backup *backup,
                           struct client_call *ret_call,
                           struct pyr_error *reterr)
 {
-    fetch.log = client_partition_log(backup->reach.client, partition);
+    fetch.log = client_partition_log(backup->session->client, partition);
     fetch.level = WIRE_LEVEL_LEADER;
     struct wire_message message = {.kind = WIRE_FETCH, .as.fetch = fetch};
     *ret_call = (struct client_call){.target = CLIENT_LEADER,
                                      .partition = partition,
                                      .is_idempotent = true};
-    return client_call_sync(backup->reach.client, ret_call, &message, NULL, reterr);
+    return client_call_sync(backup->session->client, ret_call, &message, NULL, reterr);
 }
 
 bool backup_is_selected(const struct backup *backup, const char *name)
@@ -43,7 +43,7 @@ bool backup_is_selected(const struct backup *backup, const char *name)
 
 void backup_progress(struct backup *backup, const char *verb, const char *topic, uint64_t done)
 {
-    uint64_t now_ns = io_now_mono_ns(backup->reach.io);
+    uint64_t now_ns = io_now_mono_ns(backup->session->io);
     backup->progress_done += done;
     if (now_ns >= backup->progress_due_ns && terminal_can_redraw(stderr)) {
         backup->progress_due_ns = now_ns + (PROGRESS_MS * NS_PER_MS);
@@ -64,7 +64,7 @@ void backup_report(struct backup *backup, const char *verb, const cJSON *topic)
 {
     int partitions = cJSON_GetArraySize(manifest_get(topic, "partitions"));
     progress_clear();
-    if (backup->options.reach.is_json) {
+    if (backup->session->is_json) {
         json_open_object(stdout, "topic", topic->string);
         (void)printf(",\"partitions\":%d,\"records\":%" PRIu64 ",\"bytes\":%" PRIu64
                      ",\"time_ms\":%" PRId64 "}\n",
@@ -81,8 +81,8 @@ void backup_report(struct backup *backup, const char *verb, const cJSON *topic)
 void backup_warn(struct backup *backup, const struct pyr_error *error, bool is_failure)
 {
     progress_clear();
-    int status = args_fail(backup->command, error);
-    backup->status = is_failure ? status : backup->status;
+    int status = args_fail(backup->session->command, error);
+    backup->session->status = is_failure ? status : backup->session->status;
 }
 
 /* -- Commands -- */
@@ -102,157 +102,119 @@ static enum pyr_err check_options(struct backup *backup, struct pyr_error *reter
     return PYR_OK;
 }
 
-static int backup_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct backup backup = {.command = command, .until_ms = INT64_MAX};
-    struct args_found found;
-    struct pyr_error error;
-    enum pyr_err err = PYR_OK;
-    int status = args_parse_or_help(command, argc, argv, &backup.options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    backup.dir = found.operands[0];
-    if (check_options(&backup, &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    if (command == &backup_verify_command) {
+    struct backup backup = {.options = *(struct backup_options *)session->options,
+                            .session = session,
+                            .dir = session->args.operands[0],
+                            .until_ms = INT64_MAX};
+    enum pyr_err err;
+    TRY(check_options(&backup, reterr));
+    if (session->command == &backup_verify_command) {
         const struct io_options options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-        err = io_create(&options, &backup.reach.io, &error);
-        err = err == PYR_OK ? backup_verify(&backup, true, &error) : err;
-        io_destroy(backup.reach.io);
+        TRY(io_create(&options, &session->io, reterr));
+        err = backup_verify(&backup, true, reterr);
+        io_destroy(session->io);
+    } else if (session->command == &backup_create_command) {
+        TRY(cli_connect(session, reterr));
+        err = backup_create(&backup, reterr);
     } else {
-        status = connect_open(command, &backup.options.reach, &backup.reach);
-        if (status >= 0) {
-            return status;
-        }
-        err = command == &backup_create_command ? backup_create(&backup, &error)
-                                                : backup_restore(&backup, &error);
-        connect_close(&backup.reach);
+        TRY(cli_connect(session, reterr));
+        err = backup_restore(&backup, reterr);
     }
     cJSON_Delete(backup.manifest);
     progress_clear();
-    return err == PYR_OK ? backup.status : args_fail(command, &error);
+    return err;
 }
 
-#define FIELD(name) offsetof(struct backup_options, name)
+#define FIELD(name) .field = offsetof(struct backup_options, name)
 #define JSON_HELP   "print a JSON object for each topic"
-#define TOPIC_ROW(verb)                                                                   \
-    {                                                                                     \
-        .name = "topic", .short_name = 't', .value = "TOPIC", .kind = ARGS_LIST,          \
-        .field = FIELD(topics), .help = verb " only this topic or table; may be repeated" \
+#define TOPIC_ROW(verb)                                                                         \
+    {                                                                                           \
+        .name = "topic", .short_name = 't', .value = "TOPIC", .kind = ARGS_LIST, FIELD(topics), \
+        .help = verb " only this topic or table; may be repeated"                               \
     }
 
 static const struct args_option create_table[] = {
     TOPIC_ROW("back up"),
-    {.name = "replace",
-     .kind = ARGS_FLAG,
-     .field = FIELD(may_replace),
-     .help = "if a topic no longer continues its copy in the backup, for example because it was "
-             "recreated, discard that copy and make a new one"},
-    {.name = "file-size",
-     .value = "SIZE",
-     .default_value = "32MiB",
-     .kind = ARGS_BYTES,
-     .field = FIELD(file_bytes),
-     .range = {1024, INT64_C(1) << 30},
-     .help = "start a new data file at this size"},
-    CONNECT_ROWS(FIELD(reach), JSON_HELP),
+    {"replace", NULL, NULL,
+     "if a topic no longer continues its copy in the backup, for example because it was recreated, "
+     "discard that copy and make a new one",
+     ARGS_FLAG, FIELD(may_replace)},
+    {"file-size", "SIZE", "32MiB", "start a new data file at this size", ARGS_BYTES,
+     FIELD(file_bytes), .range = {1024, INT64_C(1) << 30}},
+    CONNECT_ROWS(JSON_HELP),
 };
-
-static const char *const create_usage[] = {"pyralog backup create [options] DIR", NULL};
-static const char *const create_about[] = {
-    "Copies the records, settings and group offsets of all topics and tables to a directory,",
-    "while the cluster keeps running. If the directory already holds a backup, or an",
-    "interrupted one, only the missing records are copied. Without --topic, a superuser's",
-    "backup also has the users, quotas and ACLs.", NULL};
-static const char *const create_examples[] = {
-    "pyralog backup create /mnt/backup", "pyralog backup create --topic=orders /mnt/orders", NULL};
 
 const struct args_command backup_create_command = {
     .words = "pyralog backup create",
     .summary = "back up a cluster, or update a backup",
-    .usage = create_usage,
-    .about = create_about,
-    .options = create_table,
-    .option_count = COUNT_OF(create_table),
+    .usage = LINES("pyralog backup create [options] DIR"),
+    .about = LINES(
+        "Copies the records, settings and group offsets of all topics and tables to a directory,",
+        "while the cluster keeps running. If the directory already holds a backup, or an",
+        "interrupted one, only the missing records are copied. Without --topic, a superuser's",
+        "backup also has the users, quotas and ACLs."),
+    OPTIONS(create_table, struct backup_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = create_examples,
+    .examples = LINES("pyralog backup create /mnt/backup",
+                      "pyralog backup create --topic=orders /mnt/orders"),
     .run = backup_run,
 };
 
 static const struct args_option verify_table[] = {
     TOPIC_ROW("verify"),
-    {.name = "json", .kind = ARGS_FLAG, .field = FIELD(reach.is_json), .help = JSON_HELP},
+    JSON_ROW(JSON_HELP),
 };
-
-static const char *const verify_usage[] = {"pyralog backup verify [options] DIR", NULL};
-static const char *const verify_about[] = {
-    "Reads a whole backup, checks its checksums, and names each damaged or missing file.",
-    "It needs no cluster.", NULL};
-static const char *const verify_examples[] = {"pyralog backup verify /mnt/backup", NULL};
 
 const struct args_command backup_verify_command = {
     .words = "pyralog backup verify",
     .summary = "check that a backup is intact",
-    .usage = verify_usage,
-    .about = verify_about,
-    .options = verify_table,
-    .option_count = COUNT_OF(verify_table),
+    .usage = LINES("pyralog backup verify [options] DIR"),
+    .about =
+        LINES("Reads a whole backup, checks its checksums, and names each damaged or missing file.",
+              "It needs no cluster."),
+    OPTIONS(verify_table, struct backup_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = verify_examples,
+    .examples = LINES("pyralog backup verify /mnt/backup"),
     .run = backup_run,
 };
 
 static const struct args_option restore_table[] = {
     TOPIC_ROW("restore"),
-    {.name = "until",
-     .value = "TIME",
-     .kind = ARGS_TEXT,
-     .field = FIELD(until),
-     .help = "end each partition before its first batch with a timestamp after this time, such as "
-             "2026-12-22T17:00:00Z"},
-    {.name = "replicas",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     .field = FIELD(replicas),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replication factor of the restored topics; by default as in the backup, but at most "
-             "the number of nodes"},
-    {.name = "include-deleted",
-     .kind = ARGS_FLAG,
-     .field = FIELD(includes_deleted),
-     .help = "also restore topics and old records that were deleted after they were backed up"},
-    {.name = "resume",
-     .kind = ARGS_FLAG,
-     .field = FIELD(may_resume),
-     .help = "continue an interrupted restore; give the same options again"},
-    CONNECT_ROWS(FIELD(reach), JSON_HELP),
+    {"until", "TIME", NULL,
+     "end each partition before its first batch with a timestamp after this time, such as "
+     "2026-12-22T17:00:00Z",
+     ARGS_TEXT, FIELD(until)},
+    {"replicas", "N", NULL,
+     "replication factor of the restored topics; by default as in the backup, but at most the "
+     "number of nodes",
+     ARGS_NUMBER, FIELD(replicas), .range = {1, REPLICATION_FACTOR_MAX}},
+    {"include-deleted", NULL, NULL,
+     "also restore topics and old records that were deleted after they were backed up", ARGS_FLAG,
+     FIELD(includes_deleted)},
+    {"resume", NULL, NULL, "continue an interrupted restore; give the same options again",
+     ARGS_FLAG, FIELD(may_resume)},
+    CONNECT_ROWS(JSON_HELP),
 };
-
-static const char *const restore_usage[] = {"pyralog backup restore [options] DIR", NULL};
-static const char *const restore_about[] = {
-    "Verifies a backup, and then creates its topics and tables in a cluster of any size.",
-    "Records keep their offsets, and keys their versions. The topics must not exist yet.",
-    "Without --topic, it also restores the users, quotas and ACLs.", NULL};
-static const char *const restore_examples[] = {
-    "pyralog backup restore /mnt/backup",
-    "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup", NULL};
 
 const struct args_command backup_restore_command = {
     .words = "pyralog backup restore",
     .summary = "restore topics from a backup",
-    .usage = restore_usage,
-    .about = restore_about,
-    .options = restore_table,
-    .option_count = COUNT_OF(restore_table),
+    .usage = LINES("pyralog backup restore [options] DIR"),
+    .about =
+        LINES("Verifies a backup, and then creates its topics and tables in a cluster of any size.",
+              "Records keep their offsets, and keys their versions. The topics must not exist yet.",
+              "Without --topic, it also restores the users, quotas and ACLs."),
+    OPTIONS(restore_table, struct backup_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = restore_examples,
+    .examples = LINES("pyralog backup restore /mnt/backup",
+                      "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup"),
     .run = backup_run,
 };

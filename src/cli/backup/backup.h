@@ -20,7 +20,7 @@
 
 #include <cjson/cJSON.h>
 
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 
 #define BACKUP_MANIFEST "manifest.json"
 #define BACKUP_PARTIAL  "manifest.partial"
@@ -28,7 +28,6 @@
 enum { BACKUP_FORMAT = 1 };
 
 struct backup_options {
-    struct connect_options reach;
     struct args_list topics; /* Empty for all topics. */
     int64_t file_bytes;
     int64_t replicas; /* 0: as in the backup, but at most the number of nodes. */
@@ -40,13 +39,11 @@ struct backup_options {
 
 /* One run of a backup command. */
 struct backup {
-    const struct args_command *command;
     struct backup_options options;
-    struct cli_session reach; /* `verify` has no client. */
+    struct cli_session *session; /* `verify` has no client. */
     const char *dir;
     cJSON *manifest;
     int64_t until_ms;
-    int status; /* The exit status of errors that the command has printed and continued after. */
 
     uint64_t records; /* Processed since the last backup_report. */
     uint64_t bytes;

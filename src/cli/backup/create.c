@@ -76,12 +76,12 @@ static enum pyr_err copy_flush(struct creation *creation,
     manifest_set_number(copy->entry, "end", copy->fetch.offset);
     manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
     manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
-    uint64_t start_ns = io_now_mono_ns(backup->reach.io);
+    uint64_t start_ns = io_now_mono_ns(backup->session->io);
     enum pyr_err err = PYR_OK;
     if (batches.count > 0 && start_ns >= creation->save_due_ns) {
         err = manifest_save(backup, false, reterr);
         creation->save_due_ns =
-            start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->reach.io) - start_ns));
+            start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->session->io) - start_ns));
     }
     return err;
 }
@@ -157,7 +157,7 @@ static enum pyr_err copy_step(struct creation *creation,
     struct backup *backup = creation->backup;
     struct client_call call;
     enum pyr_err err = backup_fetch(backup, copy->partition, copy->fetch, &call, reterr);
-    struct log_id log = client_partition_log(backup->reach.client, copy->partition);
+    struct log_id log = client_partition_log(backup->session->client, copy->partition);
     if (err == PYR_ERR_NOT_FOUND || !log_id_equal(&log, &copy->row->log)) {
         creation->is_topic_gone = true;
         err = err_set(reterr, PYR_ERR_NOT_FOUND, "the topic was deleted during the backup");
@@ -166,7 +166,7 @@ static enum pyr_err copy_step(struct creation *creation,
     } else if (err == PYR_OK) {
         err = copy_accept(creation, copy, &call.response, reterr);
     }
-    client_call_release(backup->reach.client, &call);
+    client_call_release(backup->session->client, &call);
     return err;
 }
 
@@ -176,7 +176,7 @@ static enum pyr_err copy_partition(struct creation *creation,
 {
     struct backup *backup = creation->backup;
     size_t file_bytes = (size_t)backup->options.file_bytes;
-    uint64_t deadline_ns = client_deadline_ns(backup->reach.client, 0);
+    uint64_t deadline_ns = client_deadline_ns(backup->session->client, 0);
     enum pyr_err err = PYR_OK;
 
     copy->target = -1;
@@ -189,15 +189,15 @@ static enum pyr_err copy_partition(struct creation *creation,
     creation->pending.count = 0;
     while (err == PYR_OK && (copy->target < 0 || copy->fetch.offset < copy->target)) {
         int64_t before = copy->fetch.offset;
-        if (io_now_mono_ns(backup->reach.io) > deadline_ns) {
+        if (io_now_mono_ns(backup->session->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
         err = copy_step(creation, copy, reterr);
         if (err == PYR_OK && creation->pending.count >= file_bytes) {
             err = copy_flush(creation, copy, reterr);
         }
-        deadline_ns =
-            copy->fetch.offset > before ? client_deadline_ns(backup->reach.client, 0) : deadline_ns;
+        deadline_ns = copy->fetch.offset > before ? client_deadline_ns(backup->session->client, 0)
+                                                  : deadline_ns;
         backup_progress(backup, "copying", copy->topic, 0);
     }
     backup_progress(backup, "copying", copy->topic, 1);
@@ -231,7 +231,7 @@ static enum pyr_err copy_topic(struct creation *creation,
                                struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
-    struct client *client = backup->reach.client;
+    struct client *client = backup->session->client;
     struct client_topic *open = NULL;
     const char *name = topic->string;
 
@@ -241,7 +241,7 @@ static enum pyr_err copy_topic(struct creation *creation,
         return err_set(reterr, PYR_ERR_CONDITION,
                        "topic '%s' was deleted and created again since it was backed up", name);
     }
-    enum pyr_err err = connect_open_topic(&backup->reach, name, &open, reterr);
+    enum pyr_err err = connect_open_topic(backup->session, name, &open, reterr);
     creation->is_topic_gone = err == PYR_ERR_NOT_FOUND;
     if (err == PYR_OK && client_topic_partitions(client, open) < row->partition_count) {
         err = err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
@@ -266,7 +266,7 @@ static enum pyr_err copy_topic(struct creation *creation,
         manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
         manifest_set(topic, "settings", manifest_of_settings(&row->settings));
         manifest_set(topic, "configs", manifest_of_configs(row));
-        manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->reach.io));
+        manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
         cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
         backup_report(backup, "copied", topic);
     }
@@ -322,7 +322,7 @@ static void add_group_offsets(cJSON *by_topic, const char *name, const struct py
 /* Group offsets are read before the records, so that they do not point past the backup's end. */
 static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_error *reterr)
 {
-    struct client *client = creation->backup->reach.client;
+    struct client *client = creation->backup->session->client;
     struct pyr_groups *groups = NULL;
     enum pyr_err err = client_groups_read(client, &groups, reterr);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
@@ -344,14 +344,14 @@ static enum pyr_err manifest_begin(struct backup *backup,
                                    struct pyr_error *reterr)
 {
     struct io_entries entries = {0};
-    int error = io_list(backup->reach.io, backup->dir, &entries);
+    int error = io_list(backup->session->io, backup->dir, &entries);
     for (size_t index = 0; index < entries.count; index++) {
         const char *name = entries.rows[index].name;
         bool is_harmless = strcmp(name, "lock") == 0 || strcmp(name, "manifest.tmp") == 0 ||
                            strcmp(name, "lost+found") == 0;
         error = is_harmless ? error : ENOTEMPTY;
     }
-    io_entries_free(backup->reach.io, &entries);
+    io_entries_free(backup->session->io, &entries);
     if (error != 0) {
         return err_set_errno(reterr, error,
                              "'%s' has no " BACKUP_MANIFEST ", and cannot hold a new backup",
@@ -363,7 +363,7 @@ static enum pyr_err manifest_begin(struct backup *backup,
     manifest_set_number(backup->manifest, "next_file", 0);
     manifest_set(backup->manifest, "topics", cJSON_CreateObject());
     enum pyr_err err = manifest_save(backup, false, reterr);
-    error = err == PYR_OK ? io_sync_dir(backup->reach.io, backup_path(backup, "..").text) : 0;
+    error = err == PYR_OK ? io_sync_dir(backup->session->io, backup_path(backup, "..").text) : 0;
     return error && error != EACCES
                ? err_set_errno(reterr, error, "cannot sync the parent of '%s'", backup->dir)
                : err;
@@ -389,7 +389,7 @@ static enum pyr_err manifest_open(struct backup *backup,
                        "'%s' holds a backup of another cluster; use a new directory", backup->dir);
     }
     int error =
-        err == PYR_OK ? io_create_dir(backup->reach.io, backup_path(backup, "data").text) : 0;
+        err == PYR_OK ? io_create_dir(backup->session->io, backup_path(backup, "data").text) : 0;
     return error && error != EEXIST
                ? err_set_errno(reterr, error, "cannot create '%s/data'", backup->dir)
                : err;
@@ -474,7 +474,7 @@ static enum pyr_err copy_cluster(struct backup *backup,
 
 enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
 {
-    struct io *io = backup->reach.io;
+    struct io *io = backup->session->io;
     struct io_file *lock = NULL;
     struct client_call call;
     int64_t holder = 0;
@@ -491,9 +491,9 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
     if (error != 0) {
         return err_set_errno(reterr, error, "cannot write to '%s'", backup->dir);
     }
-    enum pyr_err err = connect_get_metadata(&backup->reach, NULL, &call, reterr);
+    enum pyr_err err = connect_get_metadata(backup->session, NULL, &call, reterr);
     err = err == PYR_OK ? copy_cluster(backup, &call.response.as.metadata_response, reterr) : err;
-    client_call_release(backup->reach.client, &call);
+    client_call_release(backup->session->client, &call);
     io_close(io, lock);
     return err;
 }

@@ -193,7 +193,7 @@ enum pyr_err manifest_load(const struct backup *backup,
     struct bytes_mut data = {0};
     char line[CHECKSUM_LINE_BYTES + 1];
     cJSON *manifest = NULL;
-    TRY(file_read(backup->reach.io, path.text, &data, reterr));
+    TRY(file_read(backup->session->io, path.text, &data, reterr));
     if (data.count > CHECKSUM_LINE_BYTES) {
         struct bytes rest = {data.data + CHECKSUM_LINE_BYTES, data.count - CHECKSUM_LINE_BYTES};
         (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
@@ -222,7 +222,7 @@ enum pyr_err manifest_load(const struct backup *backup,
 
 enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct pyr_error *reterr)
 {
-    struct io *io = backup->reach.io;
+    struct io *io = backup->session->io;
     const struct backup_path temporary = backup_path(backup, "manifest.tmp");
     const struct backup_path partial = backup_path(backup, BACKUP_PARTIAL);
     char line[CHECKSUM_LINE_BYTES + 1];
@@ -283,7 +283,7 @@ enum pyr_err backup_file_write(struct backup *backup,
 {
     int64_t number = manifest_number(backup->manifest, "next_file");
     char checksum[NAME_BYTES];
-    TRY(file_write(backup->reach.io, data_path(backup, number).text, batches, (struct bytes){0},
+    TRY(file_write(backup->session->io, data_path(backup, number).text, batches, (struct bytes){0},
                    reterr));
     cJSON *file = manifest_set(manifest_get(partition, "files"), NULL, cJSON_CreateObject());
     (void)snprintf(checksum, sizeof checksum, "%016" PRIx64, checksum_hash64(0, batches));
@@ -302,7 +302,7 @@ enum pyr_err backup_file_read(const struct backup *backup,
     const struct backup_path path = data_path(backup, manifest_number(file, "number"));
     struct bytes_mut data = {0};
     char checksum[NAME_BYTES];
-    TRY(file_read(backup->reach.io, path.text, &data, reterr));
+    TRY(file_read(backup->session->io, path.text, &data, reterr));
     (void)snprintf(checksum, sizeof checksum, "%016" PRIx64,
                    checksum_hash64(0, (struct bytes){data.data, data.count}));
     enum pyr_err err = PYR_OK;
@@ -336,7 +336,7 @@ static void mark_used(const cJSON *topic, bool *is_used, int64_t count)
 
 enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr)
 {
-    struct io *io = backup->reach.io;
+    struct io *io = backup->session->io;
     struct io_entries entries = {0};
     int64_t count = manifest_number(backup->manifest, "next_file");
     bool *is_used = calloc((size_t)count + 1, sizeof *is_used);

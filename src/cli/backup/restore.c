@@ -83,14 +83,14 @@ static enum pyr_err compare_batch(struct writer *writer,
          !bytes_equal(batch_records(data, &found), batch_records(batch, &own)))) {
         err = fail_foreign(batch_offset_end(&own), reterr);
     }
-    client_call_release(writer->backup->reach.client, &call);
+    client_call_release(writer->backup->session->client, &call);
     return err == PYR_ERR_OUT_OF_RANGE ? PYR_OK : err;
 }
 
 /* Send the window from batch *@first on, and advance *@first past the batches that succeed. */
 static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct pyr_error *reterr)
 {
-    struct client *client = writer->backup->reach.client;
+    struct client *client = writer->backup->session->client;
     struct client_stream stream = {0};
     uint32_t count = writer->count - *first;
     enum pyr_err err = PYR_OK;
@@ -130,7 +130,7 @@ static enum pyr_err window_skip_committed(struct writer *writer,
 {
     int64_t end = 0;
     uint32_t before = *first;
-    enum pyr_err err = client_find_offset(writer->backup->reach.client, writer->partition,
+    enum pyr_err err = client_find_offset(writer->backup->session->client, writer->partition,
                                           CLIENT_POSITION_END, 0, &end, reterr);
     while (err == PYR_OK && *first < writer->count &&
            header_of(writer->batches[*first]).base_offset < end) {
@@ -142,8 +142,8 @@ static enum pyr_err window_skip_committed(struct writer *writer,
 /* Append the batches of the window. Retry until there has been no progress for --timeout. */
 static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr)
 {
-    struct cli_session *reach = &writer->backup->reach;
-    uint64_t deadline_ns = client_deadline_ns(reach->client, 0);
+    struct cli_session *session = writer->backup->session;
+    uint64_t deadline_ns = client_deadline_ns(session->client, 0);
     enum pyr_err err = PYR_OK;
 
     for (uint32_t first = 0; first < writer->count && err == PYR_OK;) {
@@ -151,11 +151,11 @@ static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr
         err = window_send(writer, &first, reterr);
         bool may_retry = err == PYR_ERR_CONDITION || err == PYR_ERR_TIMEOUT ||
                          err == PYR_ERR_BUSY || err == PYR_ERR_NOT_LEADER;
-        if (may_retry && (first > before || io_now_mono_ns(reach->io) < deadline_ns)) {
+        if (may_retry && (first > before || io_now_mono_ns(session->io) < deadline_ns)) {
             (void)nanosleep(&(struct timespec){.tv_nsec = RETRY_PAUSE_NS}, NULL);
             err = window_skip_committed(writer, &first, reterr);
         }
-        deadline_ns = first > before ? client_deadline_ns(reach->client, 0) : deadline_ns;
+        deadline_ns = first > before ? client_deadline_ns(session->client, 0) : deadline_ns;
     }
     writer->count = 0;
     writer->bytes = 0;
@@ -233,7 +233,7 @@ static enum pyr_err restore_partition(struct writer *writer,
                                       struct pyr_error *reterr)
 {
     struct backup *backup = writer->backup;
-    struct client *client = backup->reach.client;
+    struct client *client = backup->session->client;
     int64_t start = 0;
 
     writer->start =
@@ -292,7 +292,7 @@ static void restore_groups(struct backup *backup, const cJSON *topic, struct cli
                                manifest_number(row->next, "partition") == (int64_t)number + 1)) {
             continue;
         }
-        if (client_group_reset(backup->reach.client, group, &run, &error) != PYR_OK) {
+        if (client_group_reset(backup->session->client, group, &run, &error) != PYR_OK) {
             err_wrap(&error, "cannot restore the group offsets of topic '%s'", topic->string);
             backup_warn(backup, &error, true);
         }
@@ -323,7 +323,7 @@ static enum pyr_err create_plain(struct backup *backup,
                                  const struct wire_settings *final,
                                  struct pyr_error *reterr)
 {
-    struct client *client = backup->reach.client;
+    struct client *client = backup->session->client;
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.request = client_request_id(client),
@@ -379,7 +379,7 @@ static enum pyr_err restore_topic(struct writer *writer,
                                   struct pyr_error *reterr)
 {
     struct backup *backup = writer->backup;
-    struct client *client = backup->reach.client;
+    struct client *client = backup->session->client;
     struct client_topic *open = NULL;
     const struct wire_settings settings = settings_for(backup, topic, node_count);
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
@@ -429,7 +429,7 @@ static enum pyr_err check_cluster(struct backup *backup,
                                .is_idempotent = true};
     struct wire_message request = {.kind = WIRE_METADATA};
     const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
-    enum pyr_err err = client_call_list(backup->reach.client, &call, &request, reterr);
+    enum pyr_err err = client_call_list(backup->session->client, &call, &request, reterr);
 
     for (uint32_t index = 0; err == PYR_OK && index < cluster->node_count; index++) {
         *ret_node_count += !cluster->nodes[index].is_leaving;
@@ -446,7 +446,7 @@ static enum pyr_err check_cluster(struct backup *backup,
                           name);
         }
     }
-    client_call_release(backup->reach.client, &call);
+    client_call_release(backup->session->client, &call);
     return err;
 }
 

@@ -10,14 +10,13 @@
 
 #include "admin/json.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 #include "config/validate.h"
 #include "transport/address.h"
 
 #define POLL_NS 300000000
 
 struct add_options {
-    struct connect_options reach;
     bool is_async;
     struct node_id node;
     struct address address;
@@ -97,7 +96,7 @@ static void print_config(const struct add_options *options,
     (void)fflush(stdout);
 }
 
-static enum pyr_err await_join(struct cli_session *reach,
+static enum pyr_err await_join(struct cli_session *session,
                                struct node_id node,
                                struct pyr_error *reterr)
 {
@@ -109,16 +108,16 @@ static enum pyr_err await_join(struct cli_session *reach,
         struct client_call call;
         const struct wire_metadata_response *response = &call.response.as.metadata_response;
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = connect_get_metadata(reach, NULL, &call, reterr);
+        err = connect_get_metadata(session, NULL, &call, reterr);
         for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
             has_joined |= node_id_equal(response->nodes[index].node, node);
         }
-        client_call_release(reach->client, &call);
+        client_call_release(session->client, &call);
     }
     return err;
 }
 
-static enum pyr_err node_add(struct cli_session *reach,
+static enum pyr_err node_add(struct cli_session *session,
                              const struct add_options *options,
                              struct pyr_error *reterr)
 {
@@ -126,29 +125,28 @@ static enum pyr_err node_add(struct cli_session *reach,
     struct wire_message message = {.kind = WIRE_NODE_ADD,
                                    .as.node_add = {.node = options->node,
                                                    .address = bytes_of_text(options->address.text),
-                                                   .timeout_ms = reach->timeout_ms}};
-    enum pyr_err err = client_call_sync(reach->client, &call, &message, NULL, reterr);
+                                                   .timeout_ms = session->timeout_ms}};
+    enum pyr_err err = client_call_sync(session->client, &call, &message, NULL, reterr);
     if (err == PYR_OK) {
         print_config(options, &call.response.as.node_add_response);
     }
-    if (err == PYR_OK && !options->reach.is_json &&
-        call.response.as.node_add_response.node_count == 1) {
+    if (err == PYR_OK && !session->is_json && call.response.as.node_add_response.node_count == 1) {
         (void)fprintf(stderr, "the cluster had one node: list the new nodes in its "
                               "node.cluster_nodes, so that it can rejoin if it loses its disk (no "
                               "restart is needed)\n"
                               "existing topics have one replica: raise that with pyralog topic "
                               "alter --replicas\n");
     }
-    client_call_release(reach->client, &call);
-    if (err == PYR_OK && !options->reach.is_json) {
+    client_call_release(session->client, &call);
+    if (err == PYR_OK && !session->is_json) {
         (void)fprintf(stderr, "node %" PRId32 " was added: start it with this configuration\n%s",
                       options->node.value, options->is_async ? "" : "waiting for it to join\n");
     }
     if (err != PYR_OK || options->is_async) {
         return err;
     }
-    TRY(await_join(reach, options->node, reterr));
-    if (!options->reach.is_json) {
+    TRY(await_join(session, options->node, reterr));
+    if (!session->is_json) {
         (void)fprintf(stderr,
                       "node %" PRId32
                       " has joined; run pyralog cluster rebalance to move replicas to it\n",
@@ -157,145 +155,95 @@ static enum pyr_err node_add(struct cli_session *reach,
     return PYR_OK;
 }
 
-static enum pyr_err parse_operands(const struct args_found *found,
+static enum pyr_err parse_operands(const struct cli_session *session,
                                    struct add_options *options,
                                    struct pyr_error *reterr)
 {
-    static const struct parse_range nodes = {1, EPOCH_NODES - 1};
     /* The configuration must have valid ports for the other listeners too. */
     static const struct parse_range ports = {2, UINT16_MAX - 2};
     int64_t number = 0;
 
-    if (parse_number(found->operands[0], nodes, &number, reterr) != PYR_OK) {
-        err_wrap(reterr, "NODE");
-        return PYR_ERR_INVALID;
-    }
-    options->node.value = (int32_t)number;
-    if (address_parse(found->operands[1], &options->address, NULL) != PYR_OK ||
+    TRY(cli_parse_node(session, &options->node, reterr));
+    if (address_parse(session->args.operands[1], &options->address, NULL) != PYR_OK ||
         options->address.host_bytes == 0 ||
         parse_number(options->address.text + options->address.host_bytes + 1, ports, &number,
                      NULL) != PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "ADDRESS: '%s' is not a host and a peer port, such as d.example:9193",
-                       found->operands[1]);
+                       session->args.operands[1]);
     }
     return PYR_OK;
 }
 
-/* Return an exit status, or a negative number once @ret_session is open. */
-static int parse_and_connect(const struct args_command *command,
-                             int argc,
-                             char **argv,
-                             struct add_options *options,
-                             struct cli_session *ret_session)
+static enum pyr_err add_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct args_found found;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, options, &found);
-    if (status < 0 && parse_operands(&found, options, &error) != PYR_OK) {
-        status = args_fail(command, &error);
-    }
-    return status < 0 ? connect_open(command, &options->reach, ret_session) : status;
+    struct add_options *options = session->options;
+    TRY(parse_operands(session, options, reterr));
+    TRY(cli_connect(session, reterr));
+    return node_add(session, options, reterr);
 }
 
-static int add_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err set_address_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct add_options options = {.is_async = false};
-    struct cli_session reach;
-    struct pyr_error error;
-    int status = parse_and_connect(command, argc, argv, &options, &reach);
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = node_add(&reach, &options, &error);
-    connect_close(&reach);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
-}
-
-static int set_address_run(const struct args_command *command, int argc, char **argv)
-{
-    struct add_options options = {.is_async = false};
-    struct cli_session reach;
-    struct pyr_error error;
-    int status = parse_and_connect(command, argc, argv, &options, &reach);
-    if (status >= 0) {
-        return status;
-    }
+    struct add_options *options = session->options;
+    TRY(parse_operands(session, options, reterr));
+    TRY(cli_connect(session, reterr));
     struct wire_message message = {.kind = WIRE_NODE_ADD,
-                                   .as.node_add = {.node = options.node,
-                                                   .address = bytes_of_text(options.address.text),
-                                                   .timeout_ms = reach.timeout_ms,
+                                   .as.node_add = {.node = options->node,
+                                                   .address = bytes_of_text(options->address.text),
+                                                   .timeout_ms = session->timeout_ms,
                                                    .is_existing = true}};
-    enum pyr_err err = client_call_controller(reach.client, &message, &error);
-    connect_close(&reach);
-    if (err != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    if (options.reach.is_json) {
-        (void)printf("{\"node\":%" PRId32 ",\"address\":", options.node.value);
+    TRY(client_call_controller(session->client, &message, reterr));
+    if (session->is_json) {
+        (void)printf("{\"node\":%" PRId32 ",\"address\":", options->node.value);
         json_string_to(stdout, message.as.node_add.address);
         (void)printf("}\n");
     } else {
         (void)printf("the other nodes now connect to node %" PRId32
                      " at %s: update its configuration, and start it there\n",
-                     options.node.value, options.address.text);
+                     options->node.value, options->address.text);
     }
-    return 0;
+    return PYR_OK;
 }
 
-static const struct args_option add_table[] = {
-    {.name = "no-wait",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct add_options, is_async),
-     .help = "do not wait until the node has joined"},
-    CONNECT_ROWS(offsetof(struct add_options, reach), "print only the configuration, no progress"),
-};
+#define FIELD(name) .field = offsetof(struct add_options, name)
 
-static const char *const add_usage[] = {"pyralog cluster add [--no-wait] NODE ADDRESS", NULL};
-static const char *const add_about[] = {
-    "Adds the node with the id NODE and the peer address ADDRESS to a running cluster.",
-    "No other node has to restart. Prints a configuration for the new node, and waits",
-    "until you have started it. Until the node has joined, you can run the command",
-    "again, or undo it with pyralog cluster remove.", NULL};
-static const char *const add_examples[] = {"pyralog cluster add 4 d.example:9193 > node4.json",
-                                           NULL};
+static const struct args_option add_table[] = {
+    {"no-wait", NULL, NULL, "do not wait until the node has joined", ARGS_FLAG, FIELD(is_async)},
+    CONNECT_ROWS("print only the configuration, no progress"),
+};
 
 const struct args_command cluster_add_command = {
     .words = "pyralog cluster add",
     .summary = "add a node to a running cluster",
-    .usage = add_usage,
-    .about = add_about,
-    .options = add_table,
-    .option_count = COUNT_OF(add_table),
+    .usage = LINES("pyralog cluster add [--no-wait] NODE ADDRESS"),
+    .about =
+        LINES("Adds the node with the id NODE and the peer address ADDRESS to a running cluster.",
+              "No other node has to restart. Prints a configuration for the new node, and waits",
+              "until you have started it. Until the node has joined, you can run the command",
+              "again, or undo it with pyralog cluster remove."),
+    OPTIONS(add_table, struct add_options),
     .operand = "NODE ADDRESS",
     .operands_min = 2,
     .operands_max = 2,
-    .examples = add_examples,
+    .examples = LINES("pyralog cluster add 4 d.example:9193 > node4.json"),
     .run = add_run,
 };
 
-static const struct args_option set_address_table[] = {
-    CONNECT_ROWS(offsetof(struct add_options, reach), "print one JSON object"),
-};
-
-static const char *const set_address_usage[] = {"pyralog cluster set-address NODE ADDRESS", NULL};
-static const char *const set_address_about[] = {
-    "Makes the other nodes connect to NODE at the peer address ADDRESS, whatever their",
-    "configurations say. Stop the node, run this command, and start the node at its",
-    "new address. It keeps its data, and no other node has to restart.", NULL};
-static const char *const set_address_examples[] = {"pyralog cluster set-address 3 f.example:9193",
-                                                   NULL};
+static const struct args_option set_address_table[] = {CONNECT_ROWS("print one JSON object")};
 
 const struct args_command cluster_set_address_command = {
     .words = "pyralog cluster set-address",
     .summary = "change the peer address of a node",
-    .usage = set_address_usage,
-    .about = set_address_about,
-    .options = set_address_table,
-    .option_count = COUNT_OF(set_address_table),
+    .usage = LINES("pyralog cluster set-address NODE ADDRESS"),
+    .about =
+        LINES("Makes the other nodes connect to NODE at the peer address ADDRESS, whatever their",
+              "configurations say. Stop the node, run this command, and start the node at its",
+              "new address. It keeps its data, and no other node has to restart."),
+    OPTIONS(set_address_table, struct add_options),
     .operand = "NODE ADDRESS",
     .operands_min = 2,
     .operands_max = 2,
-    .examples = set_address_examples,
+    .examples = LINES("pyralog cluster set-address 3 f.example:9193"),
     .run = set_address_run,
 };

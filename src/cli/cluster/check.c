@@ -138,80 +138,45 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, b
 
 /* -- The command -- */
 
-static int check_cluster(struct cli_session *reach,
-                         const struct view_options *options,
-                         struct node_id node)
+static enum pyr_err check_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct diagnosis diagnosis;
-    struct pyr_error error;
-    int status = 0;
-    enum pyr_err err = diagnosis_open(reach->client, DIAGNOSIS_PAUSE_MS, &diagnosis, &error);
-    if (err != PYR_OK) {
-        return args_fail(reach->command, &error);
+    struct node_id node = {0};
+    enum pyr_err err = PYR_OK;
+    if (session->args.operand_count > 0) {
+        TRY(cli_parse_node(session, &node, reterr));
     }
+    TRY(cli_connect(session, reterr));
+    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr));
     if (node.value > 0 && !view_find_node(diagnosis.now, node)) {
-        (void)err_set(&error, PYR_ERR_NOT_FOUND,
+        err = err_set(reterr, PYR_ERR_NOT_FOUND,
                       "the cluster has no node %" PRId32 "; pyralog cluster status lists the nodes",
                       node.value);
-        status = args_fail(reach->command, &error);
     } else {
-        status = check_print(&diagnosis, node, options->reach.is_json);
+        session->status = check_print(&diagnosis, node, session->is_json);
     }
-    diagnosis_close(reach->client, &diagnosis);
-    return status;
+    diagnosis_close(session->client, &diagnosis);
+    return err;
 }
 
-static int check_run(const struct args_command *command, int argc, char **argv)
-{
-    static const struct parse_range nodes = {1, EPOCH_NODES - 1};
-    struct view_options options = {.reach = {.is_json = false}};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
-    int64_t node = 0;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0 && found.operand_count > 0 &&
-        parse_number(found.operands[0], nodes, &node, &error) != PYR_OK) {
-        err_wrap(&error, "NODE");
-        status = args_fail(command, &error);
-    }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    status = check_cluster(&reach, &options, (struct node_id){(int32_t)node});
-    connect_close(&reach);
-    return status;
-}
-
-static const struct args_option check_table[] = {
-    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
-};
-
-static const char *const check_usage[] = {"pyralog cluster check [NODE]", NULL};
-static const char *const check_about[] = {
-    "Checks whether a node can be stopped without making any partition unavailable:",
-    "the other nodes must have enough in-sync replicas. Without NODE, checks every",
-    "node. Run it before each step of a rolling restart.", NULL};
-static const char *const check_examples[] = {
-    "pyralog cluster check",
-    "until pyralog cluster check 2; do sleep 5; done; ssh b systemctl restart pyralog", NULL};
-static const char *const check_statuses[] = {"0  safe to stop",
-                                             "1  failed: no node could be reached",
-                                             "2  usage error", "4  not safe to stop", NULL};
+static const struct args_option check_table[] = {CONNECT_ROWS("print one JSON object")};
 
 const struct args_command cluster_check_command = {
     .words = "pyralog cluster check",
     .summary = "check whether a node is safe to stop",
-    .usage = check_usage,
-    .about = check_about,
-    .options = check_table,
-    .option_count = COUNT_OF(check_table),
+    .usage = LINES("pyralog cluster check [NODE]"),
+    .about = LINES("Checks whether a node can be stopped without making any partition unavailable:",
+                   "the other nodes must have enough in-sync replicas. Without NODE, checks every",
+                   "node. Run it before each step of a rolling restart."),
+    COMMON_OPTIONS(check_table),
     .operand = "NODE",
     .operands_max = 1,
-    .examples = check_examples,
-    .statuses = check_statuses,
+    .examples =
+        LINES("pyralog cluster check",
+              "until pyralog cluster check 2; do sleep 5; done; ssh b systemctl restart pyralog"),
+    .statuses = LINES("0  safe to stop",
+                      "1  failed: no node could be reached",
+                      "2  usage error",
+                      "4  not safe to stop"),
     .run = check_run,
 };

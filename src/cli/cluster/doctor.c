@@ -11,12 +11,11 @@
 #include "base/assert.h"
 #include "cli/cluster/bundle.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 
 enum { STATUS_FINDINGS = 4 };
 
 struct doctor_options {
-    struct connect_options reach;
     struct args_list addresses;
     struct args_list files;
     int64_t seconds;
@@ -50,45 +49,53 @@ static void print_findings(const cJSON *findings)
     }
 }
 
-/* Find the nodes to examine. Return -1 on success, or else the exit status. */
-static int find_nodes(const struct args_command *command,
-                      const struct doctor_options *options,
-                      struct doctor *doctor)
+/* Add the nodes that --http names to @doctor. */
+static enum pyr_err add_http_nodes(struct cli_session *session,
+                                   struct doctor *doctor,
+                                   struct pyr_error *reterr)
 {
-    struct cli_session reach;
-    struct pyr_error error;
+    const struct doctor_options *options = session->options;
+    struct client_profile profile = session->args.common.profile;
+    struct profile_storage storage;
     ASSERT_STATIC(ARGS_LIST_MAX <= DOCTOR_NODES_MAX, "every --http address needs a node");
+    TRY(connect_resolve(&profile, &storage, reterr));
     for (; doctor->count < options->addresses.count; doctor->count++) {
-        if (tls_context_open(&(struct tls_options){.files = options->reach.profile.tls},
-                             &doctor->nodes[doctor->count].tls, &error) != PYR_OK) {
-            return args_fail(command, &error);
-        }
-        http_auth_format(options->reach.profile.login, doctor->nodes[doctor->count].authorization);
-        (void)snprintf(doctor->nodes[doctor->count].address, ADDRESS_BYTES_MAX + 1, "%s",
+        struct doctor_node *node = &doctor->nodes[doctor->count];
+        TRY(tls_context_open(&(struct tls_options){.files = profile.tls}, &node->tls, reterr));
+        http_auth_format(profile.login, node->authorization);
+        (void)snprintf(node->address, sizeof node->address, "%s",
                        options->addresses.texts[doctor->count]);
     }
-    if (doctor->count > 0) {
-        return -1;
-    }
-    enum pyr_err err = connect_try(&options->reach, 1, &reach, &error);
-    if (err == PYR_OK) {
-        err = doctor_add_cluster(doctor, reach.client, &error);
-        connect_close(&reach);
-    }
-    if (err != PYR_OK && (!options->is_bundle || err == PYR_ERR_INVALID)) {
-        return connect_fail(command, &options->reach, &error);
-    }
-    if (err != PYR_OK) { /* The archive then records why the cluster could not be reached. */
-        doctor->nodes[doctor->count++].error = error;
-    }
-    return -1;
+    return PYR_OK;
 }
 
-/* Take both readings from the files in @options. Return -1 on success, or else the exit status. */
-static int read_files(const struct args_command *command,
-                      struct doctor_options *options,
-                      struct doctor *doctor)
+static enum pyr_err find_nodes(struct cli_session *session,
+                               struct doctor *doctor,
+                               struct pyr_error *reterr)
 {
+    const struct doctor_options *options = session->options;
+    if (options->addresses.count > 0) {
+        return add_http_nodes(session, doctor, reterr);
+    }
+    session->fails_if_not_formed = true;
+    enum pyr_err err = cli_connect(session, reterr);
+    if (err == PYR_OK) {
+        err = doctor_add_cluster(doctor, session->client, reterr);
+    }
+    if (err == PYR_OK || err == PYR_ERR_INVALID || !options->is_bundle) {
+        return err;
+    }
+    /* The archive records why the cluster could not be reached. */
+    doctor->nodes[doctor->count++].error = *reterr;
+    return PYR_OK;
+}
+
+/* Take both readings from the files that --metrics names. */
+static enum pyr_err read_files(struct cli_session *session,
+                               struct doctor *doctor,
+                               struct pyr_error *reterr)
+{
+    struct doctor_options *options = session->options;
     struct doctor_node *node = &doctor->nodes[doctor->count++];
     if (options->files.count != 2 || options->addresses.count > 0 || options->is_bundle) {
         (void)err_set(&node->error, PYR_ERR_INVALID,
@@ -104,21 +111,26 @@ static int read_files(const struct args_command *command,
                       options->files.texts[1], options->files.texts[0]);
     }
     if (node->error.code != PYR_OK) {
-        return args_fail(command, &node->error);
+        *reterr = node->error;
+        return reterr->code;
     }
     options->seconds = (int64_t)(doctor_seconds(node) + 0.5);
-    return -1;
+    return PYR_OK;
 }
 
-/* Examine the nodes of @doctor and print the result. Return the exit status. */
-static int examine(const struct args_command *command,
-                   const struct doctor_options *options,
-                   struct doctor *doctor)
+/* Examine the nodes of @doctor and print the result. */
+static enum pyr_err examine(struct cli_session *session,
+                            struct doctor *doctor,
+                            struct pyr_error *reterr)
 {
+    const struct doctor_options *options = session->options;
     char name[64];
-    struct pyr_error error;
+    enum pyr_err err = PYR_OK;
     struct tm utc;
-    if (options->files.count == 0) {
+    if (options->files.count > 0) {
+        TRY(read_files(session, doctor, reterr));
+    } else {
+        TRY(find_nodes(session, doctor, reterr));
         doctor_read(doctor);
         (void)sleep((unsigned)options->seconds);
         doctor_read(doctor);
@@ -127,8 +139,8 @@ static int examine(const struct args_command *command,
     char *json = cJSON_PrintUnformatted(report);
     ASSERT(json != NULL);
     const cJSON *findings = cJSON_GetObjectItem(report, "findings");
-    int status = findings->child ? STATUS_FINDINGS : 0;
-    if (options->reach.is_json) {
+    session->status = findings->child ? STATUS_FINDINGS : 0;
+    if (session->is_json) {
         (void)puts(json);
     } else {
         print_findings(findings);
@@ -141,91 +153,61 @@ static int examine(const struct args_command *command,
         (void)strftime(name, sizeof name, "pyralog-bundle-%Y%m%dT%H%M%SZ.tar.gz",
                        gmtime_r(&(time_t){time(NULL)}, &utc));
         const char *path = options->output ? options->output : name;
-        if (bundle_write(path, doctor, json, &error) == PYR_OK) {
+        err = bundle_write(path, doctor, json, reterr);
+        if (err == PYR_OK) {
             (void)fprintf(stderr, "Wrote %s.\n", path);
-        } else {
-            status = args_fail(command, &error);
         }
     }
     free(json);
     cJSON_Delete(report);
-    return status;
+    return err;
 }
 
-static int doctor_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err doctor_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct doctor_options options = {.reach = {.fails_if_not_formed = true}};
-    struct args_found found;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    struct profile_storage storage;
-    struct pyr_error error;
-    if (options.files.count == 0 && connect_resolve(&options.reach, &storage, &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    options.is_bundle |= options.output != NULL;
+    struct doctor_options *options = session->options;
+    options->is_bundle |= options->output != NULL;
     struct doctor *doctor = calloc(1, sizeof *doctor);
     ASSERT(doctor != NULL);
-    status = options.files.count > 0 ? read_files(command, &options, doctor)
-                                     : find_nodes(command, &options, doctor);
-    status = status >= 0 ? status : examine(command, &options, doctor);
+    enum pyr_err err = examine(session, doctor, reterr);
     doctor_release(doctor);
     free(doctor);
-    return status;
+    return err;
 }
 
-static const struct args_option doctor_table[] = {
-    {.name = "seconds",
-     .value = "N",
-     .default_value = "5",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct doctor_options, seconds),
-     .range = {1, DOCTOR_SECONDS_MAX},
-     .help = "how long to watch the nodes"},
-    {.name = "bundle",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct doctor_options, is_bundle),
-     .help = "also write a support archive, pyralog-bundle-TIME.tar.gz; it contains no records"},
-    {.name = "output",
-     .value = "FILE",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct doctor_options, output),
-     .help = "write the support archive to this new file; implies --bundle"},
-    {.name = "http",
-     .value = "ADDRESS",
-     .kind = ARGS_LIST,
-     .field = offsetof(struct doctor_options, addresses),
-     .help = "examine the node at this HTTP address, without asking the cluster; may be repeated"},
-    {.name = "metrics",
-     .value = "FILE",
-     .kind = ARGS_LIST,
-     .field = offsetof(struct doctor_options, files),
-     .help = "examine saved metrics, such as those of an embedded store; give it twice, the older "
-             "file first"},
-    CONNECT_ROWS(offsetof(struct doctor_options, reach), "print one JSON object"),
-};
+#define FIELD(name) .field = offsetof(struct doctor_options, name)
 
-static const char *const doctor_usage[] = {"pyralog doctor [options]", NULL};
-static const char *const doctor_about[] = {
-    "Reads the metrics, configuration and host of every node, and recommends changes,",
-    "each with its evidence and expected effect. Run it while the cluster is under its",
-    "usual load. For outages, use pyralog why.", NULL};
-static const char *const doctor_examples[] = {"pyralog doctor", "pyralog doctor --bundle", NULL};
-static const char *const doctor_statuses[] = {
-    "0  no findings", "1  failed: the cluster could not be queried, or the archive not written",
-    "2  usage error", "4  there are findings", NULL};
+static const struct args_option doctor_table[] = {
+    {"seconds", "N", "5", "how long to watch the nodes", ARGS_NUMBER, FIELD(seconds),
+     .range = {1, DOCTOR_SECONDS_MAX}},
+    {"bundle", NULL, NULL,
+     "also write a support archive, pyralog-bundle-TIME.tar.gz; it contains no records", ARGS_FLAG,
+     FIELD(is_bundle)},
+    {"output", "FILE", NULL, "write the support archive to this new file; implies --bundle",
+     ARGS_TEXT, FIELD(output)},
+    {"http", "ADDRESS", NULL,
+     "examine the node at this HTTP address, without asking the cluster; may be repeated",
+     ARGS_LIST, FIELD(addresses)},
+    {"metrics", "FILE", NULL,
+     "examine saved metrics, such as those of an embedded store; give it twice, the older file "
+     "first",
+     ARGS_LIST, FIELD(files)},
+    CONNECT_ROWS("print one JSON object"),
+};
 
 const struct args_command doctor_command = {
     .words = "pyralog doctor",
     .summary = "find bottlenecks and recommend changes",
-    .usage = doctor_usage,
-    .about = doctor_about,
-    .options = doctor_table,
-    .option_count = COUNT_OF(doctor_table),
-    .operand = "argument",
-    .examples = doctor_examples,
-    .statuses = doctor_statuses,
+    .usage = LINES("pyralog doctor [options]"),
+    .about =
+        LINES("Reads the metrics, configuration and host of every node, and recommends changes,",
+              "each with its evidence and expected effect. Run it while the cluster is under its",
+              "usual load. For outages, use pyralog why."),
+    OPTIONS(doctor_table, struct doctor_options),
+    .examples = LINES("pyralog doctor", "pyralog doctor --bundle"),
+    .statuses = LINES("0  no findings",
+                      "1  failed: the cluster could not be queried, or the archive not written",
+                      "2  usage error",
+                      "4  there are findings"),
     .run = doctor_run,
 };

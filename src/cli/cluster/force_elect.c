@@ -6,7 +6,7 @@
  * The request goes to each surviving replica. A replica refuses it if there is a leader, if a
  * quorum is reachable, or if a node declared lost still responds (replication/force_reconfigure.c).
  * A node whose disk was replaced counts as lost even if it responds. A replica cannot tell a lost
- * node from one that it merely cannot reach, so this command also tries to contact those nodes
+ * node from one that it merely cannot session, so this command also tries to contact those nodes
  * itself, and requires --accept-loss.
  */
 #include <inttypes.h>
@@ -20,7 +20,6 @@
 #include "partition/datadir/datadir.h"
 
 struct elect_options {
-    struct connect_options reach;
     const char *without;
     bool accepts_loss;
     struct wire_replica_node nodes[WIRE_REPLICAS_MAX];
@@ -68,7 +67,7 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
 
 /* Send the forced election request to the replica of @partition on @node. Return whether the
  * replica accepted it. */
-static bool send_force_request(struct cli_session *reach,
+static bool send_force_request(struct cli_session *session,
                                const struct elect_options *options,
                                const struct view_partition *partition,
                                struct node_id node)
@@ -81,12 +80,12 @@ static bool send_force_request(struct cli_session *reach,
         (struct wire_force_reconfigure){.log = partition->row->log,
                                         .nodes = options->nodes,
                                         .node_count = options->node_count};
-    bool is_done = client_call_sync(reach->client, &call, &message, NULL, &error) == PYR_OK;
+    bool is_done = client_call_sync(session->client, &call, &message, NULL, &error) == PYR_OK;
     struct bytes reason =
         is_done ? call.response.as.log_response.message : bytes_of_text(error.message);
     char text[sizeof error.message];
     (void)snprintf(text, sizeof text, "%.*s", (int)reason.count, (const char *)reason.data);
-    if (options->reach.is_json) {
+    if (session->is_json) {
         (void)printf("{");
         json_field(false, "log", partition->name);
         (void)printf(",\"node\":%" PRId32 ",\"is_done\":%s", node.value,
@@ -97,7 +96,7 @@ static bool send_force_request(struct cli_session *reach,
         (void)printf("%s: node %" PRId32 "%s%s\n", partition->name, node.value,
                      is_done ? " continues without them: " : ": ", text);
     }
-    client_call_release(reach->client, &call);
+    client_call_release(session->client, &call);
     return is_done;
 }
 
@@ -156,7 +155,7 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
 
 /* Send the forced election request to the surviving replicas of @partition. Return whether any
  * accepted it. */
-static bool partition_elect(struct cli_session *reach,
+static bool partition_elect(struct cli_session *session,
                             const struct elect_options *options,
                             const struct view *view,
                             const struct view_partition *partition)
@@ -166,20 +165,20 @@ static bool partition_elect(struct cli_session *reach,
         const struct view_node *node = view_find_node(view, partition->replicas[index].node);
         if (node && node->is_up && !is_named(options, partition->replicas[index].node)) {
             is_done |=
-                send_force_request(reach, options, partition, partition->replicas[index].node);
+                send_force_request(session, options, partition, partition->replicas[index].node);
         }
     }
     return is_done;
 }
 
-static enum pyr_err elect(struct cli_session *reach,
+static enum pyr_err elect(struct cli_session *session,
                           const struct elect_options *options,
                           const char *name,
                           bool *ret_is_done,
                           struct pyr_error *reterr)
 {
     struct view *view = NULL;
-    TRY(view_open(reach->client, NULL, &view, reterr));
+    TRY(view_open(session->client, NULL, &view, reterr));
     uint32_t first = 0;
     uint32_t count = view->partition_count + 1; /* The metadata log comes last. */
     enum pyr_err err = PYR_OK;
@@ -195,89 +194,63 @@ static enum pyr_err elect(struct cli_session *reach,
     *ret_is_done = true;
     for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
         if (view->partitions[index].leader.value == 0) {
-            *ret_is_done &= partition_elect(reach, options, view, &view->partitions[index]);
+            *ret_is_done &= partition_elect(session, options, view, &view->partitions[index]);
             asked++;
         }
     }
-    if (err == PYR_OK && asked == 0 && !options->reach.is_json) {
+    if (err == PYR_OK && asked == 0 && !session->is_json) {
         (void)printf("nothing to do: every partition has a leader\n");
     }
-    if (err == PYR_OK && view->meta->leader.value == 0 && !options->reach.is_json) {
+    if (err == PYR_OK && view->meta->leader.value == 0 && !session->is_json) {
         (void)fputs(name ? metadata_leaderless_hint : recent_topics_hint, stdout);
     }
-    view_close(reach->client, view);
+    view_close(session->client, view);
     return err;
 }
 
-static int elect_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err elect_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct elect_options options = {.without = NULL};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
+    struct elect_options *options = session->options;
     bool is_done = false;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0 && !options.without) {
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "missing --without=NODE,NODE: name the permanently lost nodes");
-        status = args_fail(command, &error);
+    if (!options->without) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "missing --without=NODE,NODE: name the permanently lost nodes");
     }
-    if (status < 0 && nodes_parse(&options, &error) != PYR_OK) {
-        status = args_fail(command, &error);
-    }
-    if (status < 0 && !options.accepts_loss) {
+    TRY(nodes_parse(options, reterr));
+    if (options->accepts_loss) {
+        TRY(cli_connect(session, reterr));
+        TRY(elect(session, options, session->args.operands[0], &is_done, reterr));
+    } else {
         (void)fputs(warning, stderr);
-        status = 1;
     }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
-    enum pyr_err err = elect(&reach, &options, name, &is_done, &error);
-    connect_close(&reach);
-    return err == PYR_OK ? !is_done : args_fail(command, &error);
+    session->status = is_done ? 0 : 1;
+    return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct elect_options, name)
 
 static const struct args_option elect_table[] = {
-    {.name = "without",
-     .value = "NODES",
-     .kind = ARGS_TEXT,
-     FIELD(without),
-     .help = "nodes whose disks are permanently lost, such as 2,3"},
-    {.name = "accept-loss",
-     .kind = ARGS_FLAG,
-     FIELD(accepts_loss),
-     .help =
-         "accept that records may be lost; without this flag, the command only prints a warning"},
-    CONNECT_ROWS(offsetof(struct elect_options, reach),
-                 "print one JSON object per replica contacted"),
+    {"without", "NODES", NULL, "nodes whose disks are permanently lost, such as 2,3", ARGS_TEXT,
+     FIELD(without)},
+    {"accept-loss", NULL, NULL,
+     "accept that records may be lost; without this flag, the command only prints a warning",
+     ARGS_FLAG, FIELD(accepts_loss)},
+    CONNECT_ROWS("print one JSON object per replica contacted"),
 };
-
-static const char *const elect_usage[] = {
-    "pyralog cluster elect --without=NODES [--accept-loss] [TOPIC[-PARTITION]]", NULL};
-static const char *const elect_about[] = {
-    "Forces leaderless partitions to elect a leader by excluding permanently lost nodes",
-    "from the vote. Records stored only on those nodes are lost. Without a topic, applies to",
-    "every leaderless partition and the metadata log. A node forgets the exclusion when it",
-    "restarts, so replace the lost replicas right away with pyralog cluster remove.", NULL};
-static const char *const elect_examples[] = {"pyralog cluster elect --without=2,3",
-                                             "pyralog cluster elect --without=2,3 --accept-loss",
-                                             NULL};
 
 const struct args_command cluster_elect_command = {
     .words = "pyralog cluster elect",
     .summary = "force an election, excluding lost nodes (unsafe)",
-    .usage = elect_usage,
-    .about = elect_about,
-    .options = elect_table,
-    .option_count = COUNT_OF(elect_table),
+    .usage = LINES("pyralog cluster elect --without=NODES [--accept-loss] [TOPIC[-PARTITION]]"),
+    .about = LINES(
+        "Forces leaderless partitions to elect a leader by excluding permanently lost nodes",
+        "from the vote. Records stored only on those nodes are lost. Without a topic, applies to",
+        "every leaderless partition and the metadata log. A node forgets the exclusion when it",
+        "restarts, so replace the lost replicas right away with pyralog cluster remove."),
+    OPTIONS(elect_table, struct elect_options),
     .operand = "TOPIC",
     .operands_max = 1,
-    .examples = elect_examples,
+    .examples = LINES("pyralog cluster elect --without=2,3",
+                      "pyralog cluster elect --without=2,3 --accept-loss"),
     .run = elect_run,
 };

@@ -112,17 +112,14 @@ static enum pyr_err choose_paths(struct init *init, struct pyr_error *reterr)
 }
 
 /* Replace the options with the saved ones, and put the saved hosts before the new ones. */
-static enum pyr_err load_arguments(struct init *init,
-                                   int argc,
-                                   char **argv,
-                                   struct pyr_error *reterr)
+static enum pyr_err load_arguments(struct init *init, char **argv, struct pyr_error *reterr)
 {
     const char *words[SAVED_OPTIONS + 2 * ARGS_OPERANDS_MAX];
     const char *dir = init->setup.dir;
     size_t count = 0;
     char *rest = NULL;
 
-    for (int index = 0; index < argc; index++) {
+    for (int index = 0; argv[index]; index++) {
         if (strncmp(argv[index], "--", 2) == 0 && strncmp(argv[index], "--dir", 5) != 0 &&
             strcmp(argv[index], "--update") != 0) {
             return err_set(reterr, PYR_ERR_INVALID,
@@ -230,104 +227,68 @@ static void print_steps(const struct init *init)
                  dir, dir, setup_address(setup, 0, SETUP_PORT_HTTP).text, dir);
 }
 
-static enum pyr_err write_files(struct init *init, int argc, char **argv, struct pyr_error *reterr)
+static enum pyr_err init_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    struct init *init = session->options;
     struct setup *setup = &init->setup;
+    init->found = session->args;
     (void)snprintf(init->arguments_path, sizeof init->arguments_path, "%s/arguments", setup->dir);
-    enum pyr_err err = init->is_update ? load_arguments(init, argc, argv, reterr) : PYR_OK;
+    if (init->is_update) {
+        TRY(load_arguments(init, session->argv, reterr));
+    }
     setup->hosts = init->found.operands;
     setup->host_count = init->found.operand_count;
-    err = err ? err : check_hosts(setup, reterr);
-    err = err ? err : choose_paths(init, reterr);
-    if (err == PYR_OK && !init->is_update) {
+    TRY(check_hosts(setup, reterr));
+    TRY(choose_paths(init, reterr));
+    if (!init->is_update) {
         /* An update never replaces the CA or the password, which the running nodes have. */
-        err = create_empty_dir(setup->dir, reterr);
-        err = err ? err : setup_write(setup, SETUP_AUTHORITY, reterr);
+        TRY(create_empty_dir(setup->dir, reterr));
+        TRY(setup_write(setup, SETUP_AUTHORITY, reterr));
     }
-    err = err ? err : save_arguments(init, reterr);
-    return err ? err
-               : setup_write(setup, SETUP_CERTIFICATES | SETUP_CONFIGS | SETUP_CLIENTS, reterr);
+    TRY(save_arguments(init, reterr));
+    TRY(setup_write(setup, SETUP_CERTIFICATES | SETUP_CONFIGS | SETUP_CLIENTS, reterr));
+    print_steps(init);
+    return PYR_OK;
 }
 
-static int init_run(const struct args_command *command, int argc, char **argv)
-{
-    struct pyr_error error;
-    struct init *init = calloc(1, sizeof *init);
-    ASSERT(init);
-    int status = args_parse_or_help(command, argc, argv, init, &init->found);
-    if (status < 0 && write_files(init, argc, argv, &error) != PYR_OK) {
-        status = args_fail(command, &error);
-    } else if (status < 0) {
-        print_steps(init);
-    }
-    free(init);
-    return MAX(0, status);
-}
-
-#define TEXT_ROW(option, placeholder, standard, member, text)                                     \
-    {                                                                                             \
-        .name = (option), .value = (placeholder), .default_value = (standard), .kind = ARGS_TEXT, \
-        .field = offsetof(struct init, setup.member), .help = (text)                              \
-    }
+#define FIELD(name) .field = offsetof(struct init, name)
 
 static const struct args_option init_table[] = {
-    TEXT_ROW("dir", "DIR", "pyralog-cluster", dir, "directory to write"),
-    {.name = "update",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct init, is_update),
-     .help =
-         "add each HOST as a new node to an existing directory, and write any deleted files again"},
-    TEXT_ROW("name", "NAME", "pyralog", name, "name of the cluster"),
-    TEXT_ROW("config-dir",
-             "DIR",
-             NULL,
-             config_dir,
-             "where a node finds its files; %n is its id (default: /etc/pyralog)"),
-    TEXT_ROW("data-dir",
-             "DIR",
-             NULL,
-             data_dir,
-             "where a node keeps its data; %n is its id (default: /var/lib/pyralog/data)"),
-    {.name = "port",
-     .value = "PORT",
-     .default_value = "9192",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct init, setup.port),
-     .range = {1024, 64000},
-     .help = "client port; the peer, HTTP and Kafka ports follow it, except that 9192 goes with "
-             "Kafka port 9092"},
-    {.name = "days",
-     .value = "N",
-     .default_value = "825",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct init, setup.days),
-     .range = {1, 3650},
-     .help = "days until the nodes' certificates expire"},
+    {"dir", "DIR", "pyralog-cluster", "directory to write", ARGS_TEXT, FIELD(setup.dir)},
+    {"update", NULL, NULL,
+     "add each HOST as a new node to an existing directory, and write any deleted files again",
+     ARGS_FLAG, FIELD(is_update)},
+    {"name", "NAME", "pyralog", "name of the cluster", ARGS_TEXT, FIELD(setup.name)},
+    {"config-dir", "DIR", NULL,
+     "where a node finds its files; %n is its id (default: /etc/pyralog)", ARGS_TEXT,
+     FIELD(setup.config_dir)},
+    {"data-dir", "DIR", NULL,
+     "where a node keeps its data; %n is its id (default: /var/lib/pyralog/data)", ARGS_TEXT,
+     FIELD(setup.data_dir)},
+    {"port", "PORT", "9192",
+     "client port; the peer, HTTP and Kafka ports follow it, except that 9192 goes with Kafka port "
+     "9092",
+     ARGS_NUMBER, FIELD(setup.port), .range = {1024, 64000}},
+    {"days", "N", "825", "days until the nodes' certificates expire", ARGS_NUMBER,
+     FIELD(setup.days), .range = {1, 3650}},
 };
-
-static const char *const init_usage[] = {"pyralog cluster init [options] HOST...",
-                                         "pyralog cluster init --update [--dir=DIR] [HOST]...",
-                                         NULL};
-static const char *const init_about[] = {
-    "Writes the files for a cluster with TLS and authentication, with one node on each",
-    "HOST: a certificate authority, the password of the user admin, a certificate and a",
-    "configuration for each node, and settings for clients. It never overwrites a file.",
-    "If a HOST is repeated or is localhost, the nodes run from the directory itself,",
-    "and each further node's ports are 10 higher.",
-    NULL};
-static const char *const init_examples[] = {
-    "pyralog cluster init a.example b.example c.example", "pyralog cluster init --update d.example",
-    "pyralog cluster init --dir=trial localhost localhost localhost", NULL};
 
 const struct args_command cluster_init_command = {
     .words = "pyralog cluster init",
     .summary = "write certificates and configurations for a new cluster",
-    .usage = init_usage,
-    .about = init_about,
-    .options = init_table,
-    .option_count = COUNT_OF(init_table),
+    .usage = LINES("pyralog cluster init [options] HOST...",
+                   "pyralog cluster init --update [--dir=DIR] [HOST]..."),
+    .about =
+        LINES("Writes the files for a cluster with TLS and authentication, with one node on each",
+              "HOST: a certificate authority, the password of the user admin, a certificate and a",
+              "configuration for each node, and settings for clients. It never overwrites a file.",
+              "If a HOST is repeated or is localhost, the nodes run from the directory itself,",
+              "and each further node's ports are 10 higher."),
+    OPTIONS(init_table, struct init),
     .operand = "HOST",
     .operands_max = ARGS_OPERANDS_MAX,
-    .examples = init_examples,
+    .examples = LINES("pyralog cluster init a.example b.example c.example",
+                      "pyralog cluster init --update d.example",
+                      "pyralog cluster init --dir=trial localhost localhost localhost"),
     .run = init_run,
 };

@@ -10,7 +10,7 @@
 #include "admin/snapshot.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 
 enum { PROFILE_BYTES_MAX = 64 << 20, SECONDS_DEFAULT = 10 };
 
@@ -44,7 +44,6 @@ static const struct page {
 };
 
 struct profile_options {
-    struct connect_options reach;
     int64_t node;
     int64_t duration_ns;
     int64_t hz;
@@ -57,7 +56,7 @@ static const struct page *find_page(const char *kind,
                                     const struct profile_options *options,
                                     struct pyr_error *reterr)
 {
-    const char *format = options->reach.is_json ? "json" : options->format;
+    const char *format = options->format;
     const struct page *found = NULL;
     const char *suffix = options->output ? strrchr(options->output, '.') : NULL;
     char known[128] = "";
@@ -97,7 +96,7 @@ static enum pyr_err save(const char *path, struct bytes data, struct pyr_error *
 }
 
 static enum pyr_err fetch(const char *address,
-                          const struct client *client,
+                          const struct cli_session *session,
                           const struct page *page,
                           const struct profile_options *options,
                           struct pyr_error *reterr)
@@ -107,8 +106,8 @@ static enum pyr_err fetch(const char *address,
     char url[ADDRESS_BYTES_MAX + 128];
     char path[64];
     char authorization[HTTP_AUTHORIZATION_BYTES];
-    struct tls_context *tls = client_tls(client);
-    http_auth_format(client_login_of(client), authorization);
+    struct tls_context *tls = client_tls(session->client);
+    http_auth_format(client_login_of(session->client), authorization);
     (void)snprintf(url, sizeof url, "%s://%s/debug/%s?format=%s&seconds=%d&hz=%d", http_scheme(tls),
                    address, page->path, page->format, seconds, (int)options->hz);
     (void)snprintf(path, sizeof path, "%s-node%d%s", page->kind, (int)options->node,
@@ -118,13 +117,12 @@ static enum pyr_err fetch(const char *address,
     }
     char *data = NULL;
     size_t bytes = 0;
-    struct http_call call = {
-        .tls = tls,
-        .authorization = authorization,
-        .url = url,
-        .timeout_ms = (uint32_t)(seconds * MS_PER_S + options->reach.timeout_ns / NS_PER_MS),
-        .out = open_memstream(&data, &bytes),
-        .out_bytes_max = PROFILE_BYTES_MAX};
+    struct http_call call = {.tls = tls,
+                             .authorization = authorization,
+                             .url = url,
+                             .timeout_ms = (uint32_t)(seconds * MS_PER_S + session->timeout_ms),
+                             .out = open_memstream(&data, &bytes),
+                             .out_bytes_max = PROFILE_BYTES_MAX};
     enum pyr_err err = call.out ? http_auth_call(&call, reterr) : PYR_OK;
     if (!call.out || fclose(call.out) != 0) {
         err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory receiving the profile");
@@ -140,32 +138,21 @@ static enum pyr_err fetch(const char *address,
     return err;
 }
 
-static int profile_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err profile_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct profile_options options = {.node = 0};
-    struct args_found found;
-    struct cli_session session;
-    struct pyr_error error;
+    struct profile_options *options = session->options;
     char address[ADDRESS_BYTES_MAX + 1];
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
+    if (session->is_json) {
+        options->format = "json";
     }
-    const struct page *page = find_page(found.operands[0], &options, &error);
+    const struct page *page = find_page(session->args.operands[0], options, reterr);
     if (!page) {
-        return args_fail(command, &error);
+        return reterr->code;
     }
-    status = connect_open(command, &options.reach, &session);
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = view_find_http_address(
-        session.client, (struct node_id){(int32_t)options.node}, address, &error);
-    if (err == PYR_OK) {
-        err = fetch(address, session.client, page, &options, &error);
-    }
-    connect_close(&session);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
+    TRY(cli_connect(session, reterr));
+    TRY(view_find_http_address(session->client, (struct node_id){(int32_t)options->node}, address,
+                               reterr));
+    return fetch(address, session, page, options, reterr);
 }
 
 #define FIELD(name) .field = offsetof(struct profile_options, name)
@@ -185,30 +172,28 @@ static const struct args_option profile_table[] = {
      "where to save the profile, or - for stdout (default: stdout for text, "
      "otherwise a file such as cpu-node1.svg)",
      ARGS_TEXT, FIELD(output), .short_name = 'o'},
-    CONNECT_ROWS(offsetof(struct profile_options, reach), "the same as --format=json"),
+    CONNECT_ROWS("the same as --format=json"),
 };
 
 const struct args_command profile_command = {
     .words = "pyralog profile",
     .summary = "profile a running node",
-    .usage = (const char *const[]){"pyralog profile [options] KIND", NULL},
+    .usage = LINES("pyralog profile [options] KIND"),
     .about =
-        (const char *const[]){
-            "Profiles a running node. The kind cpu shows where CPU time goes, as svg (a flame",
-            "graph), pprof or collapsed stacks. The other kinds print text or json. The kind",
-            "heap shows memory by subsystem and names leaks; its stacks come as svg, pprof or",
-            "collapsed. The kind locks shows waits for locks and in queues, also as svg (a heat",
-            "map), dot (a wait graph), pprof or collapsed. The kind io shows operations, bytes",
-            "and latency by kind of file. The kind cache shows hits and the reasons for misses,",
-            "or every lookup as csv.", NULL},
-    .options = profile_table,
-    .option_count = COUNT_OF(profile_table),
+        LINES("Profiles a running node. The kind cpu shows where CPU time goes, as svg (a flame",
+              "graph), pprof or collapsed stacks. The other kinds print text or json. The kind",
+              "heap shows memory by subsystem and names leaks; its stacks come as svg, pprof or",
+              "collapsed. The kind locks shows waits for locks and in queues, also as svg (a heat",
+              "map), dot (a wait graph), pprof or collapsed. The kind io shows operations, bytes",
+              "and latency by kind of file. The kind cache shows hits and the reasons for misses,",
+              "or every lookup as csv."),
+    OPTIONS(profile_table, struct profile_options),
     .operand = "KIND",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = (const char *const[]){"pyralog profile cpu",
-                                      "pyralog profile cpu --node=2 --duration=30s -o cpu.pb.gz",
-                                      "pyralog profile heap --duration=5m",
-                                      "pyralog profile locks -o locks.svg", NULL},
+    .examples = LINES("pyralog profile cpu",
+                      "pyralog profile cpu --node=2 --duration=30s -o cpu.pb.gz",
+                      "pyralog profile heap --duration=5m",
+                      "pyralog profile locks -o locks.svg"),
     .run = profile_run,
 };

@@ -28,7 +28,6 @@
 #define BUSY_NS UINT64_C(60000000000)
 
 struct rebalance_options {
-    struct connect_options reach;
     int64_t concurrency;
     int64_t bytes_per_s;
     bool is_dry;
@@ -54,7 +53,7 @@ static const struct wire_partition *row_find(const struct wire_metadata_response
 
 /* Ask the controller to reassign @partition to the nodes in @row, its entry in the rebalance
  * plan. */
-static void request_reassignment(struct cli_session *reach,
+static void request_reassignment(struct cli_session *session,
                                  struct plan_row *row,
                                  const struct wire_partition *partition)
 {
@@ -69,8 +68,8 @@ static void request_reassignment(struct cli_session *reach,
         }
     }
     row->moves = partition->moves + (kept < row->count);
-    enum pyr_err err =
-        client_replicas_move(reach->client, partition, nodes, row->count, row->bytes_per_s, &error);
+    enum pyr_err err = client_replicas_move(session->client, partition, nodes, row->count,
+                                            row->bytes_per_s, &error);
     row->is_requested = err == PYR_OK;
     if (err != PYR_OK) {
         row->error = error;
@@ -78,11 +77,11 @@ static void request_reassignment(struct cli_session *reach,
 }
 
 /* Hand @partition to its preferred leader now. The nodes would wait for half a minute. */
-static void request_transfer(struct cli_session *reach,
+static void request_transfer(struct cli_session *session,
                              struct plan_row *row,
                              const struct wire_partition *partition)
 {
-    uint64_t now_ns = io_now_mono_ns(reach->io);
+    uint64_t now_ns = io_now_mono_ns(session->io);
     struct pyr_error error;
     if (now_ns < row->transfer_ns) {
         return;
@@ -94,7 +93,7 @@ static void request_transfer(struct cli_session *reach,
                       "node %" PRId32 " did not take over as leader; run pyralog why",
                       row->nodes[0].value);
     } else if (partition->leader.value > 0) {
-        (void)!client_transfer_leadership(reach->client, partition->log,
+        (void)!client_transfer_leadership(session->client, partition->log,
                                           dir_shard_key(row->partition->name), partition->leader,
                                           row->nodes[0], &error);
     }
@@ -102,7 +101,7 @@ static void request_transfer(struct cli_session *reach,
 
 /* Advance the reassignment @row, using the current metadata in @partition. Return whether the
  * reassignment is in progress. */
-static bool row_step(struct cli_session *reach,
+static bool row_step(struct cli_session *session,
                      struct plan_row *row,
                      const struct wire_partition *partition,
                      bool may_begin,
@@ -123,14 +122,14 @@ static bool row_step(struct cli_session *reach,
             row->is_requested = false;
             (void)err_set(&row->error, PYR_ERR_CONDITION, "the move was canceled or redirected");
         } else if (row->can_lead && !node_id_equal(partition->leader, row->nodes[0])) {
-            request_transfer(reach, row, partition);
+            request_transfer(session, row, partition);
         } else {
             row->is_done = true;
         }
         return !row->is_done;
     }
     if (may_begin && (row->error.code == PYR_OK || (is_busy && !is_late))) {
-        request_reassignment(reach, row, partition);
+        request_reassignment(session, row, partition);
     }
     return row->is_requested;
 }
@@ -152,7 +151,7 @@ static void progress_show(const struct plan *plan, uint32_t over)
 }
 
 /* Poll the planned reassignments in @plan and start new ones. Return how many have finished. */
-static uint32_t plan_step(struct cli_session *reach,
+static uint32_t plan_step(struct cli_session *session,
                           struct plan *plan,
                           const struct wire_metadata_response *response,
                           int64_t concurrency,
@@ -163,7 +162,8 @@ static uint32_t plan_step(struct cli_session *reach,
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
         if (!row_is_finished(row, *is_late)) {
-            moving += row_step(reach, row, row_find(response, row), moving < concurrency, *is_late);
+            moving +=
+                row_step(session, row, row_find(response, row), moving < concurrency, *is_late);
         }
         over += row_is_finished(row, *is_late);
     }
@@ -203,13 +203,13 @@ static int64_t moves_allowed(const struct plan *plan,
     return rate > 0 && bytes / rate > elapsed_ns / NS_PER_S ? 0 : options->concurrency;
 }
 
-static enum pyr_err plan_run(struct cli_session *reach,
+static enum pyr_err plan_run(struct cli_session *session,
                              struct plan *plan,
                              const struct rebalance_options *options,
                              struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
-    const uint64_t start_ns = io_now_mono_ns(reach->io);
+    const uint64_t start_ns = io_now_mono_ns(session->io);
     uint64_t progress_ns = start_ns;
     uint64_t report_ns = 0;
     uint32_t over = 0;
@@ -217,18 +217,18 @@ static enum pyr_err plan_run(struct cli_session *reach,
     while (err == PYR_OK && over < plan->count) {
         struct client_call call;
         uint32_t before = over;
-        int64_t concurrency = moves_allowed(plan, options, io_now_mono_ns(reach->io) - start_ns);
-        bool is_stuck = io_now_mono_ns(reach->io) - progress_ns > BUSY_NS;
-        err = connect_get_metadata(reach, NULL, &call, reterr);
+        int64_t concurrency = moves_allowed(plan, options, io_now_mono_ns(session->io) - start_ns);
+        bool is_stuck = io_now_mono_ns(session->io) - progress_ns > BUSY_NS;
+        err = connect_get_metadata(session, NULL, &call, reterr);
         if (err == PYR_OK) {
-            over =
-                plan_step(reach, plan, &call.response.as.metadata_response, concurrency, &is_stuck);
+            over = plan_step(session, plan, &call.response.as.metadata_response, concurrency,
+                             &is_stuck);
         }
-        client_call_release(reach->client, &call);
-        progress_ns = over > before || !is_stuck ? io_now_mono_ns(reach->io) : progress_ns;
+        client_call_release(session->client, &call);
+        progress_ns = over > before || !is_stuck ? io_now_mono_ns(session->io) : progress_ns;
         progress_show(plan, over);
         if (over < plan->count) {
-            view_report_wait(reach->client, "replicas and leaders to move", &report_ns);
+            view_report_wait(session->client, "replicas and leaders to move", &report_ns);
             (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         }
     }
@@ -324,15 +324,15 @@ static bool outcome_print(const struct plan *plan, bool is_json)
 
 /* -- The command -- */
 
-static enum pyr_err rebalance(struct cli_session *reach,
+static enum pyr_err rebalance(struct cli_session *session,
                               const struct rebalance_options *options,
                               bool *ret_is_done,
                               struct pyr_error *reterr)
 {
     struct view *view = NULL;
     struct plan plan;
-    bool is_json = options->reach.is_json;
-    TRY(view_open(reach->client, NULL, &view, reterr));
+    bool is_json = session->is_json;
+    TRY(view_open(session->client, NULL, &view, reterr));
     if (options->is_cancel) {
         plan_cancel(view, &plan);
     } else {
@@ -352,75 +352,48 @@ static enum pyr_err rebalance(struct cli_session *reach,
         }
     } else {
         share_bandwidth(&plan, options);
-        err = plan_run(reach, &plan, options, reterr);
+        err = plan_run(session, &plan, options, reterr);
         *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json) && plan.omitted == 0;
     }
     plan_free(&plan);
-    view_close(reach->client, view);
+    view_close(session->client, view);
     return err;
 }
 
-static int rebalance_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct rebalance_options options = {.concurrency = 0};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
     bool is_done = false;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = rebalance(&reach, &options, &is_done, &error);
-    connect_close(&reach);
-    return err == PYR_OK ? !is_done : args_fail(command, &error);
+    TRY(cli_connect(session, reterr));
+    TRY(rebalance(session, session->options, &is_done, reterr));
+    session->status = is_done ? 0 : 1;
+    return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct rebalance_options, name)
 
 static const struct args_option rebalance_table[] = {
-    {.name = "dry-run",
-     .kind = ARGS_FLAG,
-     FIELD(is_dry),
-     .help = "print the plan without executing it"},
-    {.name = "cancel", .kind = ARGS_FLAG, FIELD(is_cancel), .help = "revert the moves in progress"},
-    {.name = "concurrency",
-     .value = "N",
-     .default_value = "4",
-     .kind = ARGS_NUMBER,
-     FIELD(concurrency),
-     .range = {1, 1000},
-     .help = "maximum number of concurrent reassignments"},
-    {.name = "bandwidth",
-     .value = "SIZE",
-     .kind = ARGS_BYTES,
-     FIELD(bytes_per_s),
-     .range = {(int64_t)MIB, INT64_MAX},
-     .help = "maximum bytes per second for all copies together; no limit by default"},
-    CONNECT_ROWS(offsetof(struct rebalance_options, reach), "print one JSON object"),
+    {"dry-run", NULL, NULL, "print the plan without executing it", ARGS_FLAG, FIELD(is_dry)},
+    {"cancel", NULL, NULL, "revert the moves in progress", ARGS_FLAG, FIELD(is_cancel)},
+    {"concurrency", "N", "4", "maximum number of concurrent reassignments", ARGS_NUMBER,
+     FIELD(concurrency), .range = {1, 1000}},
+    {"bandwidth", "SIZE", NULL,
+     "maximum bytes per second for all copies together; no limit by default", ARGS_BYTES,
+     FIELD(bytes_per_s), .range = {(int64_t)MIB, INT64_MAX}},
+    CONNECT_ROWS("print one JSON object"),
 };
-
-static const char *const rebalance_usage[] = {
-    "pyralog cluster rebalance [--dry-run] [--concurrency=N] [--bandwidth=SIZE]",
-    "pyralog cluster rebalance --cancel", NULL};
-static const char *const rebalance_about[] = {
-    "Spreads the bytes and the leaders of each topic evenly, for example after adding",
-    "a node. Prints the plan and waits until it is complete. Partitions stay available:",
-    "each new replica catches up before the old one is removed. The command can be",
-    "interrupted and rerun at any time, also to change the bandwidth.", NULL};
-static const char *const rebalance_examples[] = {
-    "pyralog cluster rebalance --dry-run", "pyralog cluster rebalance --bandwidth=50MiB", NULL};
 
 const struct args_command cluster_rebalance_command = {
     .words = "pyralog cluster rebalance",
     .summary = "spread replicas and leaders evenly",
-    .usage = rebalance_usage,
-    .about = rebalance_about,
-    .options = rebalance_table,
-    .option_count = COUNT_OF(rebalance_table),
-    .examples = rebalance_examples,
+    .usage = LINES("pyralog cluster rebalance [--dry-run] [--concurrency=N] [--bandwidth=SIZE]",
+                   "pyralog cluster rebalance --cancel"),
+    .about =
+        LINES("Spreads the bytes and the leaders of each topic evenly, for example after adding",
+              "a node. Prints the plan and waits until it is complete. Partitions stay available:",
+              "each new replica catches up before the old one is removed. The command can be",
+              "interrupted and rerun at any time, also to change the bandwidth."),
+    OPTIONS(rebalance_table, struct rebalance_options),
+    .examples =
+        LINES("pyralog cluster rebalance --dry-run", "pyralog cluster rebalance --bandwidth=50MiB"),
     .run = rebalance_run,
 };

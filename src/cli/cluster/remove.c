@@ -13,14 +13,13 @@
 #include "base/assert.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "io/io.h"
 
 #define POLL_NS UINT64_C(300000000)
 
 struct remove_options {
-    struct connect_options reach;
     bool is_cancel;
     bool is_async;
 };
@@ -32,15 +31,15 @@ struct remaining {
 };
 
 /* Ask the controller to start or cancel the decommission of @node. */
-static enum pyr_err request_decommission(struct cli_session *reach,
+static enum pyr_err request_decommission(struct cli_session *session,
                                          struct node_id node,
                                          bool is_cancel,
                                          struct pyr_error *reterr)
 {
     struct wire_message message = {
         .kind = WIRE_NODE_LEAVE,
-        .as.node_leave = {.node = node, .is_back = is_cancel, .timeout_ms = reach->timeout_ms}};
-    return client_call_controller(reach->client, &message, reterr);
+        .as.node_leave = {.node = node, .is_back = is_cancel, .timeout_ms = session->timeout_ms}};
+    return client_call_controller(session->client, &message, reterr);
 }
 
 /* Return whether @partition still has a replica on @node. */
@@ -57,7 +56,7 @@ static bool is_needed(const struct wire_partition *partition, struct node_id nod
 }
 
 /* Count the replicas on @node. An unknown node has none. */
-static enum pyr_err count_remaining(struct cli_session *reach,
+static enum pyr_err count_remaining(struct cli_session *session,
                                     struct node_id node,
                                     struct remaining *ret_remaining,
                                     struct pyr_error *reterr)
@@ -65,7 +64,7 @@ static enum pyr_err count_remaining(struct cli_session *reach,
     struct client_call call;
     struct remaining remaining = {.held = 0};
     uint32_t alive = 0;
-    enum pyr_err err = connect_get_metadata(reach, NULL, &call, reterr);
+    enum pyr_err err = connect_get_metadata(session, NULL, &call, reterr);
     const struct wire_metadata_response *response = &call.response.as.metadata_response;
     for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
         remaining.held +=
@@ -76,14 +75,14 @@ static enum pyr_err count_remaining(struct cli_session *reach,
             alive += is_needed(&response->topics[topic].partitions[index], node);
         }
     }
-    client_call_release(reach->client, &call);
+    client_call_release(session->client, &call);
     remaining.deleted = remaining.held > alive ? remaining.held - alive : 0;
     *ret_remaining = remaining;
     return err;
 }
 
 /* Wait until @node hosts only replicas of deleted topics. */
-static enum pyr_err await_decommission(struct cli_session *reach,
+static enum pyr_err await_decommission(struct cli_session *session,
                                        struct node_id node,
                                        struct remaining *ret_remaining,
                                        struct pyr_error *reterr)
@@ -92,18 +91,18 @@ static enum pyr_err await_decommission(struct cli_session *reach,
     uint32_t most = 0;
     uint64_t report_ns = 0;
     bool is_live = terminal_can_redraw(stderr);
-    enum pyr_err err = count_remaining(reach, node, ret_remaining, reterr);
+    enum pyr_err err = count_remaining(session, node, ret_remaining, reterr);
     while (err == PYR_OK && ret_remaining->held > ret_remaining->deleted) {
         uint32_t left = ret_remaining->held - ret_remaining->deleted;
         most = MAX(left, most);
-        view_report_wait(reach->client, "the node's replicas to move", &report_ns);
+        view_report_wait(session->client, "the node's replicas to move", &report_ns);
         if (is_live) {
             (void)fprintf(stderr, "\r%s %" PRIu32 " of %s left ",
                           format_bar(most - left, most, 20).text, left,
                           plural(most, "partition").text);
         }
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = count_remaining(reach, node, ret_remaining, reterr);
+        err = count_remaining(session, node, ret_remaining, reterr);
     }
     if (is_live && most > 0) {
         (void)fprintf(stderr, "\n");
@@ -132,10 +131,11 @@ static enum pyr_err await_loss_of_vote(struct client *client,
 
 static void outcome_print(struct node_id node,
                           const struct remaining *remaining,
-                          const struct remove_options *options)
+                          const struct cli_session *session)
 {
+    const struct remove_options *options = session->options;
     ASSERT(remaining->deleted <= remaining->held);
-    if (options->reach.is_json) {
+    if (session->is_json) {
         (void)printf("{\"node\":%" PRId32 ",\"is_leaving\":%s,\"held\":%" PRIu32
                      ",\"deleted\":%" PRIu32 "}\n",
                      node.value, options->is_cancel ? "false" : "true", remaining->held,
@@ -157,80 +157,50 @@ static void outcome_print(struct node_id node,
     }
 }
 
-static enum pyr_err node_remove(struct cli_session *reach,
-                                const struct remove_options *options,
-                                struct node_id node,
-                                struct pyr_error *reterr)
+static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct remove_options *options = session->options;
+    struct node_id node = {0};
+    TRY(cli_parse_node(session, &node, reterr));
+    TRY(cli_connect(session, reterr));
+
     struct remaining remaining = {.held = 0};
-    TRY(request_decommission(reach, node, options->is_cancel, reterr));
+    TRY(request_decommission(session, node, options->is_cancel, reterr));
     if (options->is_cancel || options->is_async) {
-        TRY(count_remaining(reach, node, &remaining, reterr));
+        TRY(count_remaining(session, node, &remaining, reterr));
     } else {
-        TRY(await_decommission(reach, node, &remaining, reterr));
+        TRY(await_decommission(session, node, &remaining, reterr));
     }
     if (!options->is_cancel && !options->is_async) {
-        TRY(await_loss_of_vote(reach->client, node, reterr));
+        TRY(await_loss_of_vote(session->client, node, reterr));
     }
-    outcome_print(node, &remaining, options);
+    outcome_print(node, &remaining, session);
     return PYR_OK;
-}
-
-static int remove_run(const struct args_command *command, int argc, char **argv)
-{
-    static const struct parse_range nodes = {1, EPOCH_NODES - 1};
-    struct remove_options options = {.is_cancel = false};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
-    int64_t node = 0;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0 && parse_number(found.operands[0], nodes, &node, &error) != PYR_OK) {
-        err_wrap(&error, "NODE");
-        status = args_fail(command, &error);
-    }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = node_remove(&reach, &options, (struct node_id){(int32_t)node}, &error);
-    connect_close(&reach);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
 #define FIELD(name) .field = offsetof(struct remove_options, name)
 
 static const struct args_option remove_table[] = {
-    {.name = "cancel",
-     .kind = ARGS_FLAG,
-     FIELD(is_cancel),
-     .help = "cancel the decommission; moved replicas return only with a rebalance"},
-    {.name = "no-wait", .kind = ARGS_FLAG, FIELD(is_async), .help = "do not wait for completion"},
-    CONNECT_ROWS(offsetof(struct remove_options, reach), "print one JSON object"),
+    {"cancel", NULL, NULL, "cancel the decommission; moved replicas return only with a rebalance",
+     ARGS_FLAG, FIELD(is_cancel)},
+    {"no-wait", NULL, NULL, "do not wait for completion", ARGS_FLAG, FIELD(is_async)},
+    CONNECT_ROWS("print one JSON object"),
 };
-
-static const char *const remove_usage[] = {"pyralog cluster remove [--no-wait] NODE",
-                                           "pyralog cluster remove --cancel NODE", NULL};
-static const char *const remove_about[] = {
-    "Decommissions a node: moves its leaderships and replicas to other nodes, after",
-    "which it can be stopped. This also works for a dead node. The request is rejected",
-    "if fewer nodes would remain than a topic's replication factor. Interrupting the",
-    "command does not cancel the decommission.", NULL};
-static const char *const remove_examples[] = {"pyralog cluster remove 3",
-                                              "pyralog cluster remove --cancel 3", NULL};
 
 const struct args_command cluster_remove_command = {
     .words = "pyralog cluster remove",
     .summary = "decommission a node",
-    .usage = remove_usage,
-    .about = remove_about,
-    .options = remove_table,
-    .option_count = COUNT_OF(remove_table),
+    .usage =
+        LINES("pyralog cluster remove [--no-wait] NODE", "pyralog cluster remove --cancel NODE"),
+    .about =
+        LINES("Decommissions a node: moves its leaderships and replicas to other nodes, after",
+              "which it can be stopped. This also works for a dead node. The request is rejected",
+              "if fewer nodes would remain than a topic's replication factor. Interrupting the",
+              "command does not cancel the decommission."),
+    OPTIONS(remove_table, struct remove_options),
     .operand = "NODE",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = remove_examples,
+    .examples = LINES("pyralog cluster remove 3", "pyralog cluster remove --cancel 3"),
     .run = remove_run,
 };

@@ -15,7 +15,6 @@
 enum { TOP_MAX = 10, PAGE_BYTES_MAX = 1 << 20 };
 
 struct slow_options {
-    struct connect_options reach;
     int64_t count;
 };
 
@@ -171,7 +170,7 @@ static enum pyr_err print_logs(const struct cli_session *session,
     }
     char *text = has_page ? cJSON_PrintUnformatted(all) : NULL;
     enum pyr_err err = text ? PYR_OK : err_set(reterr, PYR_ERR_IO, "no slow log could be read");
-    if (text && options->reach.is_json) {
+    if (text && session->is_json) {
         (void)puts(text);
     } else if (text) {
         print_tables(latest, top);
@@ -181,48 +180,32 @@ static enum pyr_err print_logs(const struct cli_session *session,
     return err;
 }
 
-static int slow_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct slow_options options = {.count = 0};
-    struct args_found found;
-    struct cli_session session;
-    struct pyr_error error;
     struct view *view = NULL;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-
-    if (status >= 0 || (status = connect_open(command, &options.reach, &session)) >= 0) {
-        return status;
-    }
-    bool is_printed = view_open(session.client, NULL, &view, &error) == PYR_OK &&
-                      print_logs(&session, view, &options, &error) == PYR_OK;
-    view_close(session.client, view);
-    connect_close(&session);
-    return is_printed ? 0 : args_fail(command, &error);
+    TRY(cli_connect(session, reterr));
+    TRY(view_open(session->client, NULL, &view, reterr));
+    enum pyr_err err = print_logs(session, view, session->options, reterr);
+    view_close(session->client, view);
+    return err;
 }
 
+#define FIELD(name) .field = offsetof(struct slow_options, name)
+
 static const struct args_option slow_table[] = {
-    {.name = "count",
-     .short_name = 'c',
-     .value = "N",
-     .default_value = "10",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct slow_options, count),
-     .range = {1, 1000},
-     .help = "how many of the latest slow requests to show"},
-    CONNECT_ROWS(offsetof(struct slow_options, reach), "print one JSON object"),
+    {"count", "N", "10", "how many of the latest slow requests to show", ARGS_NUMBER, FIELD(count),
+     .short_name = 'c', .range = {1, 1000}},
+    CONNECT_ROWS("print one JSON object"),
 };
 
 const struct args_command slow_command = {
     .words = "pyralog slow",
     .summary = "show slow requests, and where their time went",
-    .usage = (const char *const[]){"pyralog slow [options]", NULL},
-    .about =
-        (const char *const[]){
-            "Shows the latest requests that took at least tracing.slow_request_ms on any",
-            "node, with the time of each stage and of each follower. Then lists the ten",
-            "operations and partitions that have spent the most time in slow requests.", NULL},
-    .options = slow_table,
-    .option_count = COUNT_OF(slow_table),
-    .examples = (const char *const[]){"pyralog slow", "pyralog slow --count=100 --json", NULL},
+    .usage = LINES("pyralog slow [options]"),
+    .about = LINES("Shows the latest requests that took at least tracing.slow_request_ms on any",
+                   "node, with the time of each stage and of each follower. Then lists the ten",
+                   "operations and partitions that have spent the most time in slow requests."),
+    OPTIONS(slow_table, struct slow_options),
+    .examples = LINES("pyralog slow", "pyralog slow --count=100 --json"),
     .run = slow_run,
 };

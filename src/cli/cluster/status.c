@@ -121,77 +121,53 @@ static void status_json(const struct view *view, const struct findings *findings
 
 /* -- The command -- */
 
-static int status_print(struct cli_session *session, const struct connect_options *options)
+static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct diagnosis diagnosis = {.first = 0};
     struct findings *findings = NULL; /* Stays NULL if the user may not see the verdict. */
-    struct pyr_error error;
-    enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, &diagnosis, &error);
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, &diagnosis, reterr);
     if (err == PYR_OK) {
         findings = calloc(1, sizeof *findings);
         ASSERT(findings != NULL);
-        err = diagnose(session->client, &diagnosis, NULL, findings, &error);
+        err = diagnose(session->client, &diagnosis, NULL, findings, reterr);
     } else if (err == PYR_ERR_DENIED) {
-        err = view_open(session->client, NULL, &diagnosis.before, &error);
+        err = view_open(session->client, NULL, &diagnosis.before, reterr);
         if (err == PYR_OK) {
-            err = view_open(session->client, NULL, &diagnosis.now, &error);
+            err = view_open(session->client, NULL, &diagnosis.now, reterr);
         }
     }
     if (err == PYR_OK) {
-        diagnosis.now->hides_internal = !options->lists_internal;
-        if (options->is_json) {
+        diagnosis.now->hides_internal = !session->args.common.lists_internal;
+        if (session->is_json) {
             status_json(diagnosis.now, findings);
         } else {
             status_text(&diagnosis, findings);
         }
     }
-    int status = findings && findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+    session->status = findings && findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
     diagnosis_close(session->client, &diagnosis);
     free(findings);
-    return err == PYR_OK ? status : args_fail(session->command, &error);
-}
-
-static int status_run(const struct args_command *command, int argc, char **argv)
-{
-    struct view_options options = {.reach = {.is_json = false}};
-    struct args_found found;
-    struct cli_session session;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &session);
-    }
-    if (status < 0) {
-        status = status_print(&session, &options.reach);
-        connect_close(&session);
-    }
-    return status;
+    return err;
 }
 
 static const struct args_option status_table[] = {
-    INTERNAL_ROW(offsetof(struct view_options, reach)),
-    CONNECT_ROWS(offsetof(struct view_options, reach),
-                 "print one JSON object, with every partition"),
+    INTERNAL_ROW,
+    CONNECT_ROWS("print one JSON object, with every partition"),
 };
-
-static const char *const status_usage[] = {"pyralog cluster status [--server=ADDRESS]", NULL};
-static const char *const status_about[] = {
-    "Shows the nodes and topics, the verdict of pyralog why, and the reassignments in",
-    "progress. Lag is measured in records.", NULL};
-static const char *const status_statuses[] = {"0  no problems found",
-                                              "1  failed: the cluster could not be queried",
-                                              "2  usage error", "4  problems found", NULL};
-static const char *const status_examples[] = {
-    "pyralog cluster status", "pyralog cluster status --server=10.0.0.7:9192", NULL};
 
 const struct args_command cluster_status_command = {
     .words = "pyralog cluster status",
     .summary = "show nodes, topics and replication lag",
-    .usage = status_usage,
-    .about = status_about,
-    .options = status_table,
-    .option_count = COUNT_OF(status_table),
-    .operand = "argument",
-    .examples = status_examples,
-    .statuses = status_statuses,
+    .usage = LINES("pyralog cluster status [--server=ADDRESS]"),
+    .about =
+        LINES("Shows the nodes and topics, the verdict of pyralog why, and the reassignments in",
+              "progress. Lag is measured in records."),
+    COMMON_OPTIONS(status_table),
+    .examples = LINES("pyralog cluster status", "pyralog cluster status --server=10.0.0.7:9192"),
+    .statuses = LINES("0  no problems found",
+                      "1  failed: the cluster could not be queried",
+                      "2  usage error",
+                      "4  problems found"),
     .run = status_run,
 };

@@ -26,23 +26,22 @@ enum {
 };
 
 struct top_options {
-    struct connect_options reach;
     int64_t interval_ns;
     bool is_once;
 };
 
-static enum pyr_err read_cluster(const struct cli_session *reach,
+static enum pyr_err read_cluster(const struct cli_session *session,
                                  struct view **ret_view,
                                  struct pyr_error *reterr)
 {
-    TRY(view_open(reach->client, NULL, ret_view, reterr));
-    (*ret_view)->hides_internal = !reach->lists_internal;
+    TRY(view_open(session->client, NULL, ret_view, reterr));
+    (*ret_view)->hides_internal = !session->args.common.lists_internal;
     return PYR_OK;
 }
 
 /* State of the snapshot thread. */
 struct sampler {
-    struct cli_session reach;
+    struct cli_session *session;
     int64_t interval_ns;
     pthread_mutex_t lock;
     struct view *fresh;     /* The latest snapshot, until the main thread takes it. */
@@ -63,7 +62,7 @@ static void *sampler_run(void *ctx)
     for (;;) {
         struct pyr_error error = {.code = PYR_OK};
         struct view *view = NULL;
-        if (read_cluster(&sampler->reach, &view, &error) != PYR_OK) {
+        if (read_cluster(sampler->session, &view, &error) != PYR_OK) {
             view = NULL;
         }
         (void)pthread_mutex_lock(&sampler->lock);
@@ -71,7 +70,7 @@ static void *sampler_run(void *ctx)
         sampler->fresh = view ? view : late;
         sampler->error = error;
         (void)pthread_mutex_unlock(&sampler->lock);
-        view_close(sampler->reach.client, view ? late : NULL);
+        view_close(sampler->session->client, view ? late : NULL);
         sleep_ns(sampler->interval_ns);
     }
     return NULL;
@@ -91,7 +90,7 @@ static bool take_snapshot(struct sampler *sampler,
     (void)pthread_mutex_unlock(&sampler->lock);
     if (fresh) {
         ASSERT(fresh != views[1]);
-        view_close(sampler->reach.client, views[0]);
+        view_close(sampler->session->client, views[0]);
         views[0] = views[1];
         views[1] = fresh;
     }
@@ -147,7 +146,7 @@ static void show(struct sampler *sampler, const struct signals *signals)
 }
 
 /* Run the live view, then exit the process. */
-static _Noreturn void live_run(const struct cli_session *reach,
+static _Noreturn void live_run(struct cli_session *session,
                                const struct top_options *options,
                                const struct signals *signals)
 {
@@ -156,7 +155,7 @@ static _Noreturn void live_run(const struct cli_session *reach,
     struct terminal terminal;
     pthread_t thread;
     ASSERT(sampler != NULL);
-    *sampler = (struct sampler){.reach = *reach, .interval_ns = options->interval_ns};
+    *sampler = (struct sampler){.session = session, .interval_ns = options->interval_ns};
     (void)pthread_mutex_init(&sampler->lock, NULL);
     if (terminal_open(&terminal) && pthread_create(&thread, NULL, sampler_run, sampler) == 0) {
         show(sampler, signals);
@@ -167,21 +166,20 @@ static _Noreturn void live_run(const struct cli_session *reach,
 
 /* -- The command -- */
 
-/* Take two snapshots and print the rates between them. */
-static int once_run(struct cli_session *reach, const struct top_options *options)
+static enum pyr_err once_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct top_options *options = session->options;
     struct view *views[2] = {NULL, NULL};
-    struct pyr_error error;
-    enum pyr_err err = read_cluster(reach, &views[0], &error);
+    enum pyr_err err = read_cluster(session, &views[0], reterr);
     if (err == PYR_OK) {
         sleep_ns(options->interval_ns);
-        err = read_cluster(reach, &views[1], &error);
+        err = read_cluster(session, &views[1], reterr);
     }
     if (err == PYR_OK) {
         const struct top top = {.before = views[0], .now = views[1]};
         const struct terminal_extent endless = {.rows = INT32_MAX,
                                                 .columns = 4 * TOPIC_NAME_BYTES_MAX};
-        if (options->reach.is_json) {
+        if (session->is_json) {
             top_print_json(&top);
         } else {
             char *buffer = malloc(FRAME_BYTES);
@@ -192,74 +190,46 @@ static int once_run(struct cli_session *reach, const struct top_options *options
             free(buffer);
         }
     }
-    view_close(reach->client, views[0]);
-    view_close(reach->client, views[1]);
-    return err == PYR_OK ? 0 : args_fail(reach->command, &error);
+    view_close(session->client, views[0]);
+    view_close(session->client, views[1]);
+    return err;
 }
 
-static int top_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct top_options options = {.is_once = false};
-    struct args_found found;
+    const struct top_options *options = session->options;
     struct signals signals;
-    struct cli_session reach;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    bool is_live = !options.is_once && !options.reach.is_json && terminal_can_redraw(stdout) &&
+    bool is_live = !options->is_once && !session->is_json && terminal_can_redraw(stdout) &&
                    isatty(STDIN_FILENO) == 1;
-    if (status < 0 && is_live && signals_open(&signals, &error) != PYR_OK) {
-        /* signals_open, which blocks signals, must run before any thread starts. */
-        status = args_fail(command, &error);
-    }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
+    TRY(cli_connect(session, reterr));
     if (is_live) {
-        live_run(&reach, &options, &signals);
+        TRY(signals_open(&signals, reterr));
+        live_run(session, options, &signals);
     }
-    status = once_run(&reach, &options);
-    connect_close(&reach);
-    return status;
+    return once_run(session, reterr);
 }
 
 #define FIELD(name) .field = offsetof(struct top_options, name)
 
 static const struct args_option top_table[] = {
-    {.name = "interval",
-     .value = "TIME",
-     .default_value = "1s",
-     .kind = ARGS_DURATION,
-     FIELD(interval_ns),
-     .range = {100000000, 3600 * NS_PER_S},
-     .help = "refresh interval"},
-    {.name = "once",
-     .kind = ARGS_FLAG,
-     FIELD(is_once),
-     .help = "print once after one interval and exit; implied without a terminal"},
-    INTERNAL_ROW(offsetof(struct top_options, reach)),
-    CONNECT_ROWS(offsetof(struct top_options, reach), "print one JSON object, once"),
+    {"interval", "TIME", "1s", "refresh interval", ARGS_DURATION, FIELD(interval_ns),
+     .range = {100000000, 3600 * NS_PER_S}},
+    {"once", NULL, NULL, "print once after one interval and exit; implied without a terminal",
+     ARGS_FLAG, FIELD(is_once)},
+    INTERNAL_ROW,
+    CONNECT_ROWS("print one JSON object, once"),
 };
-
-static const char *const top_usage[] = {"pyralog top [--interval=TIME] [--once] [--json]", NULL};
-static const char *const top_about[] = {
-    "Shows live statistics. For each node: throughput, p50 and p99 append latency,",
-    "p99 fsync latency and write cache usage. For each partition, busiest first:",
-    "leader, throughput, log end offset and the largest replica lag in records.",
-    "Press q to quit.", NULL};
-static const char *const top_examples[] = {"pyralog top", "pyralog top --once --interval=10s",
-                                           "pyralog top --json | jq .nodes", NULL};
 
 const struct args_command top_command = {
     .words = "pyralog top",
     .summary = "show throughput, latency and lag, live",
-    .usage = top_usage,
-    .about = top_about,
-    .options = top_table,
-    .option_count = COUNT_OF(top_table),
-    .operand = "argument",
-    .examples = top_examples,
+    .usage = LINES("pyralog top [--interval=TIME] [--once] [--json]"),
+    .about = LINES("Shows live statistics. For each node: throughput, p50 and p99 append latency,",
+                   "p99 fsync latency and write cache usage. For each partition, busiest first:",
+                   "leader, throughput, log end offset and the largest replica lag in records.",
+                   "Press q to quit."),
+    OPTIONS(top_table, struct top_options),
+    .examples =
+        LINES("pyralog top", "pyralog top --once --interval=10s", "pyralog top --json | jq .nodes"),
     .run = top_run,
 };

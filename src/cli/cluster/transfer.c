@@ -22,7 +22,6 @@
 #define WAIT_NS UINT64_C(30000000000)
 
 struct transfer_options {
-    struct connect_options reach;
     int64_t from;
     int64_t to;
 };
@@ -104,7 +103,9 @@ static void move_add(const struct view *view,
 /* -- Transfers -- */
 
 /* Send @move to the partition's current leader. */
-static void request_transfer(struct cli_session *reach, const struct view *view, struct move *move)
+static void request_transfer(struct cli_session *session,
+                             const struct view *view,
+                             struct move *move)
 {
     const struct view_partition *partition = view_partition(view, move->name);
     struct pyr_error error;
@@ -115,17 +116,19 @@ static void request_transfer(struct cli_session *reach, const struct view *view,
         return;
     }
     enum pyr_err err =
-        client_transfer_leadership(reach->client, partition->row->log, dir_shard_key(move->name),
+        client_transfer_leadership(session->client, partition->row->log, dir_shard_key(move->name),
                                    partition->leader, move->to, &error);
     if (err != PYR_OK && !err_can_retry(err)) {
         move->error = error;
     }
-    move->requested_ns = io_now_mono_ns(reach->io);
+    move->requested_ns = io_now_mono_ns(session->io);
 }
 
 /* Check the leadership transfers in @moves against the cluster state @view. Request each unfinished
  * one again if its retry time has come. Return whether all have completed or failed. */
-static bool poll_transfers(struct cli_session *reach, const struct view *view, struct moves *moves)
+static bool poll_transfers(struct cli_session *session,
+                           const struct view *view,
+                           struct moves *moves)
 {
     bool are_done = true;
 
@@ -135,29 +138,29 @@ static bool poll_transfers(struct cli_session *reach, const struct view *view, s
         if (move->is_done || move->error.code != PYR_OK) {
             continue;
         }
-        uint64_t now_ns = io_now_mono_ns(reach->io);
+        uint64_t now_ns = io_now_mono_ns(session->io);
         move->is_done = partition && node_id_equal(partition->leader, move->to);
         if (!move->is_done &&
             (move->requested_ns == 0 || now_ns >= move->requested_ns + CLIENT_TRANSFER_RETRY_NS)) {
-            request_transfer(reach, view, move);
+            request_transfer(session, view, move);
         }
         are_done = are_done && (move->is_done || move->error.code != PYR_OK);
     }
     return are_done;
 }
 
-static void moves_run(struct cli_session *reach, const struct view *view, struct moves *moves)
+static void moves_run(struct cli_session *session, const struct view *view, struct moves *moves)
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
-    uint64_t deadline_ns = io_now_mono_ns(reach->io) + WAIT_NS;
-    bool are_done = poll_transfers(reach, view, moves);
-    while (!are_done && io_now_mono_ns(reach->io) < deadline_ns) {
+    uint64_t deadline_ns = io_now_mono_ns(session->io) + WAIT_NS;
+    bool are_done = poll_transfers(session, view, moves);
+    while (!are_done && io_now_mono_ns(session->io) < deadline_ns) {
         struct view *next = NULL;
         struct pyr_error error;
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        if (view_open(reach->client, NULL, &next, &error) == PYR_OK) {
-            are_done = poll_transfers(reach, next, moves);
-            view_close(reach->client, next);
+        if (view_open(session->client, NULL, &next, &error) == PYR_OK) {
+            are_done = poll_transfers(session, next, moves);
+            view_close(session->client, next);
         }
     }
     for (uint32_t index = 0; index < moves->count; index++) {
@@ -202,7 +205,7 @@ static void moves_print(const struct moves *moves, bool is_json)
 
 /* -- The command -- */
 
-static enum pyr_err transfer(struct cli_session *reach,
+static enum pyr_err transfer(struct cli_session *session,
                              const struct transfer_options *options,
                              const char *name,
                              bool *ret_is_done,
@@ -212,7 +215,7 @@ static enum pyr_err transfer(struct cli_session *reach,
     struct moves moves = {.count = 0};
     uint32_t first = 0;
     uint32_t count = 0;
-    TRY(view_open(reach->client, NULL, &view, reterr));
+    TRY(view_open(session->client, NULL, &view, reterr));
     count = view->partition_count;
     enum pyr_err err = PYR_OK;
     if (name) {
@@ -223,80 +226,56 @@ static enum pyr_err transfer(struct cli_session *reach,
         move_add(view, &view->partitions[index], options, &moves);
     }
     if (err == PYR_OK) {
-        moves_run(reach, view, &moves);
-        moves_print(&moves, options->reach.is_json);
+        moves_run(session, view, &moves);
+        moves_print(&moves, session->is_json);
     }
     *ret_is_done = true;
     for (uint32_t index = 0; index < moves.count; index++) {
         *ret_is_done &= moves.rows[index].is_done;
     }
     free(moves.rows);
-    view_close(reach->client, view);
+    view_close(session->client, view);
     return err;
 }
 
-static int transfer_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err transfer_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct transfer_options options = {.from = 0};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
+    const struct transfer_options *options = session->options;
     bool is_done = false;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0 && found.operand_count == 0 && options.from == 0) {
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "nothing to transfer: name a topic, a partition, or --from=NODE");
-        status = args_fail(command, &error);
+    if (session->args.operand_count == 0 && options->from == 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "nothing to transfer: name a topic, a partition, or --from=NODE");
     }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    const char *name = found.operand_count > 0 ? found.operands[0] : NULL;
-    enum pyr_err err = transfer(&reach, &options, name, &is_done, &error);
-    connect_close(&reach);
-    return err == PYR_OK ? !is_done : args_fail(command, &error);
+    TRY(cli_connect(session, reterr));
+    TRY(transfer(session, options, session->args.operands[0], &is_done, reterr));
+    session->status = is_done ? 0 : 1;
+    return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct transfer_options, name)
 
 static const struct args_option transfer_table[] = {
-    {.name = "from",
-     .value = "NODE",
-     .kind = ARGS_NUMBER,
-     FIELD(from),
-     .range = {1, EPOCH_NODES - 1},
-     .help = "transfer only partitions led by this node"},
-    {.name = "to",
-     .value = "NODE",
-     .kind = ARGS_NUMBER,
-     FIELD(to),
-     .range = {1, EPOCH_NODES - 1},
-     .help = "the new leader (default: the in-sync follower that leads the fewest partitions)"},
-    CONNECT_ROWS(offsetof(struct transfer_options, reach), "print one JSON object"),
+    {"from", "NODE", NULL, "transfer only partitions led by this node", ARGS_NUMBER, FIELD(from),
+     .range = {1, EPOCH_NODES - 1}},
+    {"to", "NODE", NULL,
+     "the new leader (default: the in-sync follower that leads the fewest partitions)", ARGS_NUMBER,
+     FIELD(to), .range = {1, EPOCH_NODES - 1}},
+    CONNECT_ROWS("print one JSON object"),
 };
-
-static const char *const transfer_usage[] = {
-    "pyralog cluster transfer [--to=NODE] TOPIC[-PARTITION]",
-    "pyralog cluster transfer --from=NODE [--to=NODE]", NULL};
-static const char *const transfer_about[] = {
-    "Transfers leadership of a partition, a topic, or all partitions that a node leads,",
-    "and waits for completion. No data is lost. A clean shutdown does this automatically.",
-    "After 30 seconds, leadership returns to the preferred leader if it is in sync.", NULL};
-static const char *const transfer_examples[] = {"pyralog cluster transfer --to=2 orders-0",
-                                                "pyralog cluster transfer --from=3", NULL};
 
 const struct args_command cluster_transfer_command = {
     .words = "pyralog cluster transfer",
     .summary = "transfer partition leadership",
-    .usage = transfer_usage,
-    .about = transfer_about,
-    .options = transfer_table,
-    .option_count = COUNT_OF(transfer_table),
+    .usage = LINES("pyralog cluster transfer [--to=NODE] TOPIC[-PARTITION]",
+                   "pyralog cluster transfer --from=NODE [--to=NODE]"),
+    .about = LINES(
+        "Transfers leadership of a partition, a topic, or all partitions that a node leads,",
+        "and waits for completion. No data is lost. A clean shutdown does this automatically.",
+        "After 30 seconds, leadership returns to the preferred leader if it is in sync."),
+    OPTIONS(transfer_table, struct transfer_options),
     .operand = "TOPIC",
     .operands_max = 1,
-    .examples = transfer_examples,
+    .examples =
+        LINES("pyralog cluster transfer --to=2 orders-0", "pyralog cluster transfer --from=3"),
     .run = transfer_run,
 };

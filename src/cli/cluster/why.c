@@ -88,32 +88,6 @@ static void why_text(const struct diagnosis *diagnosis,
 
 /* -- The command -- */
 
-/* Diagnose the cluster and print the result. Return the exit status. */
-static int run_diagnosis(struct cli_session *reach,
-                         const struct view_options *options,
-                         const char *name)
-{
-    struct diagnosis diagnosis;
-    struct pyr_error error;
-    struct findings *findings = calloc(1, sizeof *findings);
-    ASSERT(findings != NULL);
-    enum pyr_err err = diagnosis_open(reach->client, DIAGNOSIS_PAUSE_MS, &diagnosis, &error);
-    if (err != PYR_OK) {
-        free(findings);
-        return args_fail(reach->command, &error);
-    }
-    err = diagnose(reach->client, &diagnosis, name, findings, &error);
-    if (err == PYR_OK && options->reach.is_json) {
-        findings_put_json(stdout, findings, diagnosis_latency(&diagnosis));
-    } else if (err == PYR_OK) {
-        why_text(&diagnosis, findings, name);
-    }
-    int status = findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
-    diagnosis_close(reach->client, &diagnosis);
-    free(findings);
-    return err == PYR_OK ? status : args_fail(reach->command, &error);
-}
-
 /* Report that the cluster has not formed, as @error describes. Return the exit status. */
 static int report_not_formed(const struct pyr_error *error, bool is_json)
 {
@@ -133,52 +107,50 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
     return STATUS_PROBLEMS;
 }
 
-static int why_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct view_options options = {.reach = {.fails_if_not_formed = true}};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
+    const char *name = session->args.operands[0];
+    struct diagnosis diagnosis;
+    session->fails_if_not_formed = true;
+    enum pyr_err err = cli_connect(session, reterr);
+    if (err != PYR_OK && connect_is_not_formed(reterr)) {
+        session->status = report_not_formed(reterr, session->is_json);
+        return PYR_OK;
     }
-    if (connect_try(&options.reach, 1, &reach, &error) != PYR_OK) {
-        return connect_is_not_formed(&error) ? report_not_formed(&error, options.reach.is_json)
-                                             : connect_fail(command, &options.reach, &error);
+    TRY(err);
+    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr));
+    struct findings *findings = calloc(1, sizeof *findings);
+    ASSERT(findings != NULL);
+    err = diagnose(session->client, &diagnosis, name, findings, reterr);
+    if (err == PYR_OK && session->is_json) {
+        findings_put_json(stdout, findings, diagnosis_latency(&diagnosis));
+    } else if (err == PYR_OK) {
+        why_text(&diagnosis, findings, name);
     }
-    reach.command = command;
-    status = run_diagnosis(&reach, &options, found.operand_count > 0 ? found.operands[0] : NULL);
-    connect_close(&reach);
-    return status;
+    session->status = findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+    diagnosis_close(session->client, &diagnosis);
+    free(findings);
+    return err;
 }
 
-static const struct args_option why_table[] = {
-    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
-};
-
-static const char *const why_usage[] = {"pyralog why [TOPIC[-PARTITION]]", NULL};
-static const char *const why_about[] = {
-    "Diagnoses a topic, a partition or the whole cluster: missing leaders, lagging",
-    "replicas, and requests or background work that keep failing. Prints each problem",
-    "with its cause and a suggested action. It watches the cluster for a second, or",
-    "for four if a problem may pass. Warnings do not change the exit status.", NULL};
-static const char *const why_examples[] = {"pyralog why", "pyralog why orders",
-                                           "pyralog why --json orders-0", NULL};
-static const char *const why_statuses[] = {"0  no problems found",
-                                           "1  failed: the cluster could not be queried",
-                                           "2  usage error", "4  problems found", NULL};
+static const struct args_option why_table[] = {CONNECT_ROWS("print one JSON object")};
 
 const struct args_command why_command = {
     .words = "pyralog why",
     .summary = "diagnose problems and suggest fixes",
-    .usage = why_usage,
-    .about = why_about,
-    .options = why_table,
-    .option_count = COUNT_OF(why_table),
+    .usage = LINES("pyralog why [TOPIC[-PARTITION]]"),
+    .about =
+        LINES("Diagnoses a topic, a partition or the whole cluster: missing leaders, lagging",
+              "replicas, and requests or background work that keep failing. Prints each problem",
+              "with its cause and a suggested action. It watches the cluster for a second, or",
+              "for four if a problem may pass. Warnings do not change the exit status."),
+    COMMON_OPTIONS(why_table),
     .operand = "TOPIC",
     .operands_max = 1,
-    .examples = why_examples,
-    .statuses = why_statuses,
+    .examples = LINES("pyralog why", "pyralog why orders", "pyralog why --json orders-0"),
+    .statuses = LINES("0  no problems found",
+                      "1  failed: the cluster could not be queried",
+                      "2  usage error",
+                      "4  problems found"),
     .run = why_run,
 };

@@ -167,15 +167,21 @@ static enum pyr_err list_add(const struct args_option *option,
     return PYR_OK;
 }
 
+/* The two structs that options are stored in. */
+struct values {
+    void *own;
+    void *common;
+};
+
 /* Parse @text and store it in the field of @option in @values. */
 static enum pyr_err option_set(const struct args_option *option,
                                const char *text,
-                               void *values,
+                               struct values values,
                                struct pyr_error *reterr)
 {
     ASSERT(option->kind == ARGS_FLAG || text != NULL);
 
-    char *field = (char *)values + option->field;
+    char *field = (char *)(option->is_common ? values.common : values.own) + option->field;
     int64_t number = 0;
     size_t choice = 0;
     enum pyr_err err = PYR_OK;
@@ -240,7 +246,7 @@ static enum pyr_err option_unknown(const struct args_command *command,
 static enum pyr_err parse_long_option(const struct args_command *command,
                                       const char *const *argv,
                                       int *index,
-                                      void *values,
+                                      struct values values,
                                       struct pyr_error *reterr)
 {
     const char *typed = argv[*index] + 2;
@@ -274,7 +280,7 @@ static enum pyr_err parse_long_option(const struct args_command *command,
 static enum pyr_err parse_short_option(const struct args_command *command,
                                        const char *const *argv,
                                        int *index,
-                                       void *values,
+                                       struct values values,
                                        struct pyr_error *reterr)
 {
     const char *word = argv[*index];
@@ -315,11 +321,9 @@ static enum pyr_err add_operand(const struct args_command *command,
 }
 
 static enum pyr_err defaults_set(const struct args_command *command,
-                                 void *values,
+                                 struct values values,
                                  struct pyr_error *reterr)
 {
-    ASSERT(values != NULL || command->option_count == 0);
-
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
         const char *text = option->variable ? getenv(option->variable) : NULL;
@@ -364,30 +368,29 @@ enum pyr_err args_parse(const struct args_command *command,
         return PYR_OK;
     }
 
-    enum pyr_err err = defaults_set(command, values, reterr);
+    const struct values destination = {values, &found.common};
+    enum pyr_err err = defaults_set(command, destination, reterr);
     ASSERT(err == PYR_OK); /* ARG-1: the defaults in the table are valid. */
     bool is_options = true;
-    for (int index = 0; index < argc && err == PYR_OK; index++) {
+    for (int index = 0; index < argc; index++) {
         const char *word = argv[index];
         if (is_options && strcmp(word, "--") == 0) {
             is_options = false;
         } else if (is_options && word[0] == '-' && word[1] == '-') {
-            err = parse_long_option(command, argv, &index, values, reterr);
+            TRY(parse_long_option(command, argv, &index, destination, reterr));
         } else if (is_options && word[0] == '-' && word[1] != '\0') {
-            err = parse_short_option(command, argv, &index, values, reterr);
+            TRY(parse_short_option(command, argv, &index, destination, reterr));
         } else {
-            err = add_operand(command, word, &found, reterr);
+            TRY(add_operand(command, word, &found, reterr));
         }
     }
-    if (err == PYR_OK && found.operand_count < command->operands_min) {
-        err =
-            err_set(reterr, PYR_ERR_INVALID, "%s is missing: %s %s",
-                    operand_after(command, found.operand_count), command->words, command->operand);
+    if (found.operand_count < command->operands_min) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s is missing: %s %s",
+                       operand_after(command, found.operand_count), command->words,
+                       command->operand);
     }
-    if (err == PYR_OK) {
-        *ret_found = found;
-    }
-    return err;
+    *ret_found = found;
+    return PYR_OK;
 }
 
 /* -- Help -- */

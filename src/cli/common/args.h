@@ -23,6 +23,7 @@
 
 #include "base/bytes.h"
 #include "base/parse.h"
+#include "client/profile.h"
 
 /* The kind of an option, and the C type of its field. */
 enum args_kind {
@@ -50,6 +51,7 @@ struct args_list {
     size_t count;
 };
 
+/* A table row lists the first five fields in order, and names the others. */
 struct args_option {
     const char *name;  /* Without the dashes. */
     const char *value; /* Placeholder in the help; NULL for a flag. */
@@ -65,7 +67,22 @@ struct args_option {
     const char *variable;   /* Environment variable that overrides the default (ARGS_TEXT only). */
     const char *aliases[2]; /* Other long names, as Kafka's tools and rpk spell the option. */
     char short_name;        /* Short form, such as 'K' for -K; 0 if none. */
+    bool is_common;         /* `field` is an offset in struct common_options. */
 };
+
+/* In a table row: the allowed values of an ARGS_CHOICE. */
+#define NAMES(list) .names = (list), .name_count = COUNT_OF(list)
+
+/* In a command: its option table, and the struct that holds the values. */
+#define OPTIONS(table, type) COMMON_OPTIONS(table), .values_bytes = sizeof(type)
+
+/* In a command: an option table that has only rows for struct common_options. */
+#define COMMON_OPTIONS(table) .options = (table), .option_count = COUNT_OF(table)
+
+/* In a command: a NULL-terminated array of lines. */
+#define LINES(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+struct cli_session;
 
 /* One command, or a whole program. */
 struct args_command {
@@ -75,24 +92,35 @@ struct args_command {
     const char *const *about; /* NULL-terminated lines of one paragraph. */
     const struct args_option *options;
     size_t option_count;
-    const char *operand; /* Operand placeholder in messages, such as "DIR". */
+    size_t values_bytes;
+    const void *initial_values; /* The options struct before parsing; NULL for all zeros. */
+    const char *operand;        /* Operand placeholder in messages, such as "DIR". */
     size_t operands_min;
     size_t operands_max;
     const char *const *examples; /* NULL-terminated lines. */
     const char *const *statuses; /* Exit status descriptions; NULL for the standard ones. */
-    /* Gets the arguments after the command name. */
-    int (*run)(const struct args_command *command, int argc, char **argv);
+    /* Called by cli_run (session.h). */
+    enum pyr_err (*run)(struct cli_session *session, struct pyr_error *reterr);
 };
 
 /* Maximum number of operands (stored on the stack) and of options per command. */
 #define ARGS_OPERANDS_MAX 128
 #define ARGS_OPTIONS_MAX  126
 
-/* The parts of the command line that are not in the option table. */
+/* The options that most commands have. connect.h defines their table rows. */
+struct common_options {
+    struct client_profile profile;
+    int64_t timeout_ns;
+    bool is_json;
+    bool lists_internal;
+};
+
+/* The parts of the command line that are not in the command's own struct. */
 struct args_found {
+    struct common_options common;
     bool wants_help;
     bool wants_version;
-    const char *operands[ARGS_OPERANDS_MAX];
+    const char *operands[ARGS_OPERANDS_MAX]; /* The unused ones are NULL. */
     size_t operand_count;
 };
 

@@ -5,34 +5,31 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "server/resources.h"
 
-static int print_problems(const struct args_command *command, const struct settings *settings)
+/* Print all of @problems but the last, and return that one. */
+static enum pyr_err report_problems(const struct args_command *command,
+                                    const struct config_problems *problems,
+                                    struct pyr_error *reterr)
 {
-    const struct config_problems *problems = &settings->problems;
     size_t kept = config_problems_stored(problems);
-    struct pyr_error error;
-    int status = 0;
-    ASSERT(kept > 0);
     for (size_t index = 0; index < kept; index++) {
-        (void)err_set(&error, PYR_ERR_INVALID, "%s", problems->list[index].message);
-        status = args_fail(command, &error);
+        (void)err_set(reterr, PYR_ERR_INVALID, "%s", problems->list[index].message);
+        if (index + 1 == problems->count) {
+            return PYR_ERR_INVALID;
+        }
+        (void)args_fail(command, reterr);
     }
-    if (problems->count > kept) {
-        (void)err_set(&error, PYR_ERR_INVALID, "and %zu more", problems->count - kept);
-        status = args_fail(command, &error);
-    }
-    return status;
+    return err_set(reterr, PYR_ERR_INVALID, "and %zu more", problems->count - kept);
 }
 
-int config_args_load(const struct args_command *command,
-                     const char *file,
-                     const struct args_list *assignments,
-                     struct settings **ret_settings)
+enum pyr_err config_args_load(const struct args_command *command,
+                              const char *file,
+                              const struct args_list *assignments,
+                              struct settings **ret_settings,
+                              struct pyr_error *reterr)
 {
     struct settings *settings = NULL;
-    struct pyr_error error;
     const struct host host = host_detect("");
     char cache[64];
     (void)snprintf(cache, sizeof cache, "storage.cache_config.max_size=%" PRIu64,
@@ -42,14 +39,16 @@ int config_args_load(const struct args_command *command,
                                        .environment = (const char *const *)environ,
                                        .assignments = assignments->texts,
                                        .assignment_count = assignments->count};
-    enum pyr_err err = settings_load(&sources, &settings, &error);
+    enum pyr_err err = settings_load(&sources, &settings, reterr);
     if (err == PYR_OK) {
         *ret_settings = settings;
-        return -1;
+        return PYR_OK;
     }
-    int status = settings ? print_problems(command, settings) : args_fail(command, &error);
+    if (settings) {
+        err = report_problems(command, &settings->problems, reterr);
+    }
     settings_free(settings);
-    return status;
+    return err;
 }
 
 void config_args_describe(const struct config *config)

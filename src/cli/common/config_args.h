@@ -11,13 +11,14 @@
 /**
  * Load the configuration from @file (may be NULL), the environment and @assignments ("key=value").
  *
- * On success, returns -1 and sets *@ret_settings, which the caller must free with settings_free.
- * Otherwise prints every error and returns the exit status.
+ * The caller must free *@ret_settings with settings_free. If there are several errors, returns the
+ * last one and prints the others.
  */
-MUST_CHECK int config_args_load(const struct args_command *command,
-                                const char *file,
-                                const struct args_list *assignments,
-                                struct settings **ret_settings);
+MUST_CHECK enum pyr_err config_args_load(const struct args_command *command,
+                                         const char *file,
+                                         const struct args_list *assignments,
+                                         struct settings **ret_settings,
+                                         struct pyr_error *reterr);
 
 /** Print what an acknowledgement guarantees under @config. Warnings about @config go to stderr. */
 void config_args_describe(const struct config *config);

@@ -41,7 +41,7 @@ bool consume_parse_time(const char *text, int64_t *ret_time_ms)
     return false;
 }
 
-enum pyr_err consume_resolve_offset(struct cli_session *reach,
+enum pyr_err consume_resolve_offset(struct cli_session *session,
                                     struct client_partition *partition,
                                     const char *option,
                                     const char *position,
@@ -52,24 +52,24 @@ enum pyr_err consume_resolve_offset(struct cli_session *reach,
     int64_t ago_ns = 0;
     int64_t time_ms = 0;
     if (strcmp(position, "start") == 0 || strcmp(position, "beginning") == 0) {
-        return client_find_offset(reach->client, partition, CLIENT_POSITION_START, 0, ret_offset,
+        return client_find_offset(session->client, partition, CLIENT_POSITION_START, 0, ret_offset,
                                   reterr);
     }
     if (strcmp(position, "end") == 0) {
-        return client_find_offset(reach->client, partition, reach->end, 0, ret_offset, reterr);
+        return client_find_offset(session->client, partition, session->end, 0, ret_offset, reterr);
     }
     if (parse_number(position, offsets, ret_offset, NULL) == PYR_OK) {
         return PYR_OK;
     }
     if (parse_duration_ns(position, offsets, &ago_ns, NULL) == PYR_OK) {
-        time_ms = io_now_wall_ms(reach->io) - ago_ns / NS_PER_MS;
+        time_ms = io_now_wall_ms(session->io) - ago_ns / NS_PER_MS;
     } else if (!consume_parse_time(position, &time_ms)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "%s: invalid position '%s'; use start, end, an offset, an age such as 10m, "
                        "or a time such as 2026-12-22T17:00:00Z",
                        option, position);
     }
-    return client_find_offset(reach->client, partition, CLIENT_POSITION_TIME, time_ms, ret_offset,
+    return client_find_offset(session->client, partition, CLIENT_POSITION_TIME, time_ms, ret_offset,
                               reterr);
 }
 
@@ -79,11 +79,11 @@ static enum pyr_err last_find(struct consume_state *consumption,
                               int64_t *ret_offset,
                               struct pyr_error *reterr)
 {
-    struct client *client = consumption->reach.client;
+    struct client *client = consumption->session->client;
     int64_t start = 0;
     int64_t end = 0;
     TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
-    TRY(client_find_offset(client, partition, consumption->reach.end, 0, &end, reterr));
+    TRY(client_find_offset(client, partition, consumption->session->end, 0, &end, reterr));
     bool has_more = end - start > consumption->options.last;
     *ret_offset = has_more ? end - consumption->options.last : start;
     return PYR_OK;
@@ -96,7 +96,7 @@ enum pyr_err source_open(struct consume_state *consume_state,
                          struct source *source,
                          struct pyr_error *reterr)
 {
-    struct client *client = consume_state->reach.client;
+    struct client *client = consume_state->session->client;
     int64_t offset = share ? share->offset : -1;
     struct client_reader_options options = {.partition = partition,
                                             .offset = offset,
@@ -109,12 +109,12 @@ enum pyr_err source_open(struct consume_state *consume_state,
         err = last_find(consume_state, partition, &options.offset, reterr);
     } else if (offset < 0) {
         const char *from = consume_state->options.from ? consume_state->options.from : "start";
-        err = consume_resolve_offset(&consume_state->reach, partition, "--from", from,
+        err = consume_resolve_offset(consume_state->session, partition, "--from", from,
                                      &options.offset, reterr);
     }
     source->offset = err == PYR_OK ? options.offset : -1;
     if (err == PYR_OK && !consume_state->options.is_following) {
-        err = client_find_offset(client, partition, consume_state->reach.end, 0,
+        err = client_find_offset(client, partition, consume_state->session->end, 0,
                                  &options.offset_end, reterr);
         if (err == PYR_OK && options.offset_end <= options.offset) {
             source->is_done = true;
@@ -136,7 +136,7 @@ static enum pyr_err source_skip(struct consume_state *consumption,
                                 struct source *source,
                                 struct pyr_error *reterr)
 {
-    struct client *client = consumption->reach.client;
+    struct client *client = consumption->session->client;
     int64_t offset = client_reader_offset(source->reader);
     int64_t start = 0;
     struct pyr_error error;
@@ -190,7 +190,7 @@ static enum pyr_err source_drain(struct consume_state *consumption,
     enum pyr_err err = PYR_OK;
     ASSERT(!consumption->options.is_following);
     while (err == PYR_OK && consumption->left != 0) {
-        err = source_print(consumption, source, consumption->reach.timeout_ms, reterr);
+        err = source_print(consumption, source, consumption->session->timeout_ms, reterr);
     }
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
@@ -208,7 +208,7 @@ enum pyr_err consume_flush_and_wait(struct pyr_error *reterr)
 /* When consuming all partitions, start reading newly added ones from offset 0. */
 static enum pyr_err sources_grow(struct consume_state *consumption, struct pyr_error *reterr)
 {
-    struct client *client = consumption->reach.client;
+    struct client *client = consumption->session->client;
     uint32_t count = client_topic_partitions(client, consumption->topic);
     if (consumption->options.partitions.count > 0 || count <= consumption->source_count) {
         return PYR_OK;
@@ -294,7 +294,7 @@ static enum pyr_err partitions_consume(struct consume_state *consumption,
                                        uint32_t count,
                                        struct pyr_error *reterr)
 {
-    struct client *client = consumption->reach.client;
+    struct client *client = consumption->session->client;
     enum pyr_err err = PYR_OK;
     for (uint32_t number = 0; number < count && err == PYR_OK && consumption->left != 0; number++) {
         if (!is_wanted[number]) {
@@ -313,8 +313,8 @@ static enum pyr_err partitions_consume(struct consume_state *consumption,
 
 static enum pyr_err topic_consume(struct consume_state *consumption, struct pyr_error *reterr)
 {
-    struct client *client = consumption->reach.client;
-    TRY(connect_open_topic(&consumption->reach, consumption->topic_name, &consumption->topic,
+    struct client *client = consumption->session->client;
+    TRY(connect_open_topic(consumption->session, consumption->topic_name, &consumption->topic,
                            reterr));
     uint32_t count = client_topic_partitions(client, consumption->topic);
     bool *is_wanted = calloc(count, sizeof *is_wanted);
@@ -356,42 +356,31 @@ static void consumption_close(struct consume_state *consumption)
         client_reader_close(consumption->sources[index].reader);
     }
     free(consumption->sources);
-    client_topic_close(consumption->reach.client, consumption->topic);
-    connect_close(&consumption->reach);
+    client_topic_close(consumption->session->client, consumption->topic);
     if (consumption->options.group) {
         signals_close(&consumption->signals);
     }
 }
 
-static int consume_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct consume_state consumption = {.left = -1};
-    struct args_found found;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &consumption.options, &found);
-    if (status < 0 && options_check(&consumption.options, &error) != PYR_OK) {
-        status = args_fail(command, &error);
+    struct consume_options *options = session->options;
+    TRY(options_check(options, reterr));
+    struct consume_state consumption = {.options = *options,
+                                        .session = session,
+                                        .topic_name = session->args.operands[0],
+                                        .left = options->count > 0 ? options->count : -1};
+    if (options->group) {
+        TRY(signals_open(&consumption.signals, reterr));
     }
-    if (status < 0 && consumption.options.group &&
-        signals_open(&consumption.signals, &error) != PYR_OK) {
-        /* signals_open, which blocks signals, must run before any thread starts. */
-        status = args_fail(command, &error);
+    TRY(cli_connect(session, reterr));
+    if ((enum client_level)options->level == CLIENT_LEVEL_LOCAL) {
+        session->end = CLIENT_POSITION_END_LOCAL;
     }
-    if (status < 0) {
-        consumption.topic_name = found.operands[0];
-        status = connect_open(command, &consumption.options.reach, &consumption.reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    if ((enum client_level)consumption.options.level == CLIENT_LEVEL_LOCAL) {
-        consumption.reach.end = CLIENT_POSITION_END_LOCAL;
-    }
-    consumption.left = consumption.options.count > 0 ? consumption.options.count : -1;
-    enum pyr_err err = consumption.options.group ? group_consume(&consumption, &error)
-                                                 : topic_consume(&consumption, &error);
+    enum pyr_err err =
+        options->group ? group_consume(&consumption, reterr) : topic_consume(&consumption, reterr);
     consumption_close(&consumption);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
+    return err;
 }
 
 #define FIELD(name) .field = offsetof(struct consume_options, name)
@@ -399,106 +388,56 @@ static int consume_run(const struct args_command *command, int argc, char **argv
 static const char *const level_names[] = {"leader", "local", "quorum"};
 
 static const struct args_option consume_table[] = {
-    {.name = "partition",
-     .short_name = 'p',
-     .value = "N",
-     .kind = ARGS_LIST,
-     FIELD(partitions),
-     .help = "comma-separated partitions to read (default: all)"},
-    {.name = "from",
-     .aliases = {"offset"},
-     .short_name = 'o',
-     .value = "POSITION",
-     .kind = ARGS_TEXT,
-     FIELD(from),
-     .help = "where to start: beginning (or start), end, an offset, -N for the last N offsets of "
-             "each partition, an age such as 10m, or a time such as 2026-12-22T17:00:00Z (default: "
-             "beginning)"},
-    {.name = "from-beginning",
-     .kind = ARGS_FLAG,
-     FIELD(is_from_beginning),
-     .help = "start at the oldest record, which is the default"},
-    {.name = "last",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(last),
-     .range = {1, INT64_MAX},
-     .help = "start N offsets before the end of each partition"},
-    {.name = "count",
-     .short_name = 'c',
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(count),
-     .range = {1, INT64_MAX},
-     .help = "stop after N records"},
-    {.name = "follow",
-     .kind = ARGS_FLAG,
-     FIELD(is_following),
-     .help = "keep waiting for new records"},
-    {.name = "group",
-     .short_name = 'G',
-     .value = "NAME",
-     .kind = ARGS_TEXT,
-     FIELD(group),
-     .help = "join this consumer group and resume from its committed offsets; --from applies to "
-             "partitions without one"},
-    {.name = "format",
-     .short_name = 'f',
-     .value = "FORMAT",
-     .kind = ARGS_TEXT,
-     FIELD(format),
-     .help = "output format: %s value, %k key, %t topic, %p partition, %o offset, %T timestamp in "
-             "ms, %h headers, %S value size, %K key size, \\n newline"},
-    {.name = "key-delimiter",
-     .short_name = 'K',
-     .value = "TEXT",
-     .kind = ARGS_DELIMITER,
-     FIELD(key_delimiter),
-     .help = "print each record's key and this delimiter before its value"},
-    {.name = "delimiter",
-     .short_name = 'D',
-     .value = "TEXT",
-     .default_value = "\\n",
-     .kind = ARGS_DELIMITER,
-     FIELD(delimiter),
-     .help = "print this after each record; \\n, \\t, \\r, \\\\, \\0 and \\xNN are decoded, here "
-             "and in --key-delimiter"},
-    {.name = "level",
-     .value = "LEVEL",
-     .default_value = "leader",
-     .kind = ARGS_CHOICE,
-     FIELD(level),
-     .names = level_names,
-     .name_count = COUNT_OF(level_names),
-     .help = "read consistency: leader (every acknowledged record), local (records that one "
-             "replica knows are committed), or quorum (confirmed with a quorum on each read)"},
-    CONNECT_ROWS(offsetof(struct consume_options, reach),
-                 "print a JSON object for each record; a key or value that is not UTF-8 is printed "
+    {"partition", "N", NULL, "comma-separated partitions to read (default: all)", ARGS_LIST,
+     FIELD(partitions), .short_name = 'p'},
+    {"from", "POSITION", NULL,
+     "where to start: beginning (or start), end, an offset, -N for the last N offsets of each "
+     "partition, an age such as 10m, or a time such as 2026-12-22T17:00:00Z (default: beginning)",
+     ARGS_TEXT, FIELD(from), .aliases = {"offset"}, .short_name = 'o'},
+    {"from-beginning", NULL, NULL, "start at the oldest record, which is the default", ARGS_FLAG,
+     FIELD(is_from_beginning)},
+    {"last", "N", NULL, "start N offsets before the end of each partition", ARGS_NUMBER,
+     FIELD(last), .range = {1, INT64_MAX}},
+    {"count", "N", NULL, "stop after N records", ARGS_NUMBER, FIELD(count), .short_name = 'c',
+     .range = {1, INT64_MAX}},
+    {"follow", NULL, NULL, "keep waiting for new records", ARGS_FLAG, FIELD(is_following)},
+    {"group", "NAME", NULL,
+     "join this consumer group and resume from its committed offsets; --from applies to partitions "
+     "without one",
+     ARGS_TEXT, FIELD(group), .short_name = 'G'},
+    {"format", "FORMAT", NULL,
+     "output format: %s value, %k key, %t topic, %p partition, %o offset, %T timestamp in ms, %h "
+     "headers, %S value size, %K key size, \\n newline",
+     ARGS_TEXT, FIELD(format), .short_name = 'f'},
+    {"key-delimiter", "TEXT", NULL, "print each record's key and this delimiter before its value",
+     ARGS_DELIMITER, FIELD(key_delimiter), .short_name = 'K'},
+    {"delimiter", "TEXT", "\\n",
+     "print this after each record; \\n, \\t, \\r, \\\\, \\0 and \\xNN are decoded, here and in "
+     "--key-delimiter",
+     ARGS_DELIMITER, FIELD(delimiter), .short_name = 'D'},
+    {"level", "LEVEL", "leader",
+     "read consistency: leader (every acknowledged record), local (records that one replica knows "
+     "are committed), or quorum (confirmed with a quorum on each read)",
+     ARGS_CHOICE, FIELD(level), NAMES(level_names)},
+    CONNECT_ROWS("print a JSON object for each record; a key or value that is not UTF-8 is printed "
                  "as base64, with a key_encoding or value_encoding field"),
 };
-
-static const char *const consume_usage[] = {"pyralog consume [options] TOPIC", NULL};
-static const char *const consume_about[] = {
-    "Prints the records of a topic, one per line, up to the end or continuously with --follow.",
-    "Verifies checksums, and warns if records were deleted before they could be read.", NULL};
-static const char *const consume_examples[] = {
-    "pyralog consume orders",
-    "pyralog consume --last=10 orders",
-    "pyralog consume -p 0,2 --from=4000 --count=10 --json orders",
-    "pyralog consume --from=end --follow -f '%p:%o %k=%s\\n' orders",
-    "pyralog consume --group=billing --follow orders",
-    NULL};
 
 const struct args_command consume_command = {
     .words = "pyralog consume",
     .summary = "print the records of a topic",
-    .usage = consume_usage,
-    .about = consume_about,
-    .options = consume_table,
-    .option_count = COUNT_OF(consume_table),
+    .usage = LINES("pyralog consume [options] TOPIC"),
+    .about = LINES(
+        "Prints the records of a topic, one per line, up to the end or continuously with --follow.",
+        "Verifies checksums, and warns if records were deleted before they could be read."),
+    OPTIONS(consume_table, struct consume_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = consume_examples,
+    .examples = LINES("pyralog consume orders",
+                      "pyralog consume --last=10 orders",
+                      "pyralog consume -p 0,2 --from=4000 --count=10 --json orders",
+                      "pyralog consume --from=end --follow -f '%p:%o %k=%s\\n' orders",
+                      "pyralog consume --group=billing --follow orders"),
     .run = consume_run,
 };

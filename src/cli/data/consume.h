@@ -8,13 +8,12 @@
 #ifndef DATA_CONSUME_H
 #define DATA_CONSUME_H
 
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 #include "client/consumer/fetcher.h"
 #include "client/consumer/group_member.h"
 #include "server/signals.h"
 
 struct consume_options {
-    struct connect_options reach;
     struct args_list partitions; /* Comma-separated partition numbers; empty for all. */
     /* Where to start reading. If NULL, start at the log start or, in a group, at the committed
      * offset. */
@@ -43,7 +42,7 @@ struct source {
 struct consume_state {
     struct consume_options options;
     const char *topic_name;
-    struct cli_session reach;
+    struct cli_session *session;
     struct client_topic *topic;
     struct source *sources;
     uint32_t source_count;
@@ -54,7 +53,7 @@ struct consume_state {
 /** Resolve @position, the value of @option, to an offset in @partition. @position may be "start",
  * "end", an offset, an age or a timestamp. Returns PYR_ERR_INVALID for anything else, or an error
  * of client_find_offset. */
-MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *reach,
+MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *session,
                                                struct client_partition *partition,
                                                const char *option,
                                                const char *position,

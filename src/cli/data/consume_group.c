@@ -55,7 +55,7 @@ static enum pyr_err commit_offsets(struct group_consumer *consumer, struct pyr_e
         err = client_group_commit(consumer->group, rows, count, 0, reterr);
     }
     free(rows);
-    consumer->commit_ns = io_now_mono_ns(consumption->reach.io) + COMMIT_NS;
+    consumer->commit_ns = io_now_mono_ns(consumption->session->io) + COMMIT_NS;
     /* PYR_ERR_CONDITION means a rebalance, which the next client_group_step() handles. */
     return err == PYR_ERR_CONDITION ? PYR_OK : err;
 }
@@ -145,7 +145,7 @@ static enum pyr_err consume_step(struct group_consumer *consumer,
     }
     *is_done = print_available(consumer, reterr);
     if (reterr->code == PYR_OK &&
-        io_now_mono_ns(consumer->consumption->reach.io) >= consumer->commit_ns) {
+        io_now_mono_ns(consumer->consumption->session->io) >= consumer->commit_ns) {
         (void)(commit_offsets(consumer, reterr) == PYR_OK);
     }
     return reterr->code == PYR_ERR_CONDITION ? PYR_OK : reterr->code;
@@ -187,7 +187,7 @@ enum pyr_err group_consume(struct consume_state *consume_state, struct pyr_error
                                                  .on_revoked = on_revoked,
                                                  .ctx = &consumer};
     enum pyr_err err =
-        client_group_open(consume_state->reach.client, &options, &consumer.group, reterr);
+        client_group_open(consume_state->session->client, &options, &consumer.group, reterr);
     if (err == PYR_OK) {
         err = consume_loop(&consumer, reterr);
         client_group_close(consumer.group); /* Commits the final offsets. */

@@ -146,7 +146,7 @@ void record_print(const struct consume_state *consume_state,
                   const struct record_view *record)
 {
     const struct consume_options *options = &consume_state->options;
-    if (options->reach.is_json) {
+    if (consume_state->session->is_json) {
         put_json(consume_state, number, record);
         return;
     }
@@ -168,7 +168,7 @@ void gap_print(const struct consume_state *consume_state,
                int64_t offset_end)
 {
     ASSERT(offset < offset_end);
-    if (consume_state->options.reach.is_json) {
+    if (consume_state->session->is_json) {
         (void)printf("{");
         json_field(false, "topic", consume_state->topic_name);
         (void)printf(",\"partition\":%" PRIu32 ",\"deleted_offset\":%" PRId64

@@ -15,57 +15,25 @@
 #include "client/admin/groups.h"
 
 struct group_options {
-    struct connect_options reach;
     const char *to;
 };
 
-/* State of a running group command. */
-struct context {
-    struct group_options options;
-    const char *name; /* Group name. */
-    const char *topic;
-    struct cli_session reach;
-};
-
-/* -- Setup and teardown -- */
-
-/* Parse the arguments and connect. Returns -1 on success, otherwise the exit status. */
-static int context_open(const struct args_command *command,
-                        int argc,
-                        char **argv,
-                        struct context *context)
+/* Return @err, with a hint in the message of a common error. */
+static enum pyr_err with_hint(const struct cli_session *session,
+                              enum pyr_err err,
+                              struct pyr_error *reterr)
 {
-    struct args_found found;
-    *context = (struct context){.options = {.to = NULL}};
-    int status = args_parse_or_help(command, argc, argv, &context->options, &found);
-    if (status < 0) {
-        status = connect_open(command, &context->options.reach, &context->reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    context->name = found.operand_count > 0 ? found.operands[0] : "";
-    context->topic = found.operand_count > 1 ? found.operands[1] : NULL;
-    return -1;
-}
-
-/* Disconnect and return the exit status for @err, adding a hint to common errors. */
-static int context_close(struct context *context, enum pyr_err err, struct pyr_error *error)
-{
-    const struct args_command *command = context->reach.command;
-    connect_close(&context->reach);
-    if (err == PYR_OK) {
-        return 0;
-    }
+    const char *name = session->args.operands[0];
     if (err == PYR_ERR_CONDITION) {
-        (void)err_set(
-            error, err,
-            "group '%s' has active members; stop them first (see pyralog group describe %s)",
-            context->name, context->name);
-    } else if (err == PYR_ERR_NOT_FOUND && context->name[0] && !context->topic) {
-        (void)err_set(error, err, "group '%s' not found; see pyralog group list", context->name);
+        return err_set(
+            reterr, err,
+            "group '%s' has active members; stop them first (see pyralog group describe %s)", name,
+            name);
     }
-    return args_fail(command, error);
+    if (err == PYR_ERR_NOT_FOUND && session->args.operand_count == 1) {
+        return err_set(reterr, err, "group '%s' not found; see pyralog group list", name);
+    }
+    return err;
 }
 
 /* -- List -- */
@@ -91,21 +59,14 @@ static void groups_print(const struct pyr_groups *groups, bool is_json)
     (void)printf("%s", is_json ? "]}\n" : "");
 }
 
-static int list_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct context context;
-    struct pyr_error error;
     struct pyr_groups *groups = NULL;
-    int status = context_open(command, argc, argv, &context);
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = client_groups_read(context.reach.client, &groups, &error);
-    if (err == PYR_OK) {
-        groups_print(groups, context.options.reach.is_json);
-        pyr_groups_free(groups);
-    }
-    return context_close(&context, err, &error);
+    TRY(cli_connect(session, reterr));
+    TRY(client_groups_read(session->client, &groups, reterr));
+    groups_print(groups, session->is_json);
+    pyr_groups_free(groups);
+    return PYR_OK;
 }
 
 /* -- Describe -- */
@@ -142,23 +103,19 @@ static void group_print(const char *name, const struct pyr_group *group)
     }
 }
 
-static int describe_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct context context;
-    struct pyr_error error;
+    const char *name = session->args.operands[0];
     struct pyr_group *group = NULL;
-    int status = context_open(command, argc, argv, &context);
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = client_group_read(context.reach.client, context.name, &group, &error);
-    if (err == PYR_OK && context.options.reach.is_json) {
-        group_put_json(stdout, context.name, group);
-    } else if (err == PYR_OK) {
-        group_print(context.name, group);
+    TRY(cli_connect(session, reterr));
+    TRY(with_hint(session, client_group_read(session->client, name, &group, reterr), reterr));
+    if (session->is_json) {
+        group_put_json(stdout, name, group);
+    } else {
+        group_print(name, group);
     }
     pyr_group_free(group);
-    return context_close(&context, err, &error);
+    return PYR_OK;
 }
 
 /* -- Reset -- */
@@ -175,12 +132,13 @@ static void print_new_offset(const struct view_partition *partition, int64_t off
 }
 
 /* Reset the group's offsets in @count @partitions of one topic to the --to position. */
-static enum pyr_err partitions_reset(struct context *context,
+static enum pyr_err partitions_reset(struct cli_session *session,
                                      const struct view_partition *partitions,
                                      uint32_t count,
                                      struct pyr_error *reterr)
 {
-    struct client *client = context->reach.client;
+    const struct group_options *options = session->options;
+    struct client *client = session->client;
     struct client_group_offsets places = {.first = partitions->row->number, .count = count};
     char name[TOPIC_NAME_BYTES_MAX + 1];
     int64_t *offsets = calloc(count, sizeof *offsets);
@@ -190,150 +148,112 @@ static enum pyr_err partitions_reset(struct context *context,
     enum pyr_err err = client_topic_open(client, name, 0, &places.topic, reterr);
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
         err = consume_resolve_offset(
-            &context->reach, client_topic_partition(client, places.topic, places.first + index),
-            "--to", context->options.to, &offsets[index], reterr);
+            session, client_topic_partition(client, places.topic, places.first + index), "--to",
+            options->to, &offsets[index], reterr);
     }
     places.offsets = offsets;
-    err = err == PYR_OK ? client_group_reset(client, context->name, &places, reterr) : err;
+    err = err == PYR_OK ? client_group_reset(client, session->args.operands[0], &places, reterr)
+                        : err;
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        print_new_offset(&partitions[index], offsets[index], context->options.reach.is_json);
+        print_new_offset(&partitions[index], offsets[index], session->is_json);
     }
     client_topic_close(client, places.topic);
     free(offsets);
     return err;
 }
 
-static int reset_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct context context;
-    struct pyr_error error;
     struct view *view = NULL;
     uint32_t first = 0;
     uint32_t count = 0;
-    int status = context_open(command, argc, argv, &context);
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = view_open(context.reach.client, NULL, &view, &error);
+    TRY(cli_connect(session, reterr));
+    TRY(view_open(session->client, NULL, &view, reterr));
+    enum pyr_err err = view_scope(view, session->args.operands[1], &first, &count, reterr);
     if (err == PYR_OK) {
-        err = view_scope(view, context.topic, &first, &count, &error);
+        err = partitions_reset(session, &view->partitions[first], count, reterr);
     }
-    if (err == PYR_OK) {
-        err = partitions_reset(&context, &view->partitions[first], count, &error);
-    }
-    view_close(context.reach.client, view);
-    return context_close(&context, err, &error);
+    view_close(session->client, view);
+    return with_hint(session, err, reterr);
 }
 
 /* -- Delete -- */
 
-static int delete_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct context context;
-    struct pyr_error error;
-    int status = context_open(command, argc, argv, &context);
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = client_group_delete(context.reach.client, context.name, &error);
-    if (err == PYR_OK && context.options.reach.is_json) {
+    const char *name = session->args.operands[0];
+    TRY(cli_connect(session, reterr));
+    TRY(with_hint(session, client_group_delete(session->client, name, reterr), reterr));
+    if (session->is_json) {
         (void)printf("{");
-        json_field(false, "deleted", context.name);
+        json_field(false, "deleted", name);
         (void)printf("}\n");
-    } else if (err == PYR_OK) {
-        (void)printf("deleted group '%s'\n", context.name);
+    } else {
+        (void)printf("deleted group '%s'\n", name);
     }
-    return context_close(&context, err, &error);
+    return PYR_OK;
 }
 
 /* -- Tables -- */
 
-static const struct args_option group_table[] = {
-    CONNECT_ROWS(offsetof(struct group_options, reach), "print JSON"),
-};
+#define FIELD(name) .field = offsetof(struct group_options, name)
 
-static const char *const list_usage[] = {"pyralog group list", NULL};
-static const char *const list_about[] = {"Lists the consumer groups.", NULL};
-static const char *const list_examples[] = {"pyralog group list", NULL};
+static const struct args_option group_table[] = {CONNECT_ROWS("print JSON")};
 
 const struct args_command group_list_command = {
     .words = "pyralog group list",
     .summary = "list consumer groups",
-    .usage = list_usage,
-    .about = list_about,
-    .options = group_table,
-    .option_count = COUNT_OF(group_table),
-    .operand = "argument",
-    .examples = list_examples,
+    .usage = LINES("pyralog group list"),
+    .about = LINES("Lists the consumer groups."),
+    OPTIONS(group_table, struct group_options),
+    .examples = LINES("pyralog group list"),
     .run = list_run,
 };
-
-static const char *const describe_usage[] = {"pyralog group describe GROUP", NULL};
-static const char *const describe_about[] = {
-    "Shows a group's members, and its committed offset and lag in each partition.", NULL};
-static const char *const describe_examples[] = {"pyralog group describe billing", NULL};
 
 const struct args_command group_describe_command = {
     .words = "pyralog group describe",
     .summary = "show a group's members, offsets and lag",
-    .usage = describe_usage,
-    .about = describe_about,
-    .options = group_table,
-    .option_count = COUNT_OF(group_table),
+    .usage = LINES("pyralog group describe GROUP"),
+    .about = LINES("Shows a group's members, and its committed offset and lag in each partition."),
+    OPTIONS(group_table, struct group_options),
     .operand = "GROUP",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = describe_examples,
+    .examples = LINES("pyralog group describe billing"),
     .run = describe_run,
 };
 
 static const struct args_option reset_table[] = {
-    {.name = "to",
-     .value = "POSITION",
-     .default_value = "start",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct group_options, to),
-     .help = "new position: start, end, an offset, an age such as 10m, or a time"},
-    CONNECT_ROWS(offsetof(struct group_options, reach), "print a JSON object for each partition"),
+    {"to", "POSITION", "start",
+     "new position: start, end, an offset, an age such as 10m, or a time", ARGS_TEXT, FIELD(to)},
+    CONNECT_ROWS("print a JSON object for each partition"),
 };
-
-static const char *const reset_usage[] = {
-    "pyralog group reset [--to=POSITION] GROUP TOPIC[-PARTITION]", NULL};
-static const char *const reset_about[] = {
-    "Resets a group's committed offsets for a topic or a partition. Stop its consumers",
-    "first: the reset is rejected while the group has members.", NULL};
-static const char *const reset_examples[] = {"pyralog group reset billing orders",
-                                             "pyralog group reset --to=1h billing orders-0", NULL};
 
 const struct args_command group_reset_command = {
     .words = "pyralog group reset",
     .summary = "reset a group's offsets",
-    .usage = reset_usage,
-    .about = reset_about,
-    .options = reset_table,
-    .option_count = COUNT_OF(reset_table),
+    .usage = LINES("pyralog group reset [--to=POSITION] GROUP TOPIC[-PARTITION]"),
+    .about =
+        LINES("Resets a group's committed offsets for a topic or a partition. Stop its consumers",
+              "first: the reset is rejected while the group has members."),
+    OPTIONS(reset_table, struct group_options),
     .operand = "GROUP TOPIC",
     .operands_min = 2,
     .operands_max = 2,
-    .examples = reset_examples,
+    .examples =
+        LINES("pyralog group reset billing orders", "pyralog group reset --to=1h billing orders-0"),
     .run = reset_run,
 };
-
-static const char *const delete_usage[] = {"pyralog group delete GROUP", NULL};
-static const char *const delete_about[] = {
-    "Deletes a group and its committed offsets. The group must have no members.", NULL};
-static const char *const delete_examples[] = {"pyralog group delete billing", NULL};
 
 const struct args_command group_delete_command = {
     .words = "pyralog group delete",
     .summary = "delete a consumer group",
-    .usage = delete_usage,
-    .about = delete_about,
-    .options = group_table,
-    .option_count = COUNT_OF(group_table),
+    .usage = LINES("pyralog group delete GROUP"),
+    .about = LINES("Deletes a group and its committed offsets. The group must have no members."),
+    OPTIONS(group_table, struct group_options),
     .operand = "GROUP",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = delete_examples,
+    .examples = LINES("pyralog group delete billing"),
     .run = delete_run,
 };

@@ -12,8 +12,8 @@
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
 #include "cli/common/interrupt.h"
+#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "cli/common/topic_print.h"
 #include "cli/data/produce_input.h"
@@ -37,7 +37,6 @@ enum {
 
 /* The options of all kv commands; each command accepts some of them. */
 struct kv_options {
-    struct connect_options reach;
     int64_t level;
     int64_t ttl_ns;
     int64_t if_version; /* -1 if the option is not given. */
@@ -56,13 +55,15 @@ struct kv_options {
     bool is_keys_only;
 };
 
+static const struct kv_options initial_options = {.if_version = -1, .min_version = -1};
+
 /* A running kv command. */
 struct kv_cli {
+    struct cli_session *session;
     struct kv_options options;
     const char *name;            /* The table. */
     const char *const *operands; /* The operands after the table's name. */
     size_t operand_count;
-    struct interrupt interrupt;
     struct pyr_client *client;
     struct pyr_kv *kv;
     struct pyr_kv_reader *reader;
@@ -110,7 +111,7 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
                                 uint32_t partition,
                                 struct pyr_error *reterr)
 {
-    if (cli->options.reach.is_json) {
+    if (cli->session->is_json) {
         table_put_entry(stdout, entry, partition, !cli->options.is_keys_only);
         (void)putchar('\n');
         return PYR_OK;
@@ -125,7 +126,7 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
 
 static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    bool is_json = cli->options.reach.is_json;
+    bool is_json = cli->session->is_json;
     uint32_t count = 0;
     struct client_call call;
     enum pyr_err err = api_fetch_metadata(cli->client, cli->name, &call, reterr);
@@ -176,7 +177,7 @@ static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
         const struct pyr_kv_entry *entry = &entries[index];
         if (!entry->value) {
             missing = missing ? missing : cli->operands[index];
-        } else if (cli->operand_count == 1 && !cli->options.reach.is_json) {
+        } else if (cli->operand_count == 1 && !cli->session->is_json) {
             err = print_value(cli, entry, reterr);
         } else {
             err = print_entry(cli, entry, pyr_kv_partition(cli->kv, entry->key, entry->key_bytes),
@@ -212,7 +213,7 @@ static enum pyr_err write_changes(struct kv_cli *cli,
     }
     TRY(pyr_kv_write(cli->kv, writes, count, &receipt, reterr));
     int64_t last = receipt.offset_end - 1;
-    if (options->reach.is_json) {
+    if (cli->session->is_json) {
         records_put_receipt(stdout, cli->name, &receipt);
     } else if (last < receipt.offset) {
         (void)printf("nothing to delete\n");
@@ -293,7 +294,7 @@ static enum pyr_err increment_counter(struct kv_cli *cli, struct pyr_error *rete
     const char *key = cli->operands[0];
     int64_t sum = 0;
     TRY(pyr_kv_add(cli->kv, key, strlen(key), cli->options.amount, &sum, reterr));
-    (void)printf(cli->options.reach.is_json ? "{\"sum\":%" PRId64 "}\n" : "%" PRId64 "\n", sum);
+    (void)printf(cli->session->is_json ? "{\"sum\":%" PRId64 "}\n" : "%" PRId64 "\n", sum);
     return PYR_OK;
 }
 
@@ -330,7 +331,7 @@ static enum pyr_err scan_table(struct kv_cli *cli, struct pyr_error *reterr)
 
 static enum pyr_err export_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    cli->options.reach.is_json = true;
+    cli->session->is_json = true;
     return scan_table(cli, reterr);
 }
 
@@ -347,13 +348,13 @@ static enum pyr_err watch_table(struct kv_cli *cli, struct pyr_error *reterr)
     pyr_kv_describe(cli->kv, &info);
     enum pyr_err err = http_table_watch_open(cli->kv, &range, cli->options.from, &watch, reterr);
     while (err == PYR_OK && left > 0 && fflush(stdout) == 0 &&
-           !interrupt_is_requested(&cli->interrupt)) {
+           !interrupt_is_requested(&cli->session->interrupt)) {
         err = pyr_kv_watch_next(watch, WATCH_WAIT_MS, &change, reterr);
         if (err == PYR_OK) {
             const struct pyr_kv_entry entry = {change.key, change.key_bytes, change.value,
                                                change.value_bytes, change.offset};
             const char *kind = !change.key ? "event" : change.value ? "put\t" : "del\t";
-            (void)fputs(cli->options.reach.is_json ? "" : kind, stdout);
+            (void)fputs(cli->session->is_json ? "" : kind, stdout);
             err = print_entry(cli, &entry, pyr_kv_watch_partition(watch), reterr);
             left--;
         } else if (err == PYR_ERR_TIMEOUT) {
@@ -490,7 +491,7 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
         (void)snprintf(import.ttl.text, sizeof import.ttl.text, "%" PRId64,
                        cli->options.ttl_ns / (int64_t)NS_PER_MS);
     }
-    TRY(input_open(cli->client->io, &cli->interrupt, cli->operands, cli->operand_count,
+    TRY(input_open(cli->client->io, &cli->session->interrupt, cli->operands, cli->operand_count,
                    &import.input, reterr));
     uint8_t *buffer = malloc(IMPORT_LINE_BYTES_MAX + IMPORT_READ_BYTES);
     enum pyr_err err =
@@ -506,7 +507,7 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
     }
     free(buffer);
     input_close(&import.input);
-    if (err == PYR_OK && cli->options.reach.is_json) {
+    if (err == PYR_OK && cli->session->is_json) {
         (void)printf("{\"records\":%" PRIu64 "}\n", import.records);
     } else if (err == PYR_OK) {
         (void)printf("imported %s\n", plural(import.records, "record").text);
@@ -516,47 +517,30 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
 
 /* -- Running a command -- */
 
-static enum pyr_err run_on_table(struct kv_cli *cli, kv_action *action, struct pyr_error *reterr)
+static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struct pyr_error *reterr)
 {
+    TRY(cli_connect(session, reterr));
+    if (action == watch_table || action == import_files) {
+        TRY(cli_catch_interrupt(session, "pyralog: kv: stopped immediately\n", reterr));
+    }
+    struct kv_cli cli = {.session = session,
+                         .options = *(struct kv_options *)session->options,
+                         .name = session->args.operands[0],
+                         .operands = session->args.operands + 1,
+                         .operand_count = session->args.operand_count - 1,
+                         .client = session->api};
     struct pyr_kv_options options;
     pyr_kv_options_init(&options);
-    options.level = (enum pyr_level)cli->options.level;
+    options.level = (enum pyr_level)cli.options.level;
 
-    enum pyr_err err = connect_open_client(&cli->options.reach, "pyralog", &cli->client, reterr);
-    err = err ? err : pyr_kv_connect(cli->client, cli->name, &options, &cli->kv, reterr);
-    err = err ? err : pyr_kv_reader_open(cli->kv, &cli->reader, reterr);
-    err = err ? err : action(cli, reterr);
-    pyr_kv_reader_close(cli->reader);
-    pyr_kv_close(cli->kv);
-    pyr_client_close(cli->client);
+    TRY(pyr_kv_connect(cli.client, cli.name, &options, &cli.kv, reterr));
+    enum pyr_err err = pyr_kv_reader_open(cli.kv, &cli.reader, reterr);
+    if (err == PYR_OK) {
+        err = action(&cli, reterr);
+    }
+    pyr_kv_reader_close(cli.reader);
+    pyr_kv_close(cli.kv);
     return err;
-}
-
-static int kv_run(const struct args_command *command, int argc, char **argv, kv_action *action)
-{
-    struct kv_cli cli = {.options = {.if_version = -1, .min_version = -1}};
-    struct profile_storage storage;
-    struct args_found found;
-    struct pyr_error error;
-
-    int status = args_parse_or_help(command, argc, argv, &cli.options, &found);
-    if (status >= 0 || (status = connect_check(command, &cli.options.reach, &storage)) >= 0) {
-        return status;
-    }
-    cli.name = found.operands[0];
-    cli.operands = found.operands + 1;
-    cli.operand_count = found.operand_count - 1;
-
-    bool handles_signals = action == watch_table || action == import_files;
-    if (handles_signals &&
-        interrupt_begin(&cli.interrupt, "pyralog: kv: stopped immediately\n", &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    enum pyr_err err = run_on_table(&cli, action, &error);
-    if (handles_signals) {
-        interrupt_end(&cli.interrupt);
-    }
-    return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
 /* -- Options and help -- */
@@ -575,7 +559,7 @@ static const char *const levels[] =
      .range = {(least), INT64_MAX - 1}, .help = (about)}
 #define LEVEL_ROW                                                                                 \
     {.name = "level", .value = "LEVEL", .default_value = "leader", .kind = ARGS_CHOICE,           \
-     FIELD(level), .names = levels, .name_count = COUNT_OF(levels),                 \
+     FIELD(level), .names = levels, .name_count = COUNT_OF(levels),                               \
      .help = "read consistency: leader (every acknowledged write), local (any replica, which "    \
              "may be stale), or quorum (confirmed with a quorum on each read)"}
 #define TTL_ROW                                                                                   \
@@ -586,21 +570,19 @@ static const char *const levels[] =
     TEXT_ROW("prefix", "TEXT", prefix, "only keys that start with this text"),                    \
     TEXT_ROW("first", "KEY", first, "only this key and later ones"),                              \
     TEXT_ROW("end", "KEY", end, "only keys before this one")
-#define SERVER_ROWS(json_help) CONNECT_ROWS(offsetof(struct kv_options, reach), json_help)
-#define LINES(...) (const char *const[]){__VA_ARGS__, NULL}
 
 /* Define `pyralog kv @verb`, which has the options in <verb>_rows and runs @action. */
 #define KV_COMMAND(verb, action, operands, least, most, ...)                                      \
-    static int verb##_run(const struct args_command *command, int argc, char **argv)              \
+    static enum pyr_err verb##_run(struct cli_session *session, struct pyr_error *reterr)         \
     {                                                                                             \
-        return kv_run(command, argc, argv, action);                                               \
+        return kv_run(session, action, reterr);                                                   \
     }                                                                                             \
     const struct args_command kv_##verb##_command = {                                             \
-        .words = "pyralog kv " #verb, .options = verb##_rows,                                     \
-        .option_count = sizeof verb##_rows / sizeof *verb##_rows, .operand = (operands),          \
+        .words = "pyralog kv " #verb, OPTIONS(verb##_rows, struct kv_options),                    \
+        .initial_values = &initial_options, .operand = (operands),                                \
         .operands_min = (least), .operands_max = (most), .run = verb##_run, __VA_ARGS__}
 
-static const struct args_option describe_rows[] = {SERVER_ROWS("print one JSON object")};
+static const struct args_option describe_rows[] = {CONNECT_ROWS("print one JSON object")};
 KV_COMMAND(describe, describe_table, "TABLE", 1, 1,
     .summary = "show a table's settings, key counts and memory use",
     .usage = LINES("pyralog kv describe [options] TABLE"),
@@ -611,7 +593,7 @@ static const struct args_option get_rows[] = {
     LEVEL_ROW,
     NUMBER_ROW("min-version", min_version, 0,
                "with --level=local, wait for the write that gave the first KEY this version"),
-    COUNTER_ROW, SERVER_ROWS("print one JSON object per key, with its version")};
+    COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
 KV_COMMAND(get, get_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .summary = "print the values of keys",
     .usage = LINES("pyralog kv get [options] TABLE KEY..."),
@@ -621,7 +603,7 @@ KV_COMMAND(get, get_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
 
 static const struct args_option put_rows[] = {
     TTL_ROW, FLAG_ROW("if-absent", if_absent, "fail and write nothing if a key already exists"),
-    SERVER_ROWS("print the receipt as a JSON object")};
+    CONNECT_ROWS("print the receipt as a JSON object")};
 KV_COMMAND(put, put_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .summary = "set keys to values",
     .usage = LINES("pyralog kv put [options] TABLE KEY VALUE [KEY VALUE]...",
@@ -635,7 +617,7 @@ KV_COMMAND(put, put_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
 
 static const struct args_option del_rows[] = {
     NUMBER_ROW("if-version", if_version, 0, "fail unless the key has this version"),
-    SERVER_ROWS("print the receipt as a JSON object")};
+    CONNECT_ROWS("print the receipt as a JSON object")};
 KV_COMMAND(del, delete_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .summary = "delete keys",
     .usage = LINES("pyralog kv del [options] TABLE KEY..."),
@@ -644,7 +626,7 @@ KV_COMMAND(del, delete_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog kv del users ada", "pyralog kv del --if-version=7 locks backup"));
 
 static const struct args_option cas_rows[] = {
-    TTL_ROW, SERVER_ROWS("print the receipt as a JSON object")};
+    TTL_ROW, CONNECT_ROWS("print the receipt as a JSON object")};
 KV_COMMAND(cas, compare_and_swap, "TABLE KEY VERSION", 3, 4,
     .summary = "set a key if it still has a given version",
     .usage = LINES("pyralog kv cas [options] TABLE KEY VERSION VALUE",
@@ -656,7 +638,7 @@ KV_COMMAND(cas, compare_and_swap, "TABLE KEY VERSION", 3, 4,
 static const struct args_option incr_rows[] = {
     {.name = "by", .value = "N", .default_value = "1", .kind = ARGS_NUMBER, FIELD(amount),
      .range = {-INT64_MAX, INT64_MAX}, .help = "the amount to add, which may be negative"},
-    SERVER_ROWS("print one JSON object")};
+    CONNECT_ROWS("print one JSON object")};
 KV_COMMAND(incr, increment_counter, "TABLE KEY", 2, 2,
     .summary = "add to a counter",
     .usage = LINES("pyralog kv incr [options] TABLE KEY"),
@@ -671,7 +653,7 @@ static const struct args_option scan_rows[] = {
     FLAG_ROW("reverse", is_backward, "scan in descending order"),
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
     FLAG_ROW("keys-only", is_keys_only, "do not read or print the values"),
-    LEVEL_ROW, COUNTER_ROW, SERVER_ROWS("print one JSON object per key, with its version")};
+    LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
 KV_COMMAND(scan, scan_table, "TABLE", 1, 1,
     .summary = "print keys and values in order",
     .usage = LINES("pyralog kv scan [options] TABLE"),
@@ -685,7 +667,7 @@ static const struct args_option watch_rows[] = {
      .help = "where to begin: start, end, or a comma-separated list with one version for each "
              "partition"},
     NUMBER_ROW("limit", limit, 1, "stop after N changes"),
-    LEVEL_ROW, COUNTER_ROW, SERVER_ROWS("print one JSON object per change")};
+    LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per change")};
 KV_COMMAND(watch, watch_table, "TABLE", 1, 1,
     .summary = "print a table's changes as they happen",
     .usage = LINES("pyralog kv watch [options] TABLE"),
@@ -698,7 +680,7 @@ KV_COMMAND(watch, watch_table, "TABLE", 1, 1,
 static const struct args_option import_rows[] = {
     TEXT_ROW("key-field", "NAME", key_field,
              "store each whole line as a value, under the key in this top-level field"),
-    TTL_ROW, SERVER_ROWS("print one JSON object")};
+    TTL_ROW, CONNECT_ROWS("print one JSON object")};
 KV_COMMAND(import, import_files, "TABLE", 1, ARGS_OPERANDS_MAX,
     .summary = "load keys and values from JSON lines",
     .usage = LINES("pyralog kv import [options] TABLE [FILE...]"),
@@ -709,7 +691,7 @@ KV_COMMAND(import, import_files, "TABLE", 1, ARGS_OPERANDS_MAX,
                       "pyralog kv import --key-field=id orders orders.jsonl"));
 
 static const struct args_option export_rows[] = {
-    RANGE_ROWS, LEVEL_ROW, SERVER_ROWS("has no effect, because the output is always JSON")};
+    RANGE_ROWS, LEVEL_ROW, CONNECT_ROWS("has no effect, because the output is always JSON")};
 KV_COMMAND(export, export_table, "TABLE", 1, 1,
     .summary = "write keys and values as JSON lines",
     .usage = LINES("pyralog kv export [options] TABLE"),

@@ -18,7 +18,7 @@
 #include "admin/format.h"
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "cli/data/produce_input.h"
 #include "cli/data/produce_receipt.h"
@@ -47,7 +47,6 @@ static const char *const compression_names[] =
     {[PYR_COMPRESSION_NONE] = "none", [PYR_COMPRESSION_LZ4] = "lz4"};
 
 struct produce_options {
-    struct connect_options reach;
     const char *key;
     struct args_delimiter key_delimiter;
     struct args_delimiter delimiter;
@@ -91,8 +90,7 @@ struct produce_state {
     enum client_acks acks;
     const char *unit;               /* What errors call one input record: "line" or "record". */
     struct bytes_mut lz4_workspace; /* Empty without --compression. */
-    struct interrupt interrupt;
-    struct cli_session reach;
+    struct cli_session *session;
     struct client_topic *topic;
     struct partition_queue *queues; /* One for each partition. */
     uint32_t queue_count;
@@ -134,7 +132,7 @@ static void add_receipt(struct produce_state *produce_state, const struct batch_
     partition_queue->records_done += sent->records;
     if (produce_state->options.has_receipts) {
         receipt_print(receipt, produce_state->topic_name, sent->records, produce_state->acks,
-                      produce_state->options.reach.is_json);
+                      produce_state->session->is_json);
         (void)fflush(stdout);
     }
 }
@@ -215,7 +213,7 @@ static enum pyr_err send_batch(struct produce_state *produce_state,
                                 .records = partition_queue->records,
                                 .partition = number};
     if (produce_state->lz4_workspace.data) {
-        client_batch_compress(produce_state->reach.client, &partition_queue->batch,
+        client_batch_compress(produce_state->session->client, &partition_queue->batch,
                               &partition_queue->adaptive, produce_state->lz4_workspace);
     }
     enum pyr_err err = client_produce_start(partition_queue->producer, &partition_queue->batch,
@@ -242,7 +240,7 @@ static enum pyr_err send_batches(struct produce_state *produce_state, struct pyr
  * queue. */
 static enum pyr_err produce_flush(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    struct client *client = produce_state->reach.client;
+    struct client *client = produce_state->session->client;
     TRY(sent_drain(produce_state, reterr));
     for (uint32_t number = 0; number < produce_state->queue_count; number++) {
         int64_t end = 0;
@@ -262,7 +260,7 @@ static enum pyr_err open_batch(struct produce_state *produce_state,
                                struct pyr_error *reterr)
 {
     struct partition_queue *partition_queue = &produce_state->queues[number];
-    struct client *client = produce_state->reach.client;
+    struct client *client = produce_state->session->client;
     size_t capacity =
         BATCH_HEADER_BYTES + bytes > BATCH_BYTES ? BATCH_HEADER_BYTES + bytes : (size_t)BATCH_BYTES;
     enum pyr_err err = PYR_OK;
@@ -271,7 +269,7 @@ static enum pyr_err open_batch(struct produce_state *produce_state,
         const struct client_producer_options options = {
             .partition = client_topic_partition(client, produce_state->topic, number),
             .acks = produce_state->acks,
-            .timeout_ms = produce_state->reach.timeout_ms};
+            .timeout_ms = produce_state->session->timeout_ms};
         err = client_producer_open(client, &options, &partition_queue->producer, reterr);
     }
     if (err == PYR_OK) {
@@ -292,7 +290,7 @@ static enum pyr_err open_batch(struct produce_state *produce_state,
 static struct record record_of(const struct produce_state *produce_state, struct bytes line)
 {
     const struct produce_options *options = &produce_state->options;
-    struct record record = {.timestamp = io_now_wall_ms(produce_state->reach.io),
+    struct record record = {.timestamp = io_now_wall_ms(produce_state->session->io),
                             .value = line,
                             .headers = produce_state->headers,
                             .header_count = options->headers.count};
@@ -373,7 +371,8 @@ static enum pyr_err add_lines(struct produce_state *produce_state,
     const uint8_t *at = produce_state->read;
     const uint8_t *end = at + produce_state->read_bytes;
     enum pyr_err err = PYR_OK;
-    while (at < end && err == PYR_OK && !interrupt_is_requested(&produce_state->interrupt)) {
+    while (at < end && err == PYR_OK &&
+           !interrupt_is_requested(&produce_state->session->interrupt)) {
         const uint8_t *stop = memmem(at, (size_t)(end - at), delimiter->data, delimiter->count);
         if (!stop && !is_end) {
             break;
@@ -396,7 +395,7 @@ static enum pyr_err file_add_record(struct produce_state *produce_state,
                                     bool is_end,
                                     struct pyr_error *reterr)
 {
-    if (!is_end || interrupt_is_requested(&produce_state->interrupt)) {
+    if (!is_end || interrupt_is_requested(&produce_state->session->interrupt)) {
         return PYR_OK;
     }
     const struct bytes content = {produce_state->read, produce_state->read_bytes};
@@ -439,7 +438,7 @@ static enum pyr_err lines_read(struct produce_state *produce_state,
 /* Add state for newly created partitions. */
 static enum pyr_err grow_queues(struct produce_state *produce_state, struct pyr_error *reterr)
 {
-    uint32_t count = client_topic_partitions(produce_state->reach.client, produce_state->topic);
+    uint32_t count = client_topic_partitions(produce_state->session->client, produce_state->topic);
     uint32_t before = produce_state->queue_count;
     ASSERT(count > 0);
     if (count <= before) {
@@ -525,7 +524,7 @@ static enum pyr_err produce_open(struct produce_state *produce_state, struct pyr
             return err_set(reterr, PYR_ERR_NO_MEMORY, "cannot allocate %zu bytes for LZ4", bytes);
         }
     }
-    TRY(connect_open_topic(&produce_state->reach, produce_state->topic_name, &produce_state->topic,
+    TRY(connect_open_topic(produce_state->session, produce_state->topic_name, &produce_state->topic,
                            reterr));
     TRY(grow_queues(produce_state, reterr));
     if (wanted >= (int64_t)produce_state->queue_count) {
@@ -536,7 +535,7 @@ static enum pyr_err produce_open(struct produce_state *produce_state, struct pyr
     /* Start keyless records at a random partition; otherwise every short input would go to
      * partition 0. */
     produce_state->keyless_partition =
-        (uint32_t)(io_random_seed(produce_state->reach.io) % produce_state->queue_count);
+        (uint32_t)(io_random_seed(produce_state->session->io) % produce_state->queue_count);
     return PYR_OK;
 }
 
@@ -552,8 +551,7 @@ static void produce_close(struct produce_state *produce_state)
         }
         client_producer_close(partition_queue->producer);
     }
-    client_topic_close(produce_state->reach.client, produce_state->topic);
-    connect_close(&produce_state->reach);
+    client_topic_close(produce_state->session->client, produce_state->topic);
     (void)pthread_cond_destroy(&produce_state->ended);
     (void)pthread_mutex_destroy(&produce_state->lock);
     free(produce_state->queues);
@@ -570,9 +568,9 @@ static int produce_all(struct produce_state *produce_state,
 {
     struct pyr_error error;
     ASSERT(operands->operand_count > 0);
-    enum pyr_err err =
-        input_open(produce_state->reach.io, &produce_state->interrupt, operands->operands + 1,
-                   operands->operand_count - 1, &produce_state->input, &error);
+    enum pyr_err err = input_open(produce_state->session->io, &produce_state->session->interrupt,
+                                  operands->operands + 1, operands->operand_count - 1,
+                                  &produce_state->input, &error);
     if (err == PYR_OK) {
         err = produce_open(produce_state, &error);
     }
@@ -580,7 +578,7 @@ static int produce_all(struct produce_state *produce_state,
         err = produce_loop(produce_state, &error);
     }
     input_close(&produce_state->input);
-    if (interrupt_is_requested(&produce_state->interrupt) && terminal_can_redraw(stderr)) {
+    if (interrupt_is_requested(&produce_state->session->interrupt) && terminal_can_redraw(stderr)) {
         (void)fputc('\n', stderr); /* End the line that shows ^C. */
     }
     for (uint32_t number = 0; produce_state->queues && number < produce_state->queue_count;
@@ -589,10 +587,10 @@ static int produce_all(struct produce_state *produce_state,
         if (partition_queue->records_done > 0 && !produce_state->options.has_receipts) {
             receipt_print(&partition_queue->receipt, produce_state->topic_name,
                           partition_queue->records_done, produce_state->acks,
-                          produce_state->options.reach.is_json);
+                          produce_state->session->is_json);
         }
     }
-    if (err == PYR_OK && interrupt_is_requested(&produce_state->interrupt)) {
+    if (err == PYR_OK && interrupt_is_requested(&produce_state->session->interrupt)) {
         (void)fflush(stdout);
         (void)err_set(&error, PYR_ERR_CLOSED, "interrupted after %s %" PRIu64 " of the input",
                       produce_state->unit, produce_state->line - 1);
@@ -602,141 +600,85 @@ static int produce_all(struct produce_state *produce_state,
     return err == PYR_OK ? 0 : args_fail(command, &error);
 }
 
-static int produce_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err produce_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct produce_state *produce_state = calloc(1, sizeof *produce_state);
-    struct args_found found;
-    struct pyr_error error;
-    ASSERT(produce_state != NULL);
-    produce_state->options.partition = PARTITION_ANY;
-    int status = args_parse_or_help(command, argc, argv, &produce_state->options, &found);
-    if (status < 0 && headers_read(produce_state, &error) != PYR_OK) {
-        status = args_fail(command, &error);
-    }
-    if (status < 0 &&
-        interrupt_begin(
-            &produce_state->interrupt,
+    struct produce_state *state = calloc(1, sizeof *state);
+    ASSERT(state);
+    state->options = *(struct produce_options *)session->options;
+    state->session = session;
+    state->topic_name = session->args.operands[0];
+    if (headers_read(state, reterr) != PYR_OK ||
+        cli_catch_interrupt(
+            session,
             "pyralog: produce: stopped immediately; the outcome of the last appends is unknown\n",
-            &error) != PYR_OK) {
-        status = args_fail(command, &error);
+            reterr) != PYR_OK ||
+        cli_connect(session, reterr) != PYR_OK) {
+        free(state);
+        return reterr->code;
     }
-    if (status >= 0) {
-        free(produce_state);
-        return status;
-    }
-    produce_state->topic_name = found.operands[0];
-    status = connect_open(command, &produce_state->options.reach, &produce_state->reach);
-    if (status < 0) {
-        status = produce_all(produce_state, command, &found);
-    }
-    interrupt_end(&produce_state->interrupt);
-    produce_close(produce_state);
-    return status;
+    session->status = produce_all(state, session->command, &session->args);
+    produce_close(state);
+    return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct produce_options, name)
 
 static const struct args_option produce_table[] = {
-    {.name = "partition",
-     .short_name = 'p',
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(partition),
-     .range = {0, WIRE_PARTITIONS_MAX - 1},
-     .help = "write to this partition (default: by key hash, as Kafka's clients do; records "
-             "without a key go to a random partition, then to the next one after each batch)"},
-    {.name = "key",
-     .short_name = 'k',
-     .value = "TEXT",
-     .kind = ARGS_TEXT,
-     FIELD(key),
-     .help = "use this key for every record"},
-    {.name = "key-delimiter",
-     .short_name = 'K',
-     .value = "TEXT",
-     .kind = ARGS_DELIMITER,
-     FIELD(key_delimiter),
-     .help = "split each line into key and value at this delimiter; lines without it have no key"},
-    {.name = "delimiter",
-     .short_name = 'D',
-     .value = "TEXT",
-     .default_value = "\\n",
-     .kind = ARGS_DELIMITER,
-     FIELD(delimiter),
-     .help = "split the input into records at this delimiter; \\n, \\t, \\r, \\\\, \\0 and \\xNN "
-             "are decoded, here and in --key-delimiter"},
-    {.name = "whole-file",
-     .kind = ARGS_FLAG,
-     FIELD(is_whole_file),
-     .help = "send each file, or all of standard input, as one record instead of splitting it at "
-             "--delimiter"},
-    {.name = "tombstone",
-     .short_name = 'Z',
-     .kind = ARGS_FLAG,
-     FIELD(has_tombstones),
-     .help = "send empty values as null; in a compacted topic, that deletes the key"},
-    {.name = "acks",
-     .value = "ACKS",
-     .default_value = "all",
-     .kind = ARGS_CHOICE,
-     FIELD(acks),
-     .names = acks_names,
-     .name_count = COUNT_OF(acks_names),
-     .help = "all or -1: wait until a write quorum has the records (on disk if the topic has "
-             "--sync=always); 1: wait until the leader has them in memory, so a leader failure can "
-             "lose them; 0: do not wait, so rejected or lost records go unreported"},
-    {.name = "compression",
-     .short_name = 'z',
-     .value = "CODEC",
-     .default_value = "none",
-     .kind = ARGS_CHOICE,
-     FIELD(compression),
-     .names = compression_names,
-     .name_count = COUNT_OF(compression_names),
-     .help = "none or lz4; batches that are small or compress poorly are sent uncompressed"},
-    {.name = "header",
-     .short_name = 'H',
-     .value = "NAME=VALUE",
-     .kind = ARGS_LIST,
-     FIELD(headers),
-     .help = "add this header to every record; may be repeated"},
-    {.name = "rate",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(rate),
-     .range = {1, 1000000000},
-     .help = "limit to N records per second (default: unlimited)"},
-    {.name = "receipts",
-     .kind = ARGS_FLAG,
-     FIELD(has_receipts),
-     .help = "print each batch's offsets and replica counts instead of a summary per partition"},
-    CONNECT_ROWS(offsetof(struct produce_options, reach),
-                 "print the results as JSON, one object per line"),
+    {"partition", "N", NULL,
+     "write to this partition (default: by key hash, as Kafka's clients do; records without a key "
+     "go to a random partition, then to the next one after each batch)",
+     ARGS_NUMBER, FIELD(partition), .short_name = 'p', .range = {0, WIRE_PARTITIONS_MAX - 1}},
+    {"key", "TEXT", NULL, "use this key for every record", ARGS_TEXT, FIELD(key),
+     .short_name = 'k'},
+    {"key-delimiter", "TEXT", NULL,
+     "split each line into key and value at this delimiter; lines without it have no key",
+     ARGS_DELIMITER, FIELD(key_delimiter), .short_name = 'K'},
+    {"delimiter", "TEXT", "\\n",
+     "split the input into records at this delimiter; \\n, \\t, \\r, \\\\, \\0 and \\xNN are "
+     "decoded, here and in --key-delimiter",
+     ARGS_DELIMITER, FIELD(delimiter), .short_name = 'D'},
+    {"whole-file", NULL, NULL,
+     "send each file, or all of standard input, as one record instead of splitting it at "
+     "--delimiter",
+     ARGS_FLAG, FIELD(is_whole_file)},
+    {"tombstone", NULL, NULL,
+     "send empty values as null; in a compacted topic, that deletes the key", ARGS_FLAG,
+     FIELD(has_tombstones), .short_name = 'Z'},
+    {"acks", "ACKS", "all",
+     "all or -1: wait until a write quorum has the records (on disk if the topic has "
+     "--sync=always); 1: wait until the leader has them in memory, so a leader failure can lose "
+     "them; 0: do not wait, so rejected or lost records go unreported",
+     ARGS_CHOICE, FIELD(acks), NAMES(acks_names)},
+    {"compression", "CODEC", "none",
+     "none or lz4; batches that are small or compress poorly are sent uncompressed", ARGS_CHOICE,
+     FIELD(compression), NAMES(compression_names), .short_name = 'z'},
+    {"header", "NAME=VALUE", NULL, "add this header to every record; may be repeated", ARGS_LIST,
+     FIELD(headers), .short_name = 'H'},
+    {"rate", "N", NULL, "limit to N records per second (default: unlimited)", ARGS_NUMBER,
+     FIELD(rate), .range = {1, 1000000000}},
+    {"receipts", NULL, NULL,
+     "print each batch's offsets and replica counts instead of a summary per partition", ARGS_FLAG,
+     FIELD(has_receipts)},
+    CONNECT_ROWS("print the results as JSON, one object per line"),
 };
-
-static const char *const produce_usage[] = {"pyralog produce [options] TOPIC [FILE]...", NULL};
-static const char *const produce_about[] = {
-    "Appends each line of the files, or of standard input, as a record. Prints the",
-    "resulting offsets and the number of replicas that hold them. If a leader fails,",
-    "appends are retried on the new leader without duplicates.", NULL};
-static const char *const produce_examples[] = {
-    "echo hello | pyralog produce orders",
-    "pyralog produce -K : orders pairs.txt",
-    "echo user7: | pyralog produce -K : -Z users",
-    "pyralog produce --whole-file images *.png",
-    "pyralog produce -H source=a --rate=1000 orders *.log",
-    NULL};
 
 const struct args_command produce_command = {
     .words = "pyralog produce",
     .summary = "append lines to a topic",
-    .usage = produce_usage,
-    .about = produce_about,
-    .options = produce_table,
-    .option_count = COUNT_OF(produce_table),
+    .usage = LINES("pyralog produce [options] TOPIC [FILE]..."),
+    .about =
+        LINES("Appends each line of the files, or of standard input, as a record. Prints the",
+              "resulting offsets and the number of replicas that hold them. If a leader fails,",
+              "appends are retried on the new leader without duplicates."),
+    OPTIONS(produce_table, struct produce_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = ARGS_OPERANDS_MAX,
-    .examples = produce_examples,
+    .examples = LINES("echo hello | pyralog produce orders",
+                      "pyralog produce -K : orders pairs.txt",
+                      "echo user7: | pyralog produce -K : -Z users",
+                      "pyralog produce --whole-file images *.png",
+                      "pyralog produce -H source=a --rate=1000 orders *.log"),
+    .initial_values = &(const struct produce_options){.partition = PARTITION_ANY},
     .run = produce_run,
 };

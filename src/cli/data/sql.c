@@ -12,8 +12,8 @@
 #include "admin/format.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
 #include "cli/common/json.h"
+#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "client/api.h"
 #include "io/io.h"
@@ -23,7 +23,6 @@ enum { STATEMENT_BYTES_MAX = 1 << 20, PADDING_MAX = 60, PROGRESS_MS = 250 };
 enum format { FORMAT_TABLE, FORMAT_CSV, FORMAT_JSON };
 
 struct sql_options {
-    struct connect_options reach;
     int64_t format;
     int64_t level;
     int64_t cache_bytes;
@@ -335,111 +334,75 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
     return err;
 }
 
-static enum pyr_err run_shell(struct shell *shell, const char *operand, struct pyr_error *reterr)
+static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct pyr_sql_options options = {.level = (enum pyr_level)shell->options.level,
+    const char *operand = session->args.operands[0];
+    TRY(cli_connect(session, reterr));
+    struct shell shell = {.options = *(struct sql_options *)session->options,
+                          .client = session->api,
+                          .is_interactive = !operand && isatty(STDIN_FILENO)};
+    const struct pyr_sql_options options = {.level = (enum pyr_level)shell.options.level,
                                             .result_bytes_max =
-                                                (uint64_t)shell->options.result_bytes,
-                                            .cache_bytes_max = (uint64_t)shell->options.cache_bytes,
+                                                (uint64_t)shell.options.result_bytes,
+                                            .cache_bytes_max = (uint64_t)shell.options.cache_bytes,
                                             .on_progress = on_progress,
-                                            .ctx = shell};
+                                            .ctx = &shell};
     FILE *in = operand ? fmemopen(bytes_unconst(operand), strlen(operand), "r") : stdin;
 
     if (!in) {
         return err_set_errno(reterr, errno, "cannot read the statement");
     }
-    shell->options.format = shell->options.reach.is_json ? FORMAT_JSON : shell->options.format;
-    shell->is_interactive = !operand && isatty(STDIN_FILENO);
-    (void)sigemptyset(&shell->interrupt);
-    enum pyr_err err = pyr_sql_open(shell->client, &options, &shell->sql, reterr);
-    if (err == PYR_OK && shell->is_interactive) {
-        (void)sigaddset(&shell->interrupt, SIGINT);
+    shell.options.format = session->is_json ? FORMAT_JSON : shell.options.format;
+    (void)sigemptyset(&shell.interrupt);
+    enum pyr_err err = pyr_sql_open(shell.client, &options, &shell.sql, reterr);
+    if (err != PYR_OK) {
+        goto done;
+    }
+    if (shell.is_interactive) {
+        (void)sigaddset(&shell.interrupt, SIGINT);
         (void)puts("End each statement with a semicolon. Type .tables to list the tables and\n"
                    "topics, or .quit to exit. Ctrl-C cancels a running statement.");
     }
-    err = err == PYR_OK ? run_input(shell, in, reterr) : err;
-    pyr_sql_close(shell->sql);
+    err = run_input(&shell, in, reterr);
+    pyr_sql_close(shell.sql);
+done:
     (void)fclose(in);
     return err;
 }
 
-static int sql_run(const struct args_command *command, int argc, char **argv)
-{
-    struct shell shell = {.sql = NULL};
-    struct profile_storage storage;
-    struct args_found found;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &shell.options, &found);
-
-    if (status >= 0 || (status = connect_check(command, &shell.options.reach, &storage)) >= 0) {
-        return status;
-    }
-    enum pyr_err err =
-        connect_open_client(&shell.options.reach, "pyralog sql", &shell.client, &error);
-    err = err ? err : run_shell(&shell, found.operand_count > 0 ? found.operands[0] : NULL, &error);
-    pyr_client_close(shell.client);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
-}
+#define FIELD(name) .field = offsetof(struct sql_options, name)
 
 static const struct args_option sql_table[] = {
-    {.name = "format",
-     .short_name = 'f',
-     .value = "FORMAT",
-     .default_value = "table",
-     .kind = ARGS_CHOICE,
-     .field = offsetof(struct sql_options, format),
-     .names = (const char *const[]){"table", "csv", "json"},
-     .name_count = 3,
-     .help = "output format: table, csv or json"},
-    {.name = "param",
-     .short_name = 'p',
-     .value = "VALUE",
-     .kind = ARGS_LIST,
-     .field = offsetof(struct sql_options, parameters),
-     .help = "value for the next ? in the statement; may be repeated. Digits are a number; "
-             "for text, write -p \"'007'\""},
-    {.name = "level",
-     .value = "LEVEL",
-     .default_value = "leader",
-     .kind = ARGS_CHOICE,
-     .field = offsetof(struct sql_options, level),
-     .names = (const char *const[]){"leader", "local", "quorum"},
-     .name_count = 3,
-     .help = "read consistency: leader (every acknowledged write), local (may be stale), or "
-             "quorum (confirmed with a quorum on each read)"},
-    {.name = "cache",
-     .value = "BYTES",
-     .default_value = "64MiB",
-     .kind = ARGS_BYTES,
-     .field = offsetof(struct sql_options, cache_bytes),
-     .range = {0, INT64_MAX},
-     .help = "memory for the result cache; 0 disables it"},
-    {.name = "max-result",
-     .value = "BYTES",
-     .default_value = "256MiB",
-     .kind = ARGS_BYTES,
-     .field = offsetof(struct sql_options, result_bytes),
-     .range = {1, 512 << 20},
-     .help = "memory limit for one result"},
-    CONNECT_ROWS(offsetof(struct sql_options, reach), "print one JSON object per row"),
+    {"format", "FORMAT", "table", "output format: table, csv or json", ARGS_CHOICE, FIELD(format),
+     .short_name = 'f', .names = (const char *const[]){"table", "csv", "json"}, .name_count = 3},
+    {"param", "VALUE", NULL,
+     "value for the next ? in the statement; may be repeated. Digits are a number; for text, write "
+     "-p \"'007'\"",
+     ARGS_LIST, FIELD(parameters), .short_name = 'p'},
+    {"level", "LEVEL", "leader",
+     "read consistency: leader (every acknowledged write), local (may be stale), or quorum "
+     "(confirmed with a quorum on each read)",
+     ARGS_CHOICE, FIELD(level), .names = (const char *const[]){"leader", "local", "quorum"},
+     .name_count = 3},
+    {"cache", "BYTES", "64MiB", "memory for the result cache; 0 disables it", ARGS_BYTES,
+     FIELD(cache_bytes), .range = {0, INT64_MAX}},
+    {"max-result", "BYTES", "256MiB", "memory limit for one result", ARGS_BYTES,
+     FIELD(result_bytes), .range = {1, 512 << 20}},
+    CONNECT_ROWS("print one JSON object per row"),
 };
 
 const struct args_command sql_command = {
     .words = "pyralog sql",
     .summary = "query tables and topics with SQL",
-    .usage = (const char *const[]){"pyralog sql [options] [STATEMENTS]", NULL},
-    .about =
-        (const char *const[]){
-            "Runs read-only SQLite queries on tables and topics, whose columns are the key",
-            "and the fields of the JSON values. Without STATEMENTS, reads standard input,",
-            "as an interactive shell if that is a terminal. EXPLAIN before a query runs it",
-            "and shows its plan, with estimated and actual rows and times.", NULL},
-    .options = sql_table,
-    .option_count = COUNT_OF(sql_table),
+    .usage = LINES("pyralog sql [options] [STATEMENTS]"),
+    .about = LINES("Runs read-only SQLite queries on tables and topics, whose columns are the key",
+                   "and the fields of the JSON values. Without STATEMENTS, reads standard input,",
+                   "as an interactive shell if that is a terminal. EXPLAIN before a query runs it",
+                   "and shows its plan, with estimated and actual rows and times."),
+    OPTIONS(sql_table, struct sql_options),
     .operand = "STATEMENTS",
     .operands_max = 1,
-    .examples =
-        (const char *const[]){"pyralog sql 'SELECT city, count(*) FROM users GROUP BY city'",
-                              "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'", NULL},
+    .examples = LINES("pyralog sql 'SELECT city, count(*) FROM users GROUP BY city'",
+                      "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'"),
     .run = sql_run,
 };

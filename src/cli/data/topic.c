@@ -12,8 +12,8 @@
 #include "base/limits.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/connect.h"
 #include "cli/common/json.h"
+#include "cli/common/session.h"
 #include "cli/common/topic_print.h"
 #include "quorum/sizes.h"
 #include "record/partitioner.h"
@@ -22,7 +22,6 @@
 enum { ALTER_RETRIES = 250, PAUSE_NS = 20000000 };
 
 struct topic_options {
-    struct connect_options reach;
     int64_t partitions;
     int64_t replicas;
     int64_t write_quorum;
@@ -54,59 +53,46 @@ struct topic_options {
 /* State of a running topic command. */
 struct change {
     struct topic_options options;
-    struct cli_session reach;
+    struct cli_session *session;
     const char *name;
     struct wire_message message;
 };
 
-/* Parse the arguments and connect. Returns the same as connect_open. */
-static int change_begin(const struct args_command *command,
-                        int argc,
-                        char **argv,
-                        struct change *ret_change)
+/* The values of the options that are not given. */
+static const struct topic_options initial_options = {.sync = PYR_SYNC_DEFAULT,
+                                                     .compression = -1,
+                                                     .cleanup = -1,
+                                                     .min_lag_ns = -1,
+                                                     .max_lag_ns = -1,
+                                                     .partitioner = -1,
+                                                     .table_memory_bytes = -1};
+
+/* Check the options, and connect. */
+static enum pyr_err change_begin(struct cli_session *session,
+                                 struct change *ret_change,
+                                 struct pyr_error *reterr)
 {
-    struct args_found found;
-    *ret_change = (struct change){.options = {.sync = PYR_SYNC_DEFAULT,
-                                              .compression = -1,
-                                              .cleanup = -1,
-                                              .min_lag_ns = -1,
-                                              .max_lag_ns = -1,
-                                              .partitioner = -1,
-                                              .table_memory_bytes = -1}};
-    int status = args_parse_or_help(command, argc, argv, &ret_change->options, &found);
-    if (status >= 0) {
-        return status;
-    }
+    struct topic_options *options = session->options;
     struct table_indexes parsed;
-    struct pyr_error error;
-    const char *indexes = ret_change->options.indexes;
-    if (indexes && table_indexes_parse(bytes_of_text(indexes), &parsed, &error) != PYR_OK) {
-        return args_fail(command, &error);
+    options->is_table |= session->command == &kv_create_command;
+    *ret_change =
+        (struct change){.options = *options, .session = session, .name = session->args.operands[0]};
+    if (options->indexes) {
+        TRY(table_indexes_parse(bytes_of_text(options->indexes), &parsed, reterr));
     }
-    ret_change->options.is_table |= command == &kv_create_command;
-    ret_change->name = found.operands[0];
-    return connect_open(command, &ret_change->options.reach, &ret_change->reach);
+    return cli_connect(session, reterr);
 }
 
-/* Disconnect and print the outcome; @word is the topic's new state, such as "deleted". */
-static int change_end(struct change *change,
-                      enum pyr_err err,
-                      const struct pyr_error *error,
-                      const char *word)
+/* Print that the topic is now in the state @word. */
+static void print_state(const struct change *change, const char *word)
 {
-    const struct args_command *command = change->reach.command;
-    connect_close(&change->reach);
-    if (err != PYR_OK) {
-        return args_fail(command, error);
-    }
-    if (change->options.reach.is_json) {
+    if (change->session->is_json) {
         (void)printf("{");
         json_field(false, "topic", change->name);
         (void)printf(",\"state\":\"%s\"}\n", word);
     } else {
         (void)printf("%s topic '%s'\n", word, change->name);
     }
-    return 0;
 }
 
 static void warn_about_quorums(const struct change *change, const struct wire_settings *settings)
@@ -122,29 +108,26 @@ static void warn_about_quorums(const struct change *change, const struct wire_se
     }
 }
 
-/* Print the topic's current settings and disconnect. */
-static int change_show(struct change *change)
+static enum pyr_err change_show(struct change *change, struct pyr_error *reterr)
 {
     struct client_call call;
-    struct pyr_error error;
-    enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, &error);
+    enum pyr_err err = connect_get_metadata(change->session, change->name, &call, reterr);
     if (err == PYR_OK) {
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         warn_about_quorums(change, &topic->settings);
-        if (change->options.reach.is_json) {
+        if (change->session->is_json) {
             topic_put_json(stdout, topic);
             (void)printf("}\n");
         } else {
             topic_put_text(topic);
         }
     }
-    client_call_release(change->reach.client, &call);
+    client_call_release(change->session->client, &call);
     if (err == PYR_ERR_DENIED) { /* The user may create the topic, but not describe it. */
-        return change_end(change, PYR_OK, &error, "created");
+        print_state(change, "created");
+        return PYR_OK;
     }
-    int status = err == PYR_OK ? 0 : args_fail(change->reach.command, &error);
-    connect_close(&change->reach);
-    return status;
+    return err;
 }
 
 /* Return the topic name. An overlong name is cut to one byte over the limit, so that it is still
@@ -211,20 +194,16 @@ static void table_apply(const struct topic_options *options, struct wire_setting
 
 /* -- Commands -- */
 
-static int create_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err create_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct change change;
-    struct pyr_error error;
-    int status = change_begin(command, argc, argv, &change);
-    if (status >= 0) {
-        return status;
-    }
+    TRY(change_begin(session, &change, reterr));
     const struct topic_options *options = &change.options;
     ASSERT(options->sync >= 0);
     change.message = (struct wire_message){
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {
-            .request = client_request_id(change.reach.client),
+            .request = client_request_id(session->client),
             .name = change_name(&change),
             .partition_count = (uint32_t)options->partitions,
             .settings = {.replication_factor = (uint32_t)options->replicas,
@@ -241,14 +220,15 @@ static int create_run(const struct args_command *command, int argc, char **argv)
                          .retention_bytes = options->keeps_all && options->retention_bytes == 0
                                                 ? PYR_FOREVER
                                                 : (uint64_t)options->retention_bytes},
-            .timeout_ms = change.reach.timeout_ms}};
+            .timeout_ms = session->timeout_ms}};
     cleanup_apply(options, &change.message.as.topic_create.settings);
     table_apply(options, &change.message.as.topic_create.settings);
-    enum pyr_err err = client_call_controller(change.reach.client, &change.message, &error);
+    enum pyr_err err = client_call_controller(session->client, &change.message, reterr);
     if (err == PYR_OK || (err == PYR_ERR_EXISTS && options->if_not_exists)) {
-        err = client_topic_await_leaders(change.reach.client, change.name, &error);
+        err = client_topic_await_leaders(session->client, change.name, reterr);
     }
-    return err == PYR_OK ? change_show(&change) : change_end(&change, err, &error, "");
+    TRY(err);
+    return change_show(&change, reterr);
 }
 
 /* Apply @options to the existing @settings. */
@@ -304,84 +284,64 @@ static bool has_change(const struct topic_options *options)
 static enum pyr_err request_alter(struct change *change, struct pyr_error *reterr)
 {
     struct client_call call;
-    enum pyr_err err = connect_get_metadata(&change->reach, change->name, &call, reterr);
+    enum pyr_err err = connect_get_metadata(change->session, change->name, &call, reterr);
     if (err == PYR_OK) {
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         change->message = (struct wire_message){
             .kind = WIRE_TOPIC_ALTER,
-            .as.topic_alter = {.request = client_request_id(change->reach.client),
+            .as.topic_alter = {.request = client_request_id(change->session->client),
                                .topic = topic->topic,
                                .version = topic->version,
                                .partition_count = (uint32_t)change->options.partitions,
                                .settings = topic->settings,
-                               .timeout_ms = change->reach.timeout_ms}};
+                               .timeout_ms = change->session->timeout_ms}};
         settings_alter(&change->options, &change->message.as.topic_alter.settings);
-        err = client_call_controller(change->reach.client, &change->message, reterr);
+        err = client_call_controller(change->session->client, &change->message, reterr);
     }
-    client_call_release(change->reach.client, &call);
+    client_call_release(change->session->client, &call);
     return err;
 }
 
-static int alter_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct change change;
-    struct pyr_error error;
-    int status = change_begin(command, argc, argv, &change);
-    if (status >= 0) {
-        return status;
-    }
+    TRY(change_begin(session, &change, reterr));
     if (!has_change(&change.options)) {
-        connect_close(&change.reach);
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "no setting to change; see pyralog topic alter --help");
-        return args_fail(command, &error);
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "no setting to change; see pyralog topic alter --help");
     }
     /* Retry if a reassignment or another client changes the topic after request_alter reads it. */
-    enum pyr_err err = request_alter(&change, &error);
+    enum pyr_err err = request_alter(&change, reterr);
     const struct timespec pause = {.tv_nsec = PAUSE_NS};
     for (int retries = 0; err == PYR_ERR_CONDITION && retries < ALTER_RETRIES; retries++) {
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = request_alter(&change, &error);
+        err = request_alter(&change, reterr);
     }
     if (err == PYR_OK && change.options.partitions > 0) {
-        err = client_topic_await_leaders(change.reach.client, change.name, &error);
+        err = client_topic_await_leaders(session->client, change.name, reterr);
     }
-    return err == PYR_OK ? change_show(&change) : change_end(&change, err, &error, "");
+    TRY(err);
+    return change_show(&change, reterr);
 }
 
-static int delete_or_restore(const struct args_command *command,
-                             int argc,
-                             char **argv,
-                             enum wire_kind kind,
-                             const char *word)
+static enum pyr_err delete_or_restore(struct cli_session *session, struct pyr_error *reterr)
 {
+    enum wire_kind kind =
+        session->command == &topic_delete_command ? WIRE_TOPIC_DELETE : WIRE_TOPIC_RESTORE;
     struct change change;
-    struct pyr_error error;
-    int status = change_begin(command, argc, argv, &change);
-    if (status >= 0) {
-        return status;
-    }
-    ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
-    change.message = (struct wire_message){
-        .kind = kind,
-        .as.topic_selector = {.request = client_request_id(change.reach.client),
-                              .name = change_name(&change),
-                              .timeout_ms = change.reach.timeout_ms}};
-    enum pyr_err err = client_call_controller(change.reach.client, &change.message, &error);
+    TRY(change_begin(session, &change, reterr));
+    change.message =
+        (struct wire_message){.kind = kind,
+                              .as.topic_selector = {.request = client_request_id(session->client),
+                                                    .name = change_name(&change),
+                                                    .timeout_ms = session->timeout_ms}};
+    enum pyr_err err = client_call_controller(session->client, &change.message, reterr);
     if (err == PYR_OK && kind == WIRE_TOPIC_RESTORE) {
-        err = client_topic_await_leaders(change.reach.client, change.name, &error);
+        err = client_topic_await_leaders(session->client, change.name, reterr);
     }
-    return change_end(&change, err, &error, word);
-}
-
-static int delete_run(const struct args_command *command, int argc, char **argv)
-{
-    return delete_or_restore(command, argc, argv, WIRE_TOPIC_DELETE, "deleted");
-}
-
-static int restore_run(const struct args_command *command, int argc, char **argv)
-{
-    return delete_or_restore(command, argc, argv, WIRE_TOPIC_RESTORE, "restored");
+    TRY(err);
+    print_state(&change, kind == WIRE_TOPIC_DELETE ? "deleted" : "restored");
+    return PYR_OK;
 }
 
 /* -- Tables -- */
@@ -423,282 +383,167 @@ static int restore_run(const struct args_command *command, int argc, char **argv
 /* clang-format on */
 
 static const struct args_option create_table[] = {
-    {.name = "partitions",
-     .short_name = 'p',
-     .value = "N",
-     .default_value = "1",
-     .kind = ARGS_NUMBER,
-     FIELD(partitions),
-     .range = {1, WIRE_PARTITIONS_MAX},
-     .help = "number of partitions; records are ordered within each"},
-    {.name = "replicas",
-     .aliases = {"replication-factor"},
-     .short_name = 'r',
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(replicas),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "number of replicas of each partition"},
-    {.name = "write-quorum",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(write_quorum),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas that must have a record before it is acknowledged; defaults to a majority "
-             "if --replicas is given"},
-    {.name = "read-quorum",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(read_quorum),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas consulted by a quorum read; defaults to a majority if "
-             "--replicas is given"},
-    {.name = "unclean-election",
-     .kind = ARGS_FLAG,
-     FIELD(is_unclean),
-     .help = "if write quorum + read quorum <= replicas, let a majority elect a leader even if "
-             "that loses acknowledged records"},
-    {.name = "sync",
-     .value = "POLICY",
-     .kind = ARGS_CHOICE,
-     FIELD(sync),
-     .names = topic_sync_names,
-     .name_count = TOPIC_SYNC_COUNT,
-     .help = "with 'always', a replica fsyncs before it acknowledges; with 'batch' or 'os', it "
-             "acknowledges first and fsyncs within --sync-interval"},
-    {.name = "sync-interval",
-     .value = "TIME",
-     .kind = ARGS_DURATION,
-     FIELD(sync_interval_ns),
-     .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "maximum delay before fsync with --sync=batch or --sync=os"},
-    {.name = "compression",
-     .value = "CODEC",
-     .kind = ARGS_CHOICE,
-     FIELD(compression),
-     .names = topic_codec_names,
-     .name_count = TOPIC_CODEC_COUNT,
-     .help = "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd"},
-    {.name = "segment-size",
-     .value = "BYTES",
-     .kind = ARGS_BYTES,
-     FIELD(segment_bytes),
-     .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_SETTING_MAX},
-     .help = "size of each segment file"},
-    {.name = "retention",
-     .value = "TIME",
-     .kind = ARGS_DURATION,
-     FIELD(retention_ns),
-     .range = {NS_PER_MS, INT64_MAX},
-     .help = "delete records older than this"},
-    {.name = "retention-size",
-     .value = "BYTES",
-     .kind = ARGS_BYTES,
-     FIELD(retention_bytes),
-     .range = {1, INT64_MAX},
-     .help = "delete the oldest segments when a partition exceeds this size"},
+    {"partitions", "N", "1", "number of partitions; records are ordered within each", ARGS_NUMBER,
+     FIELD(partitions), .short_name = 'p', .range = {1, WIRE_PARTITIONS_MAX}},
+    {"replicas", "N", NULL, "number of replicas of each partition", ARGS_NUMBER, FIELD(replicas),
+     .aliases = {"replication-factor"}, .short_name = 'r', .range = {1, REPLICATION_FACTOR_MAX}},
+    {"write-quorum", "N", NULL,
+     "replicas that must have a record before it is acknowledged; defaults to a majority if "
+     "--replicas is given",
+     ARGS_NUMBER, FIELD(write_quorum), .range = {1, REPLICATION_FACTOR_MAX}},
+    {"read-quorum", "N", NULL,
+     "replicas consulted by a quorum read; defaults to a majority if --replicas is given",
+     ARGS_NUMBER, FIELD(read_quorum), .range = {1, REPLICATION_FACTOR_MAX}},
+    {"unclean-election", NULL, NULL,
+     "if write quorum + read quorum <= replicas, let a majority elect a leader even if that loses "
+     "acknowledged records",
+     ARGS_FLAG, FIELD(is_unclean)},
+    {"sync", "POLICY", NULL,
+     "with 'always', a replica fsyncs before it acknowledges; with 'batch' or 'os', it "
+     "acknowledges first and fsyncs within --sync-interval",
+     ARGS_CHOICE, FIELD(sync), .names = topic_sync_names, .name_count = TOPIC_SYNC_COUNT},
+    {"sync-interval", "TIME", NULL, "maximum delay before fsync with --sync=batch or --sync=os",
+     ARGS_DURATION, FIELD(sync_interval_ns), .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS}},
+    {"compression", "CODEC", NULL,
+     "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd", ARGS_CHOICE,
+     FIELD(compression), .names = topic_codec_names, .name_count = TOPIC_CODEC_COUNT},
+    {"segment-size", "BYTES", NULL, "size of each segment file", ARGS_BYTES, FIELD(segment_bytes),
+     .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_SETTING_MAX}},
+    {"retention", "TIME", NULL, "delete records older than this", ARGS_DURATION,
+     FIELD(retention_ns), .range = {NS_PER_MS, INT64_MAX}},
+    {"retention-size", "BYTES", NULL,
+     "delete the oldest segments when a partition exceeds this size", ARGS_BYTES,
+     FIELD(retention_bytes), .range = {1, INT64_MAX}},
     CLEANUP_ROWS,
     TABLE_ROWS,
-    {.name = "keep-all",
-     .kind = ARGS_FLAG,
-     FIELD(keeps_all),
-     .help = "ignore the configured default retention; explicit options still apply"},
-    {.name = "if-not-exists",
-     .kind = ARGS_FLAG,
-     FIELD(if_not_exists),
-     .help = "succeed if the topic already exists, and leave its settings unchanged"},
-    CONNECT_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+    {"keep-all", NULL, NULL,
+     "ignore the configured default retention; explicit options still apply", ARGS_FLAG,
+     FIELD(keeps_all)},
+    {"if-not-exists", NULL, NULL,
+     "succeed if the topic already exists, and leave its settings unchanged", ARGS_FLAG,
+     FIELD(if_not_exists)},
+    CONNECT_ROWS("print one JSON object"),
 };
-
-static const char *const create_usage[] = {"pyralog topic create [options] TOPIC", NULL};
-static const char *const create_about[] = {
-    "Creates a topic and prints its settings. Omitted options default to the node",
-    "configuration, which unless changed means 3 replicas, acknowledgement after fsync",
-    "on 2 of them, and unlimited retention.", NULL};
-static const char *const create_examples[] = {
-    "pyralog topic create orders",
-    "pyralog topic create --partitions=12 --replicas=3 --write-quorum=2 orders", NULL};
 
 const struct args_command topic_create_command = {
     .words = "pyralog topic create",
     .summary = "create a topic",
-    .usage = create_usage,
-    .about = create_about,
-    .options = create_table,
-    .option_count = COUNT_OF(create_table),
+    .usage = LINES("pyralog topic create [options] TOPIC"),
+    .about =
+        LINES("Creates a topic and prints its settings. Omitted options default to the node",
+              "configuration, which unless changed means 3 replicas, acknowledgement after fsync",
+              "on 2 of them, and unlimited retention."),
+    OPTIONS(create_table, struct topic_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = create_examples,
+    .examples = LINES("pyralog topic create orders",
+                      "pyralog topic create --partitions=12 --replicas=3 --write-quorum=2 orders"),
+    .initial_values = &initial_options,
     .run = create_run,
 };
-
-static const char *const kv_create_usage[] = {"pyralog kv create [options] TABLE", NULL};
-static const char *const kv_create_about[] = {
-    "Creates a table: a compacted topic that the nodes serve by key. This is short for",
-    "pyralog topic create --table. Change or delete a table with pyralog topic.", NULL};
-static const char *const kv_create_examples[] = {
-    "pyralog kv create settings",
-    "pyralog kv create --partitions=4 --indexes=city:text,born:number users", NULL};
 
 const struct args_command kv_create_command = {
     .words = "pyralog kv create",
     .summary = "create a table",
-    .usage = kv_create_usage,
-    .about = kv_create_about,
-    .options = create_table,
-    .option_count = COUNT_OF(create_table),
+    .usage = LINES("pyralog kv create [options] TABLE"),
+    .about =
+        LINES("Creates a table: a compacted topic that the nodes serve by key. This is short for",
+              "pyralog topic create --table. Change or delete a table with pyralog topic."),
+    OPTIONS(create_table, struct topic_options),
     .operand = "TABLE",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = kv_create_examples,
+    .examples = LINES("pyralog kv create settings",
+                      "pyralog kv create --partitions=4 --indexes=city:text,born:number users"),
+    .initial_values = &initial_options,
     .run = create_run,
 };
 
 static const struct args_option alter_table[] = {
-    {.name = "partitions",
-     .short_name = 'p',
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(partitions),
-     .range = {1, WIRE_PARTITIONS_MAX},
-     .help = "increase the number of partitions; some keys will map to a different partition"},
-    {.name = "segment-size",
-     .value = "BYTES",
-     .kind = ARGS_BYTES,
-     FIELD(segment_bytes),
-     .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_SETTING_MAX},
-     .help = "size of new segment files (default: unchanged)"},
-    {.name = "replicas",
-     .aliases = {"replication-factor"},
-     .short_name = 'r',
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(replicas),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "number of replicas; also resets the read and write quorums to a majority, unless "
-             "you specify them"},
-    {.name = "write-quorum",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(write_quorum),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "replicas that must have a record before it is acknowledged"},
-    {.name = "read-quorum",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     FIELD(read_quorum),
-     .range = {1, REPLICATION_FACTOR_MAX},
-     .help = "number of replicas that must respond to a quorum read"},
-    {.name = "sync",
-     .value = "POLICY",
-     .kind = ARGS_CHOICE,
-     FIELD(sync),
-     .names = topic_sync_names,
-     .name_count = TOPIC_SYNC_COUNT,
-     .help = "with 'always', a replica fsyncs before it acknowledges; with 'batch' or 'os', it "
-             "acknowledges first and fsyncs within --sync-interval"},
-    {.name = "sync-interval",
-     .value = "TIME",
-     .kind = ARGS_DURATION,
-     FIELD(sync_interval_ns),
-     .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS},
-     .help = "maximum delay before fsync with --sync=batch or --sync=os"},
-    {.name = "compression",
-     .value = "CODEC",
-     .kind = ARGS_CHOICE,
-     FIELD(compression),
-     .names = topic_codec_names,
-     .name_count = TOPIC_CODEC_COUNT,
-     .help = "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd"},
-    {.name = "retention",
-     .value = "TIME",
-     .kind = ARGS_DURATION,
-     FIELD(retention_ns),
-     .range = {NS_PER_MS, INT64_MAX},
-     .help = "delete records older than this (default: unchanged)"},
-    {.name = "retention-size",
-     .value = "BYTES",
-     .kind = ARGS_BYTES,
-     FIELD(retention_bytes),
-     .range = {1, INT64_MAX},
-     .help = "delete the oldest segments when a partition exceeds this size (default: unchanged)"},
+    {"partitions", "N", NULL,
+     "increase the number of partitions; some keys will map to a different partition", ARGS_NUMBER,
+     FIELD(partitions), .short_name = 'p', .range = {1, WIRE_PARTITIONS_MAX}},
+    {"segment-size", "BYTES", NULL, "size of new segment files (default: unchanged)", ARGS_BYTES,
+     FIELD(segment_bytes), .range = {(int64_t)SEGMENT_BYTES_MIN, SEGMENT_BYTES_SETTING_MAX}},
+    {"replicas", "N", NULL,
+     "number of replicas; also resets the read and write quorums to a majority, unless you specify "
+     "them",
+     ARGS_NUMBER, FIELD(replicas), .aliases = {"replication-factor"}, .short_name = 'r',
+     .range = {1, REPLICATION_FACTOR_MAX}},
+    {"write-quorum", "N", NULL, "replicas that must have a record before it is acknowledged",
+     ARGS_NUMBER, FIELD(write_quorum), .range = {1, REPLICATION_FACTOR_MAX}},
+    {"read-quorum", "N", NULL, "number of replicas that must respond to a quorum read", ARGS_NUMBER,
+     FIELD(read_quorum), .range = {1, REPLICATION_FACTOR_MAX}},
+    {"sync", "POLICY", NULL,
+     "with 'always', a replica fsyncs before it acknowledges; with 'batch' or 'os', it "
+     "acknowledges first and fsyncs within --sync-interval",
+     ARGS_CHOICE, FIELD(sync), .names = topic_sync_names, .name_count = TOPIC_SYNC_COUNT},
+    {"sync-interval", "TIME", NULL, "maximum delay before fsync with --sync=batch or --sync=os",
+     ARGS_DURATION, FIELD(sync_interval_ns), .range = {NS_PER_MS, (int64_t)UINT32_MAX *NS_PER_MS}},
+    {"compression", "CODEC", NULL,
+     "compress batches that arrive uncompressed: none, gzip, snappy, lz4 or zstd", ARGS_CHOICE,
+     FIELD(compression), .names = topic_codec_names, .name_count = TOPIC_CODEC_COUNT},
+    {"retention", "TIME", NULL, "delete records older than this (default: unchanged)",
+     ARGS_DURATION, FIELD(retention_ns), .range = {NS_PER_MS, INT64_MAX}},
+    {"retention-size", "BYTES", NULL,
+     "delete the oldest segments when a partition exceeds this size (default: unchanged)",
+     ARGS_BYTES, FIELD(retention_bytes), .range = {1, INT64_MAX}},
     CLEANUP_ROWS,
     TABLE_ROWS,
-    {.name = "no-table",
-     .kind = ARGS_FLAG,
-     FIELD(drops_table),
-     .help = "stop serving the topic as a table; its records are kept"},
-    {.name = "keep-all",
-     .kind = ARGS_FLAG,
-     FIELD(keeps_all),
-     .help = "turn off retention and compaction; explicit options still apply"},
-    CONNECT_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
+    {"no-table", NULL, NULL, "stop serving the topic as a table; its records are kept", ARGS_FLAG,
+     FIELD(drops_table)},
+    {"keep-all", NULL, NULL, "turn off retention and compaction; explicit options still apply",
+     ARGS_FLAG, FIELD(keeps_all)},
+    CONNECT_ROWS("print one JSON object"),
 };
-
-static const char *const alter_usage[] = {"pyralog topic alter [options] TOPIC", NULL};
-static const char *const alter_about[] = {
-    "Changes the given settings of a topic. A new read or write quorum is applied to one",
-    "partition at a time, without downtime. Clients discover added partitions within 30 seconds.",
-    NULL};
-static const char *const alter_examples[] = {"pyralog topic alter --segment-size=64MiB orders",
-                                             "pyralog topic alter --partitions=12 orders",
-                                             "pyralog topic alter --write-quorum=3 orders",
-                                             "pyralog topic alter --retention=7d orders", NULL};
 
 const struct args_command topic_alter_command = {
     .words = "pyralog topic alter",
     .summary = "change a topic's settings",
-    .usage = alter_usage,
-    .about = alter_about,
-    .options = alter_table,
-    .option_count = COUNT_OF(alter_table),
+    .usage = LINES("pyralog topic alter [options] TOPIC"),
+    .about =
+        LINES("Changes the given settings of a topic. A new read or write quorum is applied to one",
+              "partition at a time, without downtime. Clients discover added partitions within 30 "
+              "seconds."),
+    OPTIONS(alter_table, struct topic_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = alter_examples,
+    .examples = LINES("pyralog topic alter --segment-size=64MiB orders",
+                      "pyralog topic alter --partitions=12 orders",
+                      "pyralog topic alter --write-quorum=3 orders",
+                      "pyralog topic alter --retention=7d orders"),
+    .initial_values = &initial_options,
     .run = alter_run,
 };
 
-static const struct args_option choice_table[] = {
-    CONNECT_ROWS(offsetof(struct topic_options, reach), "print one JSON object"),
-};
-
-static const char *const delete_usage[] = {"pyralog topic delete TOPIC", NULL};
-static const char *const delete_about[] = {
-    "Deletes a topic. Its data stays on disk for storage.delete_grace_ms, during which",
-    "pyralog topic restore can undo the deletion, unless a node is low on disk space.", NULL};
-static const char *const delete_examples[] = {"pyralog topic delete orders", NULL};
+static const struct args_option choice_table[] = {CONNECT_ROWS("print one JSON object")};
 
 const struct args_command topic_delete_command = {
     .words = "pyralog topic delete",
     .summary = "delete a topic",
-    .usage = delete_usage,
-    .about = delete_about,
-    .options = choice_table,
-    .option_count = COUNT_OF(choice_table),
+    .usage = LINES("pyralog topic delete TOPIC"),
+    .about =
+        LINES("Deletes a topic. Its data stays on disk for storage.delete_grace_ms, during which",
+              "pyralog topic restore can undo the deletion, unless a node is low on disk space."),
+    OPTIONS(choice_table, struct topic_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = delete_examples,
-    .run = delete_run,
+    .examples = LINES("pyralog topic delete orders"),
+    .run = delete_or_restore,
 };
-
-static const char *const restore_usage[] = {"pyralog topic restore TOPIC", NULL};
-static const char *const restore_about[] = {
-    "Restores a recently deleted topic with all of its records.", NULL};
-static const char *const restore_examples[] = {"pyralog topic restore orders", NULL};
 
 const struct args_command topic_restore_command = {
     .words = "pyralog topic restore",
     .summary = "restore a deleted topic",
-    .usage = restore_usage,
-    .about = restore_about,
-    .options = choice_table,
-    .option_count = COUNT_OF(choice_table),
+    .usage = LINES("pyralog topic restore TOPIC"),
+    .about = LINES("Restores a recently deleted topic with all of its records."),
+    OPTIONS(choice_table, struct topic_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = restore_examples,
-    .run = restore_run,
+    .examples = LINES("pyralog topic restore orders"),
+    .run = delete_or_restore,
 };

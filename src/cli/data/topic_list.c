@@ -13,7 +13,7 @@
 /* -- List -- */
 
 static void list_print(const struct wire_metadata_response *response,
-                       const struct connect_options *options,
+                       const struct common_options *options,
                        bool only_tables)
 {
     uint32_t listed = 0;
@@ -48,28 +48,17 @@ static void list_print(const struct wire_metadata_response *response,
     }
 }
 
-static int list_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct view_options options = {.reach = {.is_json = false}};
-    struct args_found found;
-    struct cli_session reach;
     struct client_call call;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = connect_get_metadata(&reach, NULL, &call, &error);
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = connect_get_metadata(session, NULL, &call, reterr);
     if (err == PYR_OK) {
-        list_print(&call.response.as.metadata_response, &options.reach,
-                   command == &kv_list_command);
+        list_print(&call.response.as.metadata_response, &session->args.common,
+                   session->command == &kv_list_command);
     }
-    client_call_release(reach.client, &call);
-    connect_close(&reach);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
+    client_call_release(session->client, &call);
+    return err;
 }
 
 /* -- Describe -- */
@@ -113,78 +102,60 @@ static void describe_text(const struct view *view)
     }
 }
 
-static void describe_json(const struct view *view)
+static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    view_put_topic(stdout, view);
-}
-
-static int describe_run(const struct args_command *command, int argc, char **argv)
-{
-    return view_run(command, argc, argv, describe_text, describe_json);
+    struct view *view = NULL;
+    TRY(cli_connect(session, reterr));
+    TRY(view_open(session->client, session->args.operands[0], &view, reterr));
+    if (session->is_json) {
+        view_put_topic(stdout, view);
+    } else {
+        describe_text(view);
+    }
+    view_close(session->client, view);
+    return PYR_OK;
 }
 
 /* -- Tables -- */
 
 static const struct args_option list_table[] = {
-    INTERNAL_ROW(offsetof(struct view_options, reach)),
-    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
+    INTERNAL_ROW,
+    CONNECT_ROWS("print one JSON object"),
 };
 
-static const struct args_option describe_table[] = {
-    CONNECT_ROWS(offsetof(struct view_options, reach), "print one JSON object"),
-};
-
-static const char *const list_usage[] = {"pyralog topic list [options]",
-                                         "pyralog topic ls [options]", NULL};
-static const char *const list_about[] = {
-    "Lists the topics. Internal topics are hidden unless --internal is given.", NULL};
-static const char *const list_examples[] = {
-    "pyralog topic list", "pyralog topic list --json --server=10.0.0.7:9192", NULL};
+static const struct args_option describe_table[] = {CONNECT_ROWS("print one JSON object")};
 
 const struct args_command topic_list_command = {
     .words = "pyralog topic list",
     .summary = "list all topics",
-    .usage = list_usage,
-    .about = list_about,
-    .options = list_table,
-    .option_count = COUNT_OF(list_table),
-    .operand = "argument",
-    .examples = list_examples,
+    .usage = LINES("pyralog topic list [options]", "pyralog topic ls [options]"),
+    .about = LINES("Lists the topics. Internal topics are hidden unless --internal is given."),
+    COMMON_OPTIONS(list_table),
+    .examples = LINES("pyralog topic list", "pyralog topic list --json --server=10.0.0.7:9192"),
     .run = list_run,
 };
-
-static const char *const kv_list_usage[] = {"pyralog kv list [options]", NULL};
-static const char *const kv_list_about[] = {"Lists the topics that are served as tables.", NULL};
-static const char *const kv_list_examples[] = {"pyralog kv list", NULL};
 
 const struct args_command kv_list_command = {
     .words = "pyralog kv list",
     .summary = "list all tables",
-    .usage = kv_list_usage,
-    .about = kv_list_about,
-    .options = describe_table,
-    .option_count = COUNT_OF(describe_table),
-    .operand = "argument",
-    .examples = kv_list_examples,
+    .usage = LINES("pyralog kv list [options]"),
+    .about = LINES("Lists the topics that are served as tables."),
+    COMMON_OPTIONS(describe_table),
+    .examples = LINES("pyralog kv list"),
     .run = list_run,
 };
-
-static const char *const describe_usage[] = {"pyralog topic describe TOPIC", NULL};
-static const char *const describe_about[] = {
-    "Shows a topic's settings and, for each partition, its leader, log start offset,",
-    "high watermark, replicas and replica lag in records.", NULL};
-static const char *const describe_examples[] = {"pyralog topic describe orders", NULL};
 
 const struct args_command topic_describe_command = {
     .words = "pyralog topic describe",
     .summary = "show a topic's settings, leaders and replicas",
-    .usage = describe_usage,
-    .about = describe_about,
-    .options = describe_table,
-    .option_count = COUNT_OF(describe_table),
+    .usage = LINES("pyralog topic describe TOPIC"),
+    .about =
+        LINES("Shows a topic's settings and, for each partition, its leader, log start offset,",
+              "high watermark, replicas and replica lag in records."),
+    COMMON_OPTIONS(describe_table),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = describe_examples,
+    .examples = LINES("pyralog topic describe orders"),
     .run = describe_run,
 };

@@ -16,13 +16,12 @@
 #include "cli/data/consume.h"
 
 struct trim_options {
-    struct connect_options reach;
     const char *before;
 };
 
 /* The partitions to trim, all of one topic. */
 struct trimming {
-    struct cli_session *reach;
+    struct cli_session *session;
     const struct trim_options *options;
     const struct view *view;
     struct client_topic *topic;
@@ -34,7 +33,7 @@ struct trimming {
 static struct client_partition *partition_of(const struct trimming *trimming, uint32_t index)
 {
     ASSERT(index < trimming->count);
-    return client_topic_partition(trimming->reach->client, trimming->topic,
+    return client_topic_partition(trimming->session->client, trimming->topic,
                                   trimming->view->partitions[trimming->first + index].row->number);
 }
 
@@ -52,10 +51,10 @@ static enum pyr_err resolve_offsets(struct trimming *trimming, struct pyr_error 
     }
     for (uint32_t index = 0; index < trimming->count && err == PYR_OK; index++) {
         struct client_partition *partition = partition_of(trimming, index);
-        err = client_find_offset(trimming->reach->client, partition, CLIENT_POSITION_START, 0,
+        err = client_find_offset(trimming->session->client, partition, CLIENT_POSITION_START, 0,
                                  &offset, reterr);
         if (err == PYR_OK) {
-            err = consume_resolve_offset(trimming->reach, partition, "--before", before,
+            err = consume_resolve_offset(trimming->session, partition, "--before", before,
                                          &trimming->offsets[index], reterr);
         }
         if (trimming->offsets[index] < offset) { /* Already trimmed. */
@@ -69,7 +68,7 @@ static void print_new_start(const struct trimming *trimming, uint32_t index)
 {
     const char *name = trimming->view->partitions[trimming->first + index].name;
     int64_t offset = trimming->offsets[index];
-    if (trimming->options->reach.is_json) {
+    if (trimming->session->is_json) {
         (void)printf("{");
         json_field(false, "log", name);
         (void)printf(",\"start\":%" PRId64 "}\n", offset);
@@ -81,22 +80,26 @@ static void print_new_start(const struct trimming *trimming, uint32_t index)
 static enum pyr_err trim_partitions(const struct trimming *trimming, struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < trimming->count; index++) {
-        TRY(client_trim(trimming->reach->client, partition_of(trimming, index),
+        TRY(client_trim(trimming->session->client, partition_of(trimming, index),
                         trimming->offsets[index], reterr));
         print_new_start(trimming, index);
     }
     return PYR_OK;
 }
 
-/* Delete the oldest records of @name, a topic or a partition. */
-static enum pyr_err trim(struct cli_session *reach,
-                         const struct trim_options *options,
-                         const char *name,
-                         struct pyr_error *reterr)
+static enum pyr_err trim_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct trim_options *options = session->options;
+    const char *name = session->args.operands[0];
+    if (!options->before) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "missing --before=POSITION; records before it are deleted permanently");
+    }
+    TRY(cli_connect(session, reterr));
+
     struct view *view = NULL;
-    struct trimming trimming = {.reach = reach, .options = options};
-    enum pyr_err err = view_open(reach->client, NULL, &view, reterr);
+    struct trimming trimming = {.session = session, .options = options};
+    enum pyr_err err = view_open(session->client, NULL, &view, reterr);
     if (err == PYR_OK) {
         err = view_scope(view, name, &trimming.first, &trimming.count, reterr);
     }
@@ -105,7 +108,7 @@ static enum pyr_err trim(struct cli_session *reach,
         struct bytes text = view->partitions[trimming.first].topic->name;
         ASSERT(text.count < sizeof topic);
         (void)snprintf(topic, sizeof topic, "%.*s", (int)text.count, (const char *)text.data);
-        err = connect_open_topic(reach, topic, &trimming.topic, reterr);
+        err = connect_open_topic(session, topic, &trimming.topic, reterr);
     }
     if (err == PYR_OK) {
         trimming.view = view;
@@ -117,63 +120,34 @@ static enum pyr_err trim(struct cli_session *reach,
         err = trim_partitions(&trimming, reterr);
     }
     free(trimming.offsets);
-    client_topic_close(reach->client, trimming.topic);
-    view_close(reach->client, view);
+    client_topic_close(session->client, trimming.topic);
+    view_close(session->client, view);
     return err;
 }
 
-static int trim_run(const struct args_command *command, int argc, char **argv)
-{
-    struct trim_options options = {.before = NULL};
-    struct args_found found;
-    struct cli_session reach;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status < 0 && !options.before) {
-        (void)err_set(&error, PYR_ERR_INVALID,
-                      "missing --before=POSITION; records before it are deleted permanently");
-        status = args_fail(command, &error);
-    }
-    if (status < 0) {
-        status = connect_open(command, &options.reach, &reach);
-    }
-    if (status >= 0) {
-        return status;
-    }
-    enum pyr_err err = trim(&reach, &options, found.operands[0], &error);
-    connect_close(&reach);
-    return err == PYR_OK ? 0 : args_fail(command, &error);
-}
+#define FIELD(name) .field = offsetof(struct trim_options, name)
 
 static const struct args_option trim_table[] = {
-    {.name = "before",
-     .value = "POSITION",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct trim_options, before),
-     .help = "delete records before this position: an offset, a time such as 2026-12-22T17:00:00Z, "
-             "an age such as 24h, or end for all records"},
-    CONNECT_ROWS(offsetof(struct trim_options, reach), "print a JSON object for each partition"),
+    {"before", "POSITION", NULL,
+     "delete records before this position: an offset, a time such as 2026-12-22T17:00:00Z, an age "
+     "such as 24h, or end for all records",
+     ARGS_TEXT, FIELD(before)},
+    CONNECT_ROWS("print a JSON object for each partition"),
 };
-
-static const char *const trim_usage[] = {"pyralog topic trim --before=POSITION TOPIC[-PARTITION]",
-                                         NULL};
-static const char *const trim_about[] = {
-    "Permanently deletes the oldest records of a topic or partition. The remaining records",
-    "keep their offsets. Disk space is freed one whole segment at a time. For automatic",
-    "deletion, see pyralog topic alter --retention.", NULL};
-static const char *const trim_examples[] = {"pyralog topic trim --before=24h orders",
-                                            "pyralog topic trim --before=4000 orders-0", NULL};
 
 const struct args_command topic_trim_command = {
     .words = "pyralog topic trim",
     .summary = "delete the oldest records of a topic",
-    .usage = trim_usage,
-    .about = trim_about,
-    .options = trim_table,
-    .option_count = COUNT_OF(trim_table),
+    .usage = LINES("pyralog topic trim --before=POSITION TOPIC[-PARTITION]"),
+    .about = LINES(
+        "Permanently deletes the oldest records of a topic or partition. The remaining records",
+        "keep their offsets. Disk space is freed one whole segment at a time. For automatic",
+        "deletion, see pyralog topic alter --retention."),
+    OPTIONS(trim_table, struct trim_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = trim_examples,
+    .examples = LINES("pyralog topic trim --before=24h orders",
+                      "pyralog topic trim --before=4000 orders-0"),
     .run = trim_run,
 };

@@ -468,90 +468,48 @@ static enum pyr_err dump_all(struct dump *dump, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-static int dump_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err dump_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct dump_options options = {.log = NULL};
-    struct args_found found;
     struct offline offline;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    if (offline_open_batches(found.operands[0], &offline, &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    struct dump dump = {.options = &options, .offline = &offline};
-    enum pyr_err err = dump_all(&dump, &error);
-    status = err != PYR_OK      ? args_fail(command, &error)
-             : dump.damaged > 0 ? err_exit_status(PYR_ERR_CORRUPT)
-                                : 0;
+    TRY(offline_open_batches(session->args.operands[0], &offline, reterr));
+    struct dump dump = {.options = session->options, .offline = &offline};
+    enum pyr_err err = dump_all(&dump, reterr);
+    session->status = dump.damaged > 0 ? err_exit_status(PYR_ERR_CORRUPT) : 0;
     free(dump.batch);
     free(dump.decompressed);
     offline_close(&offline);
-    return status;
+    return err;
 }
 
-static const struct args_option dump_table[] = {
-    {.name = "log",
-     .value = "NAME",
-     .kind = ARGS_TEXT,
-     .field = offsetof(struct dump_options, log),
-     .help = "only this log, such as orders-0"},
-    {.name = "from",
-     .value = "OFFSET",
-     .default_value = "0",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct dump_options, from),
-     .range = {0, INT64_MAX},
-     .help = "start at the batch or record with this offset"},
-    {.name = "limit",
-     .value = "N",
-     .kind = ARGS_NUMBER,
-     .field = offsetof(struct dump_options, limit),
-     .range = {1, INT64_MAX},
-     .help = "stop after N lines (default: no limit)"},
-    {.name = "records",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct dump_options, shows_records),
-     .help = "show each record: offset, time, key = value, [headers]"},
-    {.name = "wal",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct dump_options, shows_wal),
-     .help = "show the WAL instead of the segments"},
-    {.name = "json",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct dump_options, is_json),
-     .help = "print one JSON object per line"},
-};
+#define FIELD(name) .field = offsetof(struct dump_options, name)
 
-static const char *const dump_usage[] = {
-    "pyralog log dump [--log=NAME] [--from=OFFSET] [--limit=N] [--records] [--json] DIR",
-    "pyralog log dump --wal [--log=NAME] [--from=OFFSET] [--limit=N] [--records] [--json] DIR",
-    NULL,
-};
-static const char *const dump_about[] = {
-    "Prints the batches in the segment files of the data directory DIR. With --wal, prints the",
-    "WAL entries that recovery would replay, and any that follow a corruption. The directory",
-    "must not be in use, and is not modified.",
-    NULL,
-};
-static const char *const dump_examples[] = {
-    "pyralog log dump --log=orders-0 --from=1000 --limit=10 --records ./data",
-    "pyralog log dump --wal ./data",
-    NULL,
+static const struct args_option dump_table[] = {
+    {"log", "NAME", NULL, "only this log, such as orders-0", ARGS_TEXT, FIELD(log)},
+    {"from", "OFFSET", "0", "start at the batch or record with this offset", ARGS_NUMBER,
+     FIELD(from), .range = {0, INT64_MAX}},
+    {"limit", "N", NULL, "stop after N lines (default: no limit)", ARGS_NUMBER, FIELD(limit),
+     .range = {1, INT64_MAX}},
+    {"records", NULL, NULL, "show each record: offset, time, key = value, [headers]", ARGS_FLAG,
+     FIELD(shows_records)},
+    {"wal", NULL, NULL, "show the WAL instead of the segments", ARGS_FLAG, FIELD(shows_wal)},
+    {"json", NULL, NULL, "print one JSON object per line", ARGS_FLAG, FIELD(is_json)},
 };
 
 const struct args_command log_dump_command = {
     .words = "pyralog log dump",
     .summary = "print batches, records or WAL entries",
-    .usage = dump_usage,
-    .about = dump_about,
-    .options = dump_table,
-    .option_count = COUNT_OF(dump_table),
+    .usage = LINES(
+        "pyralog log dump [--log=NAME] [--from=OFFSET] [--limit=N] [--records] [--json] DIR",
+        "pyralog log dump --wal [--log=NAME] [--from=OFFSET] [--limit=N] [--records] [--json] DIR"),
+    .about = LINES(
+        "Prints the batches in the segment files of the data directory DIR. With --wal, prints the",
+        "WAL entries that recovery would replay, and any that follow a corruption. The directory",
+        "must not be in use, and is not modified."),
+    OPTIONS(dump_table, struct dump_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = dump_examples,
+    .examples = LINES("pyralog log dump --log=orders-0 --from=1000 --limit=10 --records ./data",
+                      "pyralog log dump --wal ./data"),
     .run = dump_run,
 };

@@ -310,74 +310,47 @@ static enum pyr_err repair_all(const struct repair_options *options,
     return err;
 }
 
-static int repair_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err repair_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct repair_options options = {.is_json = false};
-    struct args_found found;
-    struct offline offline = {.io = NULL};
-    struct pyr_error error;
+    const struct repair_options *options = session->options;
     uint32_t damaged = 0;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
+    if (options->is_confirmed && options->is_dry_run) {
+        return err_set(reterr, PYR_ERR_INVALID, "use either --dry-run or --yes, not both");
     }
-    enum pyr_err err =
-        options.is_confirmed && options.is_dry_run
-            ? err_set(&error, PYR_ERR_INVALID, "use either --dry-run or --yes, not both")
-            : offline_open(found.operands[0], &offline, &error);
-    if (err != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    err = repair_all(&options, &offline, &damaged, &error);
-    bool is_left = damaged > 0 && !options.is_confirmed;
-    status = err != PYR_OK ? args_fail(command, &error)
-             : is_left     ? err_exit_status(PYR_ERR_CORRUPT)
-                           : 0;
+    struct offline offline;
+    TRY(offline_open(session->args.operands[0], &offline, reterr));
+    enum pyr_err err = repair_all(options, &offline, &damaged, reterr);
+    session->status = damaged > 0 && !options->is_confirmed ? err_exit_status(PYR_ERR_CORRUPT) : 0;
     offline_close(&offline);
-    return status;
+    return err;
 }
 
-static const struct args_option repair_table[] = {
-    {.name = "dry-run",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct repair_options, is_dry_run),
-     .help = "only report what would be lost (the default)"},
-    {.name = "yes",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct repair_options, is_confirmed),
-     .help = "perform the repair"},
-    {.name = "accept-loss",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct repair_options, accepts_loss),
-     .help = "truncate the WAL even on a cluster node; the cluster may lose acknowledged records"},
-    {.name = "json",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct repair_options, is_json),
-     .help = "print one JSON object"},
-};
+#define FIELD(name) .field = offsetof(struct repair_options, name)
 
-static const char *const repair_usage[] = {
-    "pyralog log repair [--dry-run|--yes] [--accept-loss] [--json] DIR", NULL};
-static const char *const repair_about[] = {
-    "Repairs a data directory that cannot be opened because its WAL is corrupt. Reports which",
-    "records are lost by truncating the WAL at the damage, and truncates it with --yes. On a",
-    "cluster node, the data is moved aside instead, and replicated again from the other nodes.",
-    "Exit status 3 means that damage was found and not repaired. This command does not repair",
-    "segment files; check those with pyralog log verify.",
-    NULL};
-static const char *const repair_examples[] = {"pyralog log repair ./data",
-                                              "pyralog log repair --yes ./data", NULL};
+static const struct args_option repair_table[] = {
+    {"dry-run", NULL, NULL, "only report what would be lost (the default)", ARGS_FLAG,
+     FIELD(is_dry_run)},
+    {"yes", NULL, NULL, "perform the repair", ARGS_FLAG, FIELD(is_confirmed)},
+    {"accept-loss", NULL, NULL,
+     "truncate the WAL even on a cluster node; the cluster may lose acknowledged records",
+     ARGS_FLAG, FIELD(accepts_loss)},
+    {"json", NULL, NULL, "print one JSON object", ARGS_FLAG, FIELD(is_json)},
+};
 
 const struct args_command log_repair_command = {
     .words = "pyralog log repair",
     .summary = "truncate a corrupt WAL and report what is lost",
-    .usage = repair_usage,
-    .about = repair_about,
-    .options = repair_table,
-    .option_count = COUNT_OF(repair_table),
+    .usage = LINES("pyralog log repair [--dry-run|--yes] [--accept-loss] [--json] DIR"),
+    .about = LINES(
+        "Repairs a data directory that cannot be opened because its WAL is corrupt. Reports which",
+        "records are lost by truncating the WAL at the damage, and truncates it with --yes. On a",
+        "cluster node, the data is moved aside instead, and replicated again from the other nodes.",
+        "Exit status 3 means that damage was found and not repaired. This command does not repair",
+        "segment files; check those with pyralog log verify."),
+    OPTIONS(repair_table, struct repair_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = repair_examples,
+    .examples = LINES("pyralog log repair ./data", "pyralog log repair --yes ./data"),
     .run = repair_run,
 };

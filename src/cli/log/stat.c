@@ -133,52 +133,37 @@ static void stat_text(const struct offline *offline)
     }
 }
 
-static int stat_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err stat_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct stat_options options = {.is_json = false};
-    struct args_found found;
+    const struct stat_options *options = session->options;
     struct offline offline;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    if (offline_open(found.operands[0], &offline, &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    if (options.is_json) {
+    TRY(offline_open(session->args.operands[0], &offline, reterr));
+    if (options->is_json) {
         stat_json(&offline);
     } else {
         stat_text(&offline);
     }
     offline_close(&offline);
-    return 0;
+    return PYR_OK;
 }
 
-static const struct args_option stat_table[] = {
-    {.name = "json",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct stat_options, is_json),
-     .help = "print one JSON object"},
-};
+#define FIELD(name) .field = offsetof(struct stat_options, name)
 
-static const char *const stat_usage[] = {"pyralog log stat [--json] DIR", NULL};
-static const char *const stat_about[] = {
-    "Shows the logs and WALs in the data directory DIR, and what recovery would replay.",
-    "The directory must not be in use, and is not modified.", NULL};
-static const char *const stat_examples[] = {"pyralog log stat ./data",
-                                            "pyralog log stat --json ./data", NULL};
+static const struct args_option stat_table[] = {
+    {"json", NULL, NULL, "print one JSON object", ARGS_FLAG, FIELD(is_json)},
+};
 
 const struct args_command log_stat_command = {
     .words = "pyralog log stat",
     .summary = "summarize a data directory",
-    .usage = stat_usage,
-    .about = stat_about,
-    .options = stat_table,
-    .option_count = COUNT_OF(stat_table),
+    .usage = LINES("pyralog log stat [--json] DIR"),
+    .about =
+        LINES("Shows the logs and WALs in the data directory DIR, and what recovery would replay.",
+              "The directory must not be in use, and is not modified."),
+    OPTIONS(stat_table, struct stat_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 1,
-    .examples = stat_examples,
+    .examples = LINES("pyralog log stat ./data", "pyralog log stat --json ./data"),
     .run = stat_run,
 };

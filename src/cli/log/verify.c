@@ -203,67 +203,53 @@ static enum pyr_err verify_all(struct verification *verification, struct pyr_err
     return err;
 }
 
-static int verify_run(const struct args_command *command, int argc, char **argv)
+static enum pyr_err verify_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct verify_options options = {.is_json = false};
-    struct args_found found;
+    const struct verify_options *options = session->options;
+    if (session->args.operand_count == 2) {
+        session->status =
+            log_compare_run(session->command, session->args.operands, options->is_json);
+        return PYR_OK;
+    }
     struct offline offline;
-    struct pyr_error error;
-    int status = args_parse_or_help(command, argc, argv, &options, &found);
-    if (status >= 0) {
-        return status;
-    }
-    if (found.operand_count == 2) {
-        return log_compare_run(command, found.operands, options.is_json);
-    }
-    if (offline_open(found.operands[0], &offline, &error) != PYR_OK) {
-        return args_fail(command, &error);
-    }
-    struct verification verification = {.options = &options,
+    TRY(offline_open(session->args.operands[0], &offline, reterr));
+    struct verification verification = {.options = options,
                                         .offline = &offline,
                                         .verdict = calloc(1, sizeof *verification.verdict)};
-    enum pyr_err err = verification.verdict ? verify_all(&verification, &error)
-                                            : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory");
-    status = err != PYR_OK               ? args_fail(command, &error)
-             : verification.findings > 0 ? err_exit_status(PYR_ERR_CORRUPT)
-                                         : 0;
+    ASSERT(verification.verdict);
+    enum pyr_err err = verify_all(&verification, reterr);
+    session->status = verification.findings > 0 ? err_exit_status(PYR_ERR_CORRUPT) : 0;
     free(verification.verdict);
     offline_close(&offline);
-    return status;
+    return err;
 }
 
-static const struct args_option verify_table[] = {
-    {.name = "json",
-     .kind = ARGS_FLAG,
-     .field = offsetof(struct verify_options, is_json),
-     .help = "print one JSON object"},
-};
+#define FIELD(name) .field = offsetof(struct verify_options, name)
 
-static const char *const verify_usage[] = {"pyralog log verify [--json] DIR",
-                                           "pyralog log verify [--json] DIR OTHER", NULL};
-static const char *const verify_about[] = {
-    "Verifies the data directory DIR: batch checksums, running checksums of logs, indexes and the",
-    "WAL. Reports each problem with its file and position, and exits with status 3 if there",
-    "are any. The directory must not be in use, and is not modified.",
-    "With OTHER, compares the replicas in two data directories. Batches present in both must",
-    "be identical, as must the checksums of earlier data. The logs may start or end at different",
-    "offsets, and uncommitted batches may differ. Compacted replicas must agree on the records",
-    "that both still have, and on the newest record of each key.",
-    NULL};
-static const char *const verify_examples[] = {"pyralog log verify ./data",
-                                              "pyralog log verify --json ./data",
-                                              "pyralog log verify ./data1 ./data2", NULL};
+static const struct args_option verify_table[] = {
+    {"json", NULL, NULL, "print one JSON object", ARGS_FLAG, FIELD(is_json)},
+};
 
 const struct args_command log_verify_command = {
     .words = "pyralog log verify",
     .summary = "check a data directory for corruption",
-    .usage = verify_usage,
-    .about = verify_about,
-    .options = verify_table,
-    .option_count = COUNT_OF(verify_table),
+    .usage = LINES("pyralog log verify [--json] DIR", "pyralog log verify [--json] DIR OTHER"),
+    .about = LINES(
+        "Verifies the data directory DIR: batch checksums, running checksums of logs, indexes and "
+        "the",
+        "WAL. Reports each problem with its file and position, and exits with status 3 if there",
+        "are any. The directory must not be in use, and is not modified.",
+        "With OTHER, compares the replicas in two data directories. Batches present in both must",
+        "be identical, as must the checksums of earlier data. The logs may start or end at "
+        "different",
+        "offsets, and uncommitted batches may differ. Compacted replicas must agree on the records",
+        "that both still have, and on the newest record of each key."),
+    OPTIONS(verify_table, struct verify_options),
     .operand = "DIR",
     .operands_min = 1,
     .operands_max = 2,
-    .examples = verify_examples,
+    .examples = LINES("pyralog log verify ./data",
+                      "pyralog log verify --json ./data",
+                      "pyralog log verify ./data1 ./data2"),
     .run = verify_run,
 };

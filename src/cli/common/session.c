@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/common/session.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/time_units.h"
+
+int cli_run(const struct args_command *command, int argc, char **argv)
+{
+    struct cli_session session = {.command = command, .argv = argv, .end = CLIENT_POSITION_END};
+    struct pyr_error error = {.code = PYR_OK};
+    void *options = calloc(1, MAX(command->values_bytes, 1));
+    ASSERT(options);
+    if (command->initial_values) {
+        memcpy(options, command->initial_values, command->values_bytes);
+    }
+    int status = args_parse_or_help(command, argc, argv, options, &session.args);
+    if (status >= 0) {
+        goto done;
+    }
+    session.options = options;
+    session.is_json = session.args.common.is_json;
+    session.timeout_ms = (uint32_t)(session.args.common.timeout_ns / NS_PER_MS);
+    if (command->run(&session, &error) != PYR_OK) {
+        session.status = args_fail(command, &error);
+    }
+    pyr_client_close(session.api);
+    if (session.interrupt.message) {
+        interrupt_end(&session.interrupt);
+    }
+    status = args_finish(command, session.status);
+done:
+    free(options);
+    return status;
+}
+
+enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct pyr_client_options options = {.name = "pyralog",
+                                               .timeout_ms = session->timeout_ms};
+    struct client_profile profile = session->args.common.profile;
+    struct profile_storage storage;
+    TRY(connect_resolve(&profile, &storage, reterr));
+    enum pyr_err err =
+        connect_open(&profile, &options, !session->fails_if_not_formed, &session->api, reterr);
+    secret_erase(storage.secret, sizeof storage.secret);
+    if (err != PYR_OK) {
+        connect_add_hint(&session->args.common.profile, reterr);
+        return err;
+    }
+    session->client = session->api->client;
+    session->io = session->api->io;
+    return PYR_OK;
+}
+
+enum pyr_err cli_catch_interrupt(struct cli_session *session,
+                                 const char *message,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = interrupt_begin(&session->interrupt, message, reterr);
+    if (err != PYR_OK) {
+        session->interrupt.message = NULL;
+    }
+    return err;
+}
+
+enum pyr_err cli_parse_node(const struct cli_session *session,
+                            struct node_id *ret_node,
+                            struct pyr_error *reterr)
+{
+    const struct parse_range ids = {1, EPOCH_NODES - 1};
+    int64_t id = 0;
+    if (parse_number(session->args.operands[0], ids, &id, reterr) != PYR_OK) {
+        err_wrap(reterr, "NODE");
+        return PYR_ERR_INVALID;
+    }
+    ret_node->value = (int32_t)id;
+    return PYR_OK;
+}
+
+enum pyr_err connect_get_metadata(struct cli_session *session,
+                                  const char *name,
+                                  struct client_call *ret_call,
+                                  struct pyr_error *reterr)
+{
+    return view_get_metadata(session->client, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
+}
+
+enum pyr_err connect_open_topic(struct cli_session *session,
+                                const char *name,
+                                struct client_topic **ret_topic,
+                                struct pyr_error *reterr)
+{
+    enum pyr_err err = client_topic_open(session->client, name, 0, ret_topic, reterr);
+    if (err == PYR_ERR_NOT_FOUND) {
+        return err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name);
+    }
+    return err;
+}

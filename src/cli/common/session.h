@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The driver that runs every pyralog command. It parses the arguments, calls the command's `run`
+ * function, closes the connection, prints the error and chooses the exit status.
+ *
+ * A `run` function checks its arguments, calls cli_connect if it needs a cluster, and does its work.
+ *
+ * Threads: the main thread only.
+ */
+#ifndef COMMON_SESSION_H
+#define COMMON_SESSION_H
+
+#include "cli/common/connect.h"
+#include "cli/common/interrupt.h"
+#include "client/consumer/fetcher.h"
+
+/* One run of a command. */
+struct cli_session {
+    const struct args_command *command;
+    char **argv; /* The arguments after the command's name; NULL-terminated. */
+    struct args_found args;
+    void *options; /* The command's own options struct. */
+    bool is_json;
+    uint32_t timeout_ms;
+    int status;                 /* The exit status if `run` returns PYR_OK. */
+    struct interrupt interrupt; /* Set by cli_catch_interrupt. */
+
+    /* Makes cli_connect fail at once if the cluster has not formed yet. */
+    bool fails_if_not_formed;
+    /* Whether to ask the leader or any replica for a partition's end offset. */
+    enum client_position end;
+
+    /* Set by cli_connect. `client` and `io` belong to `api`. */
+    struct pyr_client *api;
+    struct client *client;
+    struct io *io;
+};
+
+/** Run @command with @argv, the arguments after its name. Returns the exit status. */
+int cli_run(const struct args_command *command, int argc, char **argv);
+
+/** Connect to the cluster that the command line names. The errors are those of connect_open. */
+MUST_CHECK enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr);
+
+/** Call interrupt_begin for session->interrupt. The driver calls interrupt_end. */
+MUST_CHECK enum pyr_err cli_catch_interrupt(struct cli_session *session,
+                                            const char *message,
+                                            struct pyr_error *reterr);
+
+/** Parse the first operand as a node id. Returns PYR_ERR_INVALID. */
+MUST_CHECK enum pyr_err cli_parse_node(const struct cli_session *session,
+                                       struct node_id *ret_node,
+                                       struct pyr_error *reterr);
+
+/**
+ * Request the node list and the metadata of the topic @name (NULL for all) from the controller. The
+ * response is in @ret_call->response. The caller must call client_call_release, even on failure.
+ *
+ * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
+ */
+MUST_CHECK enum pyr_err connect_get_metadata(struct cli_session *session,
+                                             const char *name,
+                                             struct client_call *ret_call,
+                                             struct pyr_error *reterr);
+
+/** Open the topic @name like client_topic_open, adding a hint if it does not exist. */
+MUST_CHECK enum pyr_err connect_open_topic(struct cli_session *session,
+                                           const char *name,
+                                           struct client_topic **ret_topic,
+                                           struct pyr_error *reterr);
+
+#endif /* COMMON_SESSION_H */
