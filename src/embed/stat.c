@@ -67,7 +67,7 @@ enum pyr_err pyr_store_write_metrics(struct pyr_store *store, FILE *out, struct 
         struct shard_copy *copy = &copies[index];
         store_lock(store);
         copy->counters = store->counters[index];
-        shard_collect_stats(store->shards[index], &copy->counters);
+        shard_collect_stats(store->shards[index], &copy->counters.wal, &copy->counters.storage);
         shard_collect_logs(store->shards[index], &copy->rows);
         store_unlock(store);
         copy->counters.summary = copy->rows.summary;

@@ -111,8 +111,8 @@ static enum pyr_err shards_open(struct pyr_store *store,
     while (store->shard_count < store->dir.shards) {
         struct shard_report shard_report;
         options->index = store->shard_count;
-        options->append_ns = &store->counters[options->index].wal.append_ns;
-        options->flush_ns = &store->counters[options->index].wal.flush_ns;
+        options->append_ns = &store->counters[options->index].append_ns;
+        options->flush_ns = &store->counters[options->index].flush_ns;
         TRY(shard_open(store->loop, options, &store->shards[store->shard_count], &shard_report,
                        reterr));
         store->shard_count++;

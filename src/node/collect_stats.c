@@ -233,14 +233,14 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
 void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
 {
     struct stats_counters *counters = stats_counters(slot);
-    const struct shard_compaction_report *compaction = shard_compaction_report(broker->shard);
-    if (compaction->errors > counters->compaction_errors) {
+    uint64_t errors_before = counters->storage.compaction_errors;
+    shard_collect_stats(broker->shard, &counters->wal, &counters->storage);
+    if (counters->storage.compaction_errors > errors_before) {
         broker_log(broker, "compaction_error", "compaction failed and will be retried: %s",
-                   compaction->error.message);
+                   shard_compaction_error(broker->shard));
     }
-    shard_collect_stats(broker->shard, counters);
     if (broker->index == 0) {
-        counters->wal.full_ns = disk_space_full_ns(broker);
+        counters->storage.full_ns = disk_space_full_ns(broker);
         counters->disk_time_left_ns = broker->node->disk->time_left_ns;
         counters->is_disk_low = broker->node->disk->is_running_out;
     }

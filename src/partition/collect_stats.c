@@ -5,41 +5,27 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "partition/cleanup/cleanup.h"
 #include "partition/log/offsets.h"
 #include "partition/shard/internal.h"
 
-void shard_collect_stats(const struct shard *shard, struct stats_counters *counters)
+void shard_collect_stats(const struct shard *shard,
+                         struct wal_counters *ret_wal,
+                         struct shard_counters *ret_storage)
 {
-    const struct shard_compaction_report *compaction = shard_compaction_report(shard);
-    const struct dir *dir = shard->dir;
-    struct shard_scrub_report scrub;
-    struct shard_counters storage;
-    shard_scrub_report(shard, &scrub);
-    shard_count(shard, &storage);
+    wal_counters(shard->wal, ret_wal);
+    *ret_storage = shard->counters;
 
-    counters->wal.append_count = storage.appends;
-    counters->wal.append_bytes = storage.append_bytes;
-    counters->wal.flush_count = storage.flushes;
-    counters->wal.flush_bytes = storage.flush_bytes;
-    counters->wal.bypassed_bytes = storage.bypassed_bytes;
-    counters->wal.roll_count = storage.wal_files;
-    counters->wal.active_bytes = storage.wal_bytes;
-    counters->wal.waiting_ns = storage.waiting_ns;
-    counters->wal.full_ns = storage.full_ns;
-    counters->cache_bytes = storage.cache_bytes;
-    counters->cache_unflushed_bytes = storage.cache_bytes_unwritten;
-    counters->cache_bytes_max = shard->options.cache_bytes_max;
-    counters->compaction_backlog_bytes = compaction->backlog_bytes;
-    counters->compaction_work_bytes = compaction->work_bytes;
-    counters->compaction_removed_bytes = compaction->removed_bytes;
-    counters->retention_delayed_count = shard_retention_delayed_count(shard);
-    counters->compaction_errors = compaction->errors;
-    counters->scrub_bytes = scrub.bytes;
-    counters->scrub_corruptions = scrub.damages;
-    counters->replicas = shard->partition_count;
-    counters->quarantined =
-        shard->options.index == 0 ? dir->quarantined_before + dir->quarantined : 0;
+    /* These gauges are read from the shard's state. */
+    ret_storage->waiting_ns = shard_waiting_ns(shard);
+    ret_storage->full_ns =
+        shard->is_disk_full ? io_now_mono_ns(shard->io) - shard->disk_full_ns : 0;
+    ret_storage->cache_bytes = shard->cache.bytes;
+    ret_storage->cache_unflushed_bytes = shard->cache.bytes_unwritten;
+    ret_storage->cache_bytes_max = shard->options.cache_bytes_max;
+    ret_storage->replicas = shard->partition_count;
+    if (shard->options.index == 0) {
+        ret_storage->quarantined = shard->dir->quarantined_before + shard->dir->quarantined;
+    }
 }
 
 struct stats_partition *partition_collect_stats(const struct partition *partition,

@@ -9,8 +9,10 @@
 #include "partition/shard/shard.h"
 #include "stats/snapshot.h"
 
-/** Update @counters from the WAL, the write cache and the background jobs of @shard. */
-void shard_collect_stats(const struct shard *shard, struct stats_counters *counters);
+/** Read the counters of the WAL of @shard, and those of its write cache and background jobs. */
+void shard_collect_stats(const struct shard *shard,
+                         struct wal_counters *ret_wal,
+                         struct shard_counters *ret_storage);
 
 /** Add a row with the name, offsets and size of @partition to @rows, and add it to their summary.
  * Return the row, or NULL if out of memory. */

@@ -37,10 +37,8 @@ void memory_release_step(struct memory_release *release,
     release->due_ns = now_ns + NS_PER_S;
     shard_age_cache(shard);
 
-    struct shard_counters counters;
-    shard_count(shard, &counters);
-    bool has_fallen = load_watch_has_fallen(
-        &release->load, counters.append_bytes + counters.bypassed_bytes + io_freed_bytes(io));
+    bool has_fallen =
+        load_watch_has_fallen(&release->load, shard_written_bytes(shard) + io_freed_bytes(io));
     if (has_fallen || release->is_wal_pending) {
         release->is_wal_pending = !shard_release_buffers(shard);
     }

@@ -97,14 +97,14 @@ static void set_state(struct worker *worker, enum worker_state state)
 static void publish_stats(struct worker *worker, uint64_t now_ns)
 {
     struct stats_slot *slot = worker->options.slot;
-    struct stats_counters *numbers = stats_counters(slot);
+    struct stats_counters *counters = stats_counters(slot);
     if (!stats_is_due(slot, now_ns)) {
         return;
     }
-    numbers->messages_received =
+    counters->messages_received =
         worker->received + processor_request_count(worker->options.processor);
-    numbers->messages_rejected = atomic_load(&worker->refused);
-    numbers->cpu_ns = process_thread_cpu_ns();
+    counters->messages_rejected = atomic_load(&worker->refused);
+    counters->cpu_ns = process_thread_cpu_ns();
     broker_collect_stats(worker->broker, slot);
     stats_publish(slot, now_ns);
 }
@@ -225,14 +225,13 @@ static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
         return err_set_errno(reterr, error, "cannot create the event loop of shard %u",
                              options->broker.shard.index);
     }
-    struct stats_counters *numbers = stats_counters(options->slot);
-    numbers->cache_bytes_max = options->broker.shard.cache_bytes_max;
+    struct stats_counters *counters = stats_counters(options->slot);
     worker->turns = (struct turn_monitor){.logger = options->logger,
-                                          .counters = numbers,
+                                          .counters = counters,
                                           .shard = options->broker.shard.index};
-    options->broker.counters = numbers;
-    options->broker.shard.append_ns = &numbers->wal.append_ns;
-    options->broker.shard.flush_ns = &numbers->wal.flush_ns;
+    options->broker.counters = counters;
+    options->broker.shard.append_ns = &counters->append_ns;
+    options->broker.shard.flush_ns = &counters->flush_ns;
     watch_sockets(worker, false);
     return broker_open(worker->loop, &options->broker, &worker->broker, &worker->report, reterr);
 }

@@ -3,8 +3,8 @@
  * The table of all metrics. It defines /metrics, /status and docs/reference/metrics.md.
  *
  * A metric is a member of a struct. The metrics of one struct form a family, which has one row for
- * each combination of its labels, such as one row per shard. To add a metric, add a member and a
- * line in metrics.c, and run test/unit/stats/docgen.py write.
+ * each combination of its labels, such as one row per shard. A shard's plain counters and gauges
+ * are rows of metrics.def, which also declares their members. The others are listed in metrics.c.
  *
  * A name that ends in _total is a counter. Times are stored in nanoseconds, and are converted to
  * the unit in the name: _seconds, _ms or _us.

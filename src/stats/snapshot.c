@@ -32,7 +32,7 @@ struct exchange {
 struct stats_slot {
     struct exchange counters_exchange;
     struct exchange rows_exchange;
-    struct stats_counters numbers; /* Owned by the writer. */
+    struct stats_counters live; /* Owned by the writer. */
     struct stats_counters counters[VIEW_COUNT];
     struct stats_rows rows[VIEW_COUNT];
 };
@@ -94,7 +94,7 @@ struct stats_slot *stats_slot(struct stats *stats, size_t index)
 
 struct stats_counters *stats_counters(struct stats_slot *slot)
 {
-    return &slot->numbers;
+    return &slot->live;
 }
 
 void stats_count(struct stats_counters *counters,
@@ -128,16 +128,15 @@ static void copy_histogram(struct histogram *to, const struct histogram *from)
     }
 }
 
-static void copy_numbers(struct stats_counters *to, const struct stats_counters *from)
+static void copy_counters(struct stats_counters *to, const struct stats_counters *from)
 {
     for (size_t kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
         struct stats_requests *requests = &to->requests[kind];
         memcpy(requests, &from->requests[kind], offsetof(struct stats_requests, latency_ns));
         copy_histogram(&requests->latency_ns, &from->requests[kind].latency_ns);
     }
-    memcpy(&to->wal, &from->wal, offsetof(struct stats_wal, append_ns));
-    copy_histogram(&to->wal.append_ns, &from->wal.append_ns);
-    copy_histogram(&to->wal.flush_ns, &from->wal.flush_ns);
+    copy_histogram(&to->append_ns, &from->append_ns);
+    copy_histogram(&to->flush_ns, &from->flush_ns);
     size_t rest = offsetof(struct stats_counters, time_ns);
     memcpy((char *)to + rest, (const char *)from + rest, sizeof *to - rest);
 }
@@ -164,8 +163,8 @@ static uint32_t exchange_read(struct exchange *exchange)
 
 void stats_publish(struct stats_slot *slot, uint64_t now_ns)
 {
-    slot->numbers.time_ns = now_ns > 0 ? now_ns : 1;
-    copy_numbers(&slot->counters[slot->counters_exchange.draft], &slot->numbers);
+    slot->live.time_ns = now_ns > 0 ? now_ns : 1;
+    copy_counters(&slot->counters[slot->counters_exchange.draft], &slot->live);
     exchange_publish(&slot->counters_exchange, now_ns, 1);
 }
 
@@ -177,7 +176,7 @@ struct stats_rows *stats_draft_rows(struct stats_slot *slot, uint64_t now_ns)
 void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns)
 {
     struct stats_rows *rows = &slot->rows[slot->rows_exchange.draft];
-    slot->numbers.summary = rows->summary;
+    slot->live.summary = rows->summary;
     exchange_publish(&slot->rows_exchange, now_ns,
                      1 + rows->partition_count / STATS_PARTITIONS_PER_INTERVAL);
     rows = &slot->rows[slot->rows_exchange.draft];

@@ -23,6 +23,7 @@
 #include "base/histogram.h"
 #include "base/limits.h"
 #include "io/io.h"
+#include "stats/counters.h"
 
 struct stats;
 struct stats_slot;
@@ -45,21 +46,6 @@ struct stats_requests {
     uint64_t records; /* Records written or returned. */
     uint64_t bytes;
     struct histogram latency_ns; /* Successful requests only. */
-};
-
-/* WAL counters of one shard since startup. */
-struct stats_wal {
-    uint64_t append_count; /* Batches made durable. */
-    uint64_t append_bytes;
-    uint64_t flush_count; /* Number of WAL flushes, each one write and one fsync. */
-    uint64_t flush_bytes;
-    uint64_t bypassed_bytes;
-    uint64_t roll_count;        /* WAL files started. */
-    uint64_t active_bytes;      /* Size of the active WAL file. */
-    uint64_t waiting_ns;        /* How long pending appends have waited. */
-    uint64_t full_ns;           /* How long the disk has been full. */
-    struct histogram append_ns; /* Time from append until durable. */
-    struct histogram flush_ns;  /* Duration of one flush. */
 };
 
 struct stats_compression {
@@ -86,20 +72,9 @@ struct stats_cluster {
 
 /* Totals over the rows of a shard. */
 struct stats_summary {
-    uint64_t omitted; /* BRD-2 */
-    uint64_t segments;
-    uint64_t log_bytes;
-    uint64_t leaders;
-    uint64_t under_replicated;
-    uint64_t failed;
-    uint64_t replication_lag_ns; /* The maximum. */
+#define SUMMARY_METRIC(member, ...) uint64_t member;
+#include "stats/metrics.def"
     uint64_t group_lag;
-    uint64_t table_keys;
-    uint64_t table_values_on_disk;
-    uint64_t table_bytes;
-    uint64_t table_bytes_max;
-    uint64_t table_backlog;
-    uint64_t tables_stalled;
     uint64_t cluster_partitions; /* This and the next field are set only on shard 0. */
     uint64_t offline;
 };
@@ -107,35 +82,17 @@ struct stats_summary {
 /* The counters of one shard. stats/metrics.c describes the fields of this and the next structs. */
 struct stats_counters {
     struct stats_requests requests[STATS_REQUEST_COUNT];
-    struct stats_wal wal;
-    uint64_t time_ns; /* When the counters were published; 0 if never. */
-    uint64_t cpu_ns;
-    uint64_t turn_max_ns;
-    uint64_t blocking_calls;
-    uint64_t requests_running;
-    uint64_t request_problems;
-    uint64_t background_problems;
-    uint64_t messages_received;
-    uint64_t messages_rejected;
-    uint64_t elections_started;
-    uint64_t elections_won;
-    uint64_t replicas;
-    uint64_t repairs;
-    uint64_t quarantined;       /* Set only on shard 0. */
+    struct histogram append_ns; /* Time from an append until it is durable. */
+    struct histogram flush_ns;  /* Duration of one WAL flush. */
+    uint64_t time_ns;           /* When the counters were published; 0 if never. */
+#define NODE_METRIC(member, ...) uint64_t member;
+#include "stats/metrics.def"
     uint64_t disk_time_left_ns; /* This field and the next are set only on shard 0. */
     uint64_t is_disk_low;
-    uint64_t cache_bytes;
-    uint64_t cache_unflushed_bytes;
-    uint64_t cache_bytes_max;
-    uint64_t retention_delayed_count;
-    uint64_t compaction_backlog_bytes;
-    uint64_t compaction_work_bytes;
-    uint64_t compaction_removed_bytes;
-    uint64_t compaction_errors;
-    uint64_t scrub_bytes;
-    uint64_t scrub_corruptions;
+    struct wal_counters wal;
+    struct shard_counters storage;
     struct stats_compression compression;
-    struct stats_summary summary; /* Of the rows that were published last. */
+    struct stats_summary summary; /* Totals of the rows that were published last. */
     struct stats_cluster cluster;
 };
 

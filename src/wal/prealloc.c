@@ -74,6 +74,7 @@ static void prepare_done(struct io_job *job)
     wal_prepare_end(&wal->files, prepare);
     wal->is_disk_full = err == PYR_ERR_DISK_FULL;
     if (err == PYR_OK) {
+        wal->counters.files_started++;
         wal->counters.files_recycled += prepare->is_recycling ? 1 : 0;
         wal->counters.files_created += prepare->is_recycling ? 0 : 1;
         wal->is_prepare_due = true;

@@ -71,6 +71,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/log_id.h"
+#include "stats/counters.h"
 #include "wal/wal_limits.h"
 
 struct io;
@@ -262,24 +263,6 @@ struct wal_usage {
      * which appends cannot use, so that a checkpoint can still be written when the WAL is full. */
     uint32_t files_ready;
     uint32_t files_max; /* As opened. */
-};
-
-struct wal_counters {
-    uint64_t entries;
-    uint64_t flushes;
-    uint64_t flushes_empty;
-    uint64_t bytes_entries;  /* Entries with their headers. */
-    uint64_t bytes_written;  /* Total size of all WAL writes, including headers and padding. */
-    uint64_t bytes_bypassed; /* Written to segments for indirect entries. */
-    uint64_t syncs;
-    uint64_t waits_spare;  /* Appends refused because no preallocated file was ready. */
-    uint64_t waits_gather; /* Appends refused because all write buffers were in use. */
-    uint64_t disk_full;    /* Times a file could not be created or grown on a full disk. */
-    uint64_t files_created;
-    uint64_t files_recycled;
-    uint64_t growth_steps;
-    uint64_t checkpoints;
-    uint64_t bytes_active; /* Bytes written to the active file. */
 };
 
 /**

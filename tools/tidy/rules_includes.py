@@ -21,7 +21,7 @@ MAY_INCLUDE = {
     "stats": ["base", "io"],
     "trace": ["base", "io"],
     "profile": ["base", "io"],
-    "wal": ["base", "io"],
+    "wal": ["base", "io", "stats"],
     "segment": ["base", "record", "io"],
     "replication": ["base", "record", "quorum"],
     "security": ["base", "wire"],

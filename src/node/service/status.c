@@ -18,6 +18,7 @@
 #include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
+#include "partition/collect_stats.h"
 
 enum { BUCKET_BITS = 4 }; /* Significant bits kept in a histogram bucket's upper bound. */
 
@@ -59,14 +60,15 @@ static void put_wal(const struct broker_shard *broker, struct strbuf *text)
 {
     const struct stats_counters *numbers = broker->counters;
     struct shard_counters counters;
-    shard_count(broker->shard, &counters);
+    struct wal_counters wal;
+    shard_collect_stats(broker->shard, &wal, &counters);
     strbuf_format(text,
                   ",\"cache_bytes\":%" PRIu64 ",\"cache_bytes_max\":%" PRIu64
                   ",\"wal\":{\"appends\":%" PRIu64 ",\"append_bytes\":%" PRIu64
                   ",\"flushes\":%" PRIu64 ",\"flush_bytes\":%" PRIu64 ",\"waiting_ms\":%" PRIu64
                   ",\"full_ms\":%" PRIu64 ",",
-                  counters.cache_bytes_unwritten, numbers->cache_bytes_max, counters.appends,
-                  counters.append_bytes, counters.flushes, counters.flush_bytes,
+                  counters.cache_unflushed_bytes, counters.cache_bytes_max, wal.entries,
+                  wal.bytes_entries, wal.flushes, wal.bytes_written,
                   counters.waiting_ns / NS_PER_MS, disk_space_full_ns(broker) / NS_PER_MS);
     const struct disk_space *disk = broker->node->disk;
     if (broker->index == 0 && disk->is_running_out) {
@@ -75,9 +77,9 @@ static void put_wal(const struct broker_shard *broker, struct strbuf *text)
     }
     int64_t spare = disk_space_free_bytes(disk) - 2 * disk->reserve_bytes;
     strbuf_format(text, "\"spare_bytes\":%" PRId64 ",", spare > 0 ? spare : 1);
-    put_histogram("append_ns", &numbers->wal.append_ns, text);
+    put_histogram("append_ns", &numbers->append_ns, text);
     strbuf_put(text, ",");
-    put_histogram("flush_ns", &numbers->wal.flush_ns, text);
+    put_histogram("flush_ns", &numbers->flush_ns, text);
     strbuf_put(text, "}");
 }
 
@@ -287,7 +289,7 @@ void node_status_start(struct broker_shard *broker, struct op *op)
     }
     if (broker->counters && broker->node->anonymous_bytes) {
         strbuf_format(&text, ",\"anonymous_bytes\":%" PRIu64 ",\"cache_bytes_held\":%" PRIu64,
-                      broker->node->anonymous_bytes(), broker->counters->cache_bytes);
+                      broker->node->anonymous_bytes(), broker->counters->storage.cache_bytes);
     }
     if (!session_may(op->session, broker, (struct acl_action){ACL_DESCRIBE, ACL_CLUSTER, {0}})) {
         strbuf_put(&text, ",\"is_filtered\":true");

@@ -12,8 +12,8 @@
 /** Fill @ret_report with the scrub's statistics. */
 void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *ret_report);
 
-/** Return the statistics of compaction, which live as long as @shard. */
-const struct shard_compaction_report *shard_compaction_report(const struct shard *shard);
+/** Return the error message of the latest failed compaction. */
+const char *shard_compaction_error(const struct shard *shard);
 
 /** Advance the log start offset to @offset. Reads below it fail at once, and whole segments below
  * it are removed after the next checkpoint. Returns PYR_ERR_OUT_OF_RANGE if @offset is past the

@@ -183,9 +183,9 @@ static uint64_t map_bytes(const struct partition *partition, int64_t limit)
     return records < COMPACT_MAP_BYTES / 128 ? 128 * records : COMPACT_MAP_BYTES;
 }
 
-const struct shard_compaction_report *shard_compaction_report(const struct shard *shard)
+const char *shard_compaction_error(const struct shard *shard)
 {
-    return &shard->cleaner.report;
+    return shard->cleaner.error.message;
 }
 
 void partition_purge_below(struct partition *partition, int64_t offset)
@@ -260,7 +260,7 @@ static void compaction_charge(struct partition *partition)
     uint64_t bytes =
         segment_compact_report(partition->compact).work_bytes - partition->compaction_charged;
     partition->compaction_charged += bytes;
-    cleaner->report.work_bytes += bytes;
+    shard->counters.compaction_work_bytes += bytes;
     uint64_t rate = shard->options.compaction_bytes_per_s;
     if (rate > 0 && !MUTANT(compaction_unthrottled)) {
         uint64_t now_ns = io_now_mono_ns(shard->io);
@@ -279,8 +279,8 @@ static void compaction_end(struct partition *partition, bool is_done)
     struct pyr_error error;
     enum pyr_err err = segment_compact_error(partition->compact, &error);
     if (err != PYR_OK) {
-        cleaner->report.errors++;
-        cleaner->report.error = error;
+        partition->shard->counters.compaction_errors++;
+        cleaner->error = error;
         partition->compaction_failed_ms = clock_now_ms(partition);
         shard_report_job(partition->shard, partition, "compaction", error.message);
         partition->is_index_damaged = report.is_index_damaged;
@@ -299,7 +299,7 @@ static void compaction_end(struct partition *partition, bool is_done)
     }
     ASSERT(index < cleaner->running);
     cleaner->logs[index] = cleaner->logs[--cleaner->running];
-    cleaner->report.removed_bytes +=
+    partition->shard->counters.compaction_removed_bytes +=
         report.bytes_before > report.bytes_after ? report.bytes_before - report.bytes_after : 0;
     uint64_t now_ns = io_now_mono_ns(partition->shard->io);
     partition->compaction_rest_ns =
@@ -438,7 +438,7 @@ static void compactions_check(struct shard *shard)
     cleaner->position = shard->position_end;
     cleaner->checkpoints = shard->checkpoints;
     cleaner->wake_ns = IO_TIME_NEVER;
-    cleaner->report.backlog_bytes = 0;
+    shard->counters.compaction_backlog_bytes = 0;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         uint64_t due_ns = at->compaction_due_ns;
         at->compaction_due_ns = 0;
@@ -446,7 +446,7 @@ static void compactions_check(struct shard *shard)
             continue;
         }
         struct segment_dirty dirty = segment_compact_dirty(at->segments, at->cleaned_to, INT64_MAX);
-        cleaner->report.backlog_bytes += dirty.bytes;
+        shard->counters.compaction_backlog_bytes += dirty.bytes;
         limit_active_segment(at, dirty.clean_bytes);
         cache_evict_below(&at->cached, at->cleaned_to);
         tombstones_age(at);

@@ -169,7 +169,7 @@ void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms)
 
 uint32_t shard_retention_delayed_count(const struct shard *shard)
 {
-    return shard->retention_delayed_count;
+    return (uint32_t)shard->counters.retention_delayed_count;
 }
 
 static bool retention_is_delayed(struct partition *partition)
@@ -189,7 +189,7 @@ static void retention_apply(struct partition *partition)
         inline_request_dir(partition);
     }
     if (retention_is_delayed(partition)) {
-        partition->shard->retention_delayed_count++;
+        partition->shard->counters.retention_delayed_count++;
         partition->shard->needs_check = true;
     }
     retention_advance_clock(partition);
@@ -285,7 +285,7 @@ void shard_retention_step(struct shard *shard)
         uint64_t left = shard->partition_count / RETENTION_LOGS_PER_INTERVAL;
         left = MIN(left, RETENTION_SKIPS_MAX);
         shard->retention_due_ns = now_ns + (1 + left) * RETENTION_CHECK_NS;
-        shard->retention_delayed_count = 0;
+        shard->counters.retention_delayed_count = 0;
     }
     shard_compaction_step(shard, is_due);
     uint64_t due_ns = shard->cleaner.wake_ns;

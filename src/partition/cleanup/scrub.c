@@ -63,6 +63,8 @@ void shard_scrub_stop(struct shard *shard)
 void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *ret_report)
 {
     *ret_report = shard->scrub.report;
+    ret_report->bytes = shard->counters.scrub_bytes;
+    ret_report->damages = shard->counters.scrub_corruptions;
 }
 
 /* -- A pass -- */
@@ -173,7 +175,7 @@ static void scrub_record_error(struct partition *partition,
 
     struct shard_scrub *scrub = &partition->shard->scrub;
     struct shard_scrub_report *report = &scrub->report;
-    report->damages += err == PYR_ERR_CORRUPT;
+    partition->shard->counters.scrub_corruptions += err == PYR_ERR_CORRUPT;
     report->errors += err == PYR_ERR_IO;
     if (report->first[0] == '\0') {
         (void)snprintf(report->first, sizeof report->first, "log '%s': %s", partition->name,
@@ -203,7 +205,7 @@ static void scrub_apply(struct shard *shard, struct work *work)
     struct pyr_error error;
     uint64_t bytes = scrub->inner.bytes;
     enum pyr_err err = segment_scrub_apply(&scrub->inner, partition->segments, &error);
-    scrub->report.bytes += bytes;
+    shard->counters.scrub_bytes += bytes;
     partition->scrub.bytes += bytes;
     save_position(shard);
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {

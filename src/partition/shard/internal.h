@@ -93,9 +93,9 @@ struct shard_cleaner {
     /* When compaction next needs a check, as when a log's max_lag_ms or tombstone retention
      * expires; IO_TIME_NEVER if never. */
     uint64_t wake_ns;
-    uint64_t resume_ns;    /* The compaction rate limit allows no more work before this time. */
-    uint64_t hurry_end_ns; /* When shard_hurry_compaction() expires, or 0. */
-    struct shard_compaction_report report;
+    uint64_t resume_ns;     /* The compaction rate limit allows no more work before this time. */
+    uint64_t hurry_end_ns;  /* When shard_hurry_compaction() expires, or 0. */
+    struct pyr_error error; /* Why the latest failed compaction failed. */
 };
 
 /* The replicas that wait to act on a consensus timeout; see partition/replica/turns.c. */
@@ -163,6 +163,7 @@ struct shard {
 
     struct shard_cleaner cleaner;
     struct shard_scrub scrub;
+    struct shard_counters counters; /* Any file may update these; see stats/metrics.def. */
     struct shard_hints hints;
 
     /* Output array of the consensus state machine, shared by all replicas; allocated lazily. */
@@ -181,8 +182,7 @@ struct shard {
     struct partition *deleted_held; /* Deleted logs that still have an open handle. */
     struct log_move *moves; /* Deletions and restores in progress; see partition/delete.c. */
 
-    int64_t agreed_offset_ms; /* See shard_set_agreed_clock(). */
-    uint32_t retention_delayed_count;
+    int64_t agreed_offset_ms;       /* See shard_set_agreed_clock(). */
     uint64_t retention_due_ns;      /* Earliest time of the next retention and compaction check. */
     bool has_removals;              /* Some log has segments to remove. */
     struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */

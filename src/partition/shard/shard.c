@@ -90,24 +90,11 @@ void pending_pop_durable(struct shard *shard)
     }
 }
 
-void shard_count(const struct shard *shard, struct shard_counters *ret_counters)
+uint64_t shard_written_bytes(const struct shard *shard)
 {
     struct wal_counters counters;
     wal_counters(shard->wal, &counters);
-
-    *ret_counters = (struct shard_counters){
-        .appends = counters.entries,
-        .append_bytes = counters.bytes_entries,
-        .flushes = counters.flushes,
-        .flush_bytes = counters.bytes_written,
-        .bypassed_bytes = counters.bytes_bypassed,
-        .wal_files = counters.files_created + counters.files_recycled,
-        .wal_bytes = counters.bytes_active,
-        .cache_bytes = shard->cache.bytes,
-        .cache_bytes_unwritten = shard->cache.bytes_unwritten,
-        .waiting_ns = shard_waiting_ns(shard),
-        .full_ns = shard->is_disk_full ? io_now_mono_ns(shard->io) - shard->disk_full_ns : 0,
-    };
+    return counters.bytes_entries + counters.bytes_bypassed;
 }
 
 bool shard_can_flush(const struct shard *shard)

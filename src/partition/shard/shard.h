@@ -63,30 +63,6 @@ struct shard_options {
     void *on_job_ctx;
 };
 
-/* Compaction statistics of a shard since it was opened. */
-struct shard_compaction_report {
-    uint64_t backlog_bytes; /* Size of the inactive segments that are not compacted yet. */
-    uint64_t work_bytes;    /* Bytes read plus bytes decompressed. */
-    uint64_t removed_bytes;
-    uint64_t errors;
-    struct pyr_error error; /* The latest error. */
-};
-
-/* WAL and cache statistics of a shard. */
-struct shard_counters {
-    uint64_t appends; /* WAL entries. */
-    uint64_t append_bytes;
-    uint64_t flushes; /* WAL writes. */
-    uint64_t flush_bytes;
-    uint64_t bypassed_bytes;
-    uint64_t wal_files; /* WAL files started. */
-    uint64_t wal_bytes; /* Bytes in the active WAL file. */
-    uint64_t cache_bytes;
-    uint64_t cache_bytes_unwritten; /* Cached bytes not yet flushed. */
-    uint64_t waiting_ns;            /* How long pending appends have waited for the WAL, or 0. */
-    uint64_t full_ns;               /* How long the disk has been full, or 0. */
-};
-
 /* What a shard has appended since it was opened, and how much of that has left the write cache. */
 struct shard_disk_use {
     int64_t appended_bytes;
@@ -122,8 +98,8 @@ struct shard_scrub_report {
     char first[320];  /* The first damage or error: log, file, position, offset; empty if none. */
 };
 
-/** Fill *@ret_counters with what @shard has counted since it was opened. */
-void shard_count(const struct shard *shard, struct shard_counters *ret_counters);
+/** Return the bytes that @shard has appended to its WAL or written past it, since it was opened. */
+uint64_t shard_written_bytes(const struct shard *shard);
 
 /** Drop old, flushed data from the write cache; see cache_age(). */
 void shard_age_cache(struct shard *shard);

@@ -141,19 +141,19 @@ TEST(compaction, waits_for_the_dirty_ratio)
     for (uint32_t percent = 0; percent <= 20; percent += 20) {
         struct shard_fixture life;
         struct partition *log = setup(&life, (struct pyr_compaction){.dirty_percent = percent});
-        const struct shard_compaction_report *report = shard_compaction_report(life.shard);
+        const struct shard_counters *counters = &life.shard->counters;
         int64_t first = put_keys(&life, log, 0, 120);
         (void)run_idle(&life, 10);
         (void)put_keys(&life, log, 0, 50);
         (void)run_idle(&life, 10);
         CHECK_INT(is_readable(log, first), percent == 0);
-        CHECK(percent > 0 || report->backlog_bytes > (uint64_t)30 * RECORD_BYTES);
+        CHECK(percent > 0 || counters->compaction_backlog_bytes > (uint64_t)30 * RECORD_BYTES);
 
         (void)put_keys(&life, log, 0, 120);
         (void)run_idle(&life, 10);
 
         CHECK(!is_readable(log, first));
-        CHECK(report->removed_bytes > (uint64_t)50 * RECORD_BYTES);
+        CHECK(counters->compaction_removed_bytes > (uint64_t)50 * RECORD_BYTES);
         CHECK_INT(log->offset_start, 0);
         teardown(&life);
     }
@@ -171,7 +171,7 @@ TEST(compaction, waits_for_the_minimum_lag)
     (void)run_idle(&life, HOUR_S / 2);
 
     CHECK(!is_readable(log, first));
-    CHECK_INT(shard_compaction_report(life.shard)->backlog_bytes, 0);
+    CHECK_INT(life.shard->counters.compaction_backlog_bytes, 0);
     teardown(&life);
 }
 
@@ -272,7 +272,7 @@ TEST(compaction, keeps_to_the_rate_limit)
     struct shard_fixture life;
     open_logs(&life, sim_disk_create(), LOGS, (struct pyr_compaction){0});
     life.shard->options.compaction_bytes_per_s = RATE;
-    const struct shard_compaction_report *report = shard_compaction_report(life.shard);
+    const struct shard_counters *counters = &life.shard->counters;
     int64_t firsts[LOGS];
     for (size_t index = 0; index < LOGS; index++) {
         firsts[index] = put_keys(&life, life.logs[index], 0, 10);
@@ -281,7 +281,8 @@ TEST(compaction, keeps_to_the_rate_limit)
 
     (void)run_idle(&life, 20);
     CHECK_INT(life.shard->cleaner.running, COMPACTIONS_MAX);
-    CHECK(report->work_bytes <= (uint64_t)22 * RATE + (uint64_t)COMPACTIONS_MAX * SEGMENT_BYTES);
+    CHECK(counters->compaction_work_bytes <=
+          (uint64_t)22 * RATE + (uint64_t)COMPACTIONS_MAX * SEGMENT_BYTES);
     (void)run_idle(&life, 300);
 
     for (size_t index = 0; index < LOGS; index++) {

@@ -84,14 +84,14 @@ TEST(shard_count, works_while_writes_are_queued)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life = open_store(disk);
-    struct shard_counters counters = {.flush_bytes = 1};
+    struct wal_counters counters = {.bytes_written = 1};
 
-    for (int tries = 0; tries < 100 && counters.append_bytes <= counters.flush_bytes; tries++) {
+    for (int tries = 0; tries < 100 && counters.bytes_entries <= counters.bytes_written; tries++) {
         CHECK_INT(shard_case_append(&life, 0, 100), PYR_OK);
-        shard_count(life.shard, &counters);
+        wal_counters(life.shard->wal, &counters);
     }
 
-    CHECK(counters.append_bytes > counters.flush_bytes);
+    CHECK(counters.bytes_entries > counters.bytes_written);
     CHECK(counters.flushes > 0);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);

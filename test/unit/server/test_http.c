@@ -63,8 +63,8 @@ static void publish(const struct http_case *c)
                                           .latency_ns = number * 100000};
         stats_count(numbers, STATS_REQUEST_PRODUCE, &response);
     }
-    numbers->wal.append_count = 100;
-    histogram_record(&numbers->wal.flush_ns, 2000000, 3);
+    numbers->wal.entries = 100;
+    histogram_record(&numbers->flush_ns, 2000000, 3);
     struct stats_partition *row = stats_add_partition(c->io, stats_draft_rows(slot, 1));
     assert_non_null(row);
     (void)snprintf(row->topic, sizeof row->topic, "orders");
