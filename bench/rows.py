@@ -5,12 +5,11 @@ A row is a group of related entries; an entry is one result, with these fields:
 
     row           the group's id: a target such as N2, reference data ("machine", "peers"), or a component
     case          the result's name, as printed
-    program       bench/<program>.c
-    program_case  the program's case, if its name differs
+    program       a program in meson.build, or pyralog-load
+    program_case  the program's case, if its name differs; for pyralog-load, its options (common/programs.py)
     figure        the output line to use if the case prints several; defaults to the case's name
     peer          (program, case[, output line]) to run alternately, as the reference
     peer_system   "etcd" or "redis": the nodes serve a table, and the peer runs on as many servers of that system
-    peer_field    the field of the peer's line to compare with; defaults to its value
     against       the reference's name; a program can also report its own reference
     nodes         the number of real nodes to start (nodes.py)
     config        their preset in configs/
@@ -24,14 +23,23 @@ A row is a group of related entries; an entry is one result, with these fields:
     aim           the target; empty for informational results
 
 A target is a list of conditions joined by " and ", each with a name (value, ratio, p50, p99, p999, worst), a
-comparison
-and a number. Without a name, it applies to the ratio if there is one, otherwise to the value. Latencies are in
+comparison and a number. Without a name, it applies to the ratio if there is one, otherwise to the value. Latencies are in
 microseconds.
 """
+from cluster.nodes import READ_RECORDS
+from common.programs import LOAD, TCP
 
 
 def entry(row, case, program, aim="", **more):
     return {"row": row, "case": case, "program": program, "aim": aim, **more}
+
+
+def load(row, case, options, aim="", figure="rate", **more):
+    return entry(row, case, LOAD, aim, program_case=options, figure=figure, **more)
+
+
+def embedded(row, case, program_case, aim="", figure="rate", **more):
+    return entry(row, case, "bench_log", aim, program_case=program_case, figure=figure, **more)
 
 
 def served(row, count, name, case, aim="", **more):
@@ -47,94 +55,46 @@ ROCKSDB_1 = ("peer_rocksdb", "always, 1 thread, 100 B")
 ROCKSDB_64 = ("peer_rocksdb", "always, 64 threads, 100 B")
 ROCKSDB_BATCHES = ("peer_rocksdb", "always, batches of 1000, 100 B")
 
-# The effect of each option (docs/guides/tuning.md), as "<option> = <value>: <measurement>".
-KEYS = [
-    "backend = posix: append latency",
-    "backend = posix: append by 64 threads",
-    "cache_enabled = false: append latency",
-    "cache_enabled = false: append latency, sync policy os",
-    "cache_max_size = 4 MiB: cache memory after appending 64 MiB",
-    "cache_max_size = 4 MiB: burst of 256 MiB, sync policy os",
-    "max_buffer_time_ms = 10: writes to segments, 1000 appends/s",
-    "max_buffer_time_ms = 10: append latency",
-    "wal_file_bytes = 4 MiB: WAL on the disk after 64 MiB",
-    "wal_file_bytes = 4 MiB: open an empty store",
-    "wal_file_bytes = 4 MiB: crash recovery time, 256 MiB appended",
-    "wal_files_max = 2: burst of 256 MiB, files of 8 MiB",
-    "wal_files_max = 2: crash recovery time, WAL files of 8 MiB",
-    "scrub_bytes_per_s = 32 MiB: read rate of the corruption scrub",
-    "scrub_bytes_per_s = 0: read rate of the corruption scrub",
-    "scrub_interval_ms = 0: passes over a small log in a second",
-    "shards = 4: append by 64 threads, one log",
-    "shards = 4: WALs on the disk after 64 MiB",
-    "sync = batch: append latency",
-    "sync = os: append latency",
-    "sync_interval_ms = 50: most unsynced records at 1000 appends/s",
-    "write_through = true: append latency, sync policy os",
-    "sync_on_write = true: append latency, cache off",
-    "use_mmap = true: random read of a record",
-    "use_mmap = true: read of all records",
-    "use_mmap = true: read of whole batches",
-    "is_compacted = true: log size 2 s after writing 64 MiB to 1000 keys",
-    "compression = lz4: log size after writing 64 MiB of text",
-    "compression = lz4: append rate of text, sync policy os",
-    "compression = lz4: read of all records of text",
-    "segment_max_size = 4 MiB: segment count after writing 64 MiB",
-    "segment_max_age_ms = 100: segment count after 2 s of appends",
-    "retention_ms = 100: log size 2 s after writing 64 MiB, 4 MiB segments",
-    "retention_bytes = 16 MiB: log size 2 s after writing 64 MiB, 4 MiB segments",
-]
+# Cases of pyralog-load. The first run makes the WAL create its files, or each log its segment files.
+GROWN_WAL = "--count=24000 --size=16KiB --async=32;"
+PARTITIONS = "--partitions={0} --count={0} --size=8KiB; --partitions={0} --threads=64"
+# Settings of bench_log.
+MIB_BATCHES = "is_warm=true batch=64 value_bytes=16352"
+STORED, STORED_SINGLY = "sync=os batch=1000 fill=240MiB", "sync=os write_through=true fill=144MiB"
+DEVICE_1_MIB = {"peer": ("bench_device", "durable 1 MiB, 1 outstanding"), "against": "raw device write, 1 MiB"}
 
 ROWS = [
     entry("machine", DEVICE_CASE, "bench_device"),
     entry("machine", "durable 64 KiB, 1 outstanding", "bench_device"),
     entry("machine", "durable 256 KiB, 1 outstanding", "bench_device"),
     entry("machine", "durable 1 MiB, 1 outstanding", "bench_device"),
-    entry("machine", "durable 4 KiB, 2 outstanding", "bench_device"),
-    entry("machine", "durable 64 KiB, 2 outstanding", "bench_device"),
-    entry("machine", "durable 256 KiB, 2 outstanding", "bench_device"),
-    entry("machine", "durable 1 MiB, 2 outstanding", "bench_device"),
-    entry("machine", "copy, 64 KiB", "bench_memory"),
-    entry("machine", "copy, 1 MiB", "bench_memory"),
-    entry("machine", "copy, 256 MiB", "bench_memory"),
-    entry("machine", "CRC32C, 100 B", "bench_memory"),
-    entry("machine", "CRC32C, 64 KiB", "bench_memory"),
-    entry("machine", "CRC32C, 1 MiB", "bench_memory"),
-    entry("machine", "XXH3, 64 KiB", "bench_memory"),
-    entry("machine", "page cache, overwrite by 1 MiB", "bench_memory"),
-    entry("machine", "page cache, read by 1 MiB", "bench_memory"),
-    entry("machine", "memory-copy budget of a 1 MiB batch", "bench_memory"),
     entry("peers", "RocksDB, always, 1 thread, 100 B", "peer_rocksdb",
           program_case="always, 1 thread, 100 B"),
     entry("peers", "RocksDB, always, 64 threads, 100 B", "peer_rocksdb",
           program_case="always, 64 threads, 100 B"),
     entry("peers", "RocksDB, always, batches of 1000, 100 B", "peer_rocksdb",
           program_case="always, batches of 1000, 100 B"),
-    entry("N2", "always, 1 appender, 100 B", "bench_append", "<=1.25"),
-    entry("N2", "always, 1 appender, 100 B, beside RocksDB", "bench_append", "ratio>1",
-          program_case="always, 1 appender, 100 B, alone", peer=ROCKSDB_1, against="RocksDB"),
-    entry("N2", "always, 64 blocking appenders, 100 B", "bench_append",
-          "ratio>=2", peer=ROCKSDB_64, against="RocksDB"),
-    entry("N2", "always, 64 appends outstanding, 100 B", "bench_append"),
-    entry("N2", "always, batches of 1000, 100 B", "bench_append", peer=ROCKSDB_BATCHES, against="RocksDB"),
-    entry("N2", "always, batches of 1000, 8 outstanding, 100 B", "bench_append"),
-    entry("N2", "always, batches of 1 MiB", "bench_large", "ratio>=0.6"),
-    entry("N2", "always, batches of 1 MiB, 2 outstanding", "bench_large"),
-    entry("N2", "always, bursts of 32 batches of 1 MiB", "bench_large", "ratio>=0.6"),
-    entry("N2", "batch 5 ms, 1 appender, 100 B", "bench_append"),
-    entry("N2", "os, gathered, 1 appender, 100 B", "bench_append"),
-    entry("N2", "os, handed over at once, 1 appender, 100 B", "bench_append"),
-    entry("N3", "latency, os, gathered, 100 B", "bench_append", "p50<1 and p99<10",
-          program_case="os, gathered, 1 appender, 100 B"),
-    entry("N3", "latency, os, handed over at once, 100 B", "bench_append", "p50<2",
-          program_case="os, handed over at once, 1 appender, 100 B"),
-    entry("N4", "sequential read, records of 100 B", "bench_read", "value>10000000"),
-    entry("N4", "sequential read, whole batches", "bench_read", "value>2000000000"),
-    entry("N4", "random read, 100 B", "bench_read"),
-    entry("N4", "random read, 100 B, mapped", "bench_read"),
-    entry("N4", "random read, batches of one, 100 B", "bench_read"),
-    entry("N4", "random read, batches of one, 100 B, mapped", "bench_read"),
-    entry("N4", "tail, record by record, 100 B", "bench_read"),
+    load("N2", "always, 1 appender, 100 B", GROWN_WAL, "<=1.25", peer=("bench_device", DEVICE_CASE, "rate"), against="raw device write, 4 KiB"),
+    load("N2", "always, 1 appender, 100 B, beside RocksDB", GROWN_WAL, "ratio>1", peer=ROCKSDB_1, against="RocksDB"),
+    load("N2", "always, 64 blocking appenders, 100 B", f"{GROWN_WAL} --threads=64", "ratio>=2", peer=ROCKSDB_64, against="RocksDB"),
+    load("N2", "always, 64 appends outstanding, 100 B", f"{GROWN_WAL} --async=64"),
+    load("N2", "always, batches of 1000, 8 outstanding, 100 B", "--batch=1000 --async=8"),
+    load("N2", "always, batches of 1 MiB, 2 outstanding", "--batch=64 --size=16352B --async=2", figure="bandwidth", **DEVICE_1_MIB),
+    embedded("N2", "always, batches of 1000, 100 B", "append: is_warm=true batch=1000", peer=ROCKSDB_BATCHES, against="RocksDB"),
+    embedded("N2", "always, batches of 1 MiB", f"append: {MIB_BATCHES}", "ratio>=0.6", "bandwidth", **DEVICE_1_MIB),
+    embedded("N2", "always, bursts of 32 batches of 1 MiB", f"burst: {MIB_BATCHES} fill={32 * 64 * 16352}", "ratio>=0.6", "bandwidth",
+             **DEVICE_1_MIB),
+    embedded("N2", "batch 5 ms, 1 appender, 100 B", "append: is_warm=true sync=batch sync_interval_ms=5"),
+    embedded("N2", "os, gathered, 1 appender, 100 B", "append: is_warm=true sync=os"),
+    embedded("N2", "os, handed over at once, 1 appender, 100 B", "append: is_warm=true sync=os write_through=true"),
+    embedded("N3", "latency, os, gathered, 100 B", "append: is_warm=true sync=os", "p50<1 and p99<10"),
+    embedded("N3", "latency, os, handed over at once, 100 B", "append: is_warm=true sync=os write_through=true", "p50<2"),
+    embedded("N4", "sequential read, records of 100 B", f"read records: {STORED}", "value>10000000"),
+    embedded("N4", "sequential read, whole batches", f"read batches: {STORED}", "value>2000000000", "bandwidth"),
+    embedded("N4", "random read, 100 B", f"read at random: {STORED}"),
+    embedded("N4", "random read, 100 B, mapped", f"read at random: {STORED} use_mmap=true"),
+    embedded("N4", "random read, batches of one, 100 B", f"read at random: {STORED_SINGLY}"),
+    embedded("N4", "random read, batches of one, 100 B, mapped", f"read at random: {STORED_SINGLY} use_mmap=true"),
     entry("N5", "recovery after a kill, from memory", "bench_recovery", "ratio>=0.9"),
     entry("N5", "recovery after a kill, from the device", "bench_recovery", "ratio>=0.9"),
     entry("N5", "1000 logs after a kill, from memory", "bench_recovery"),
@@ -148,33 +108,11 @@ ROWS = [
     entry("N6", "os, p99.9 with rotation", "bench_rotation", "value<0.5",
           program_case="os, worst append with rotation above without",
           figure="os, p99.9 with rotation"),
-    entry("scrub", "always, median append under a scrub of 4 MiB/s", "bench_scrub"),
-    entry("scrub", "always, p99.9 under a scrub of 4 MiB/s", "bench_scrub",
-          program_case="always, median append under a scrub of 4 MiB/s",
-          figure="always, p99.9 under a scrub of 4 MiB/s"),
-    entry("scrub", "always, median append under a scrub of 32 MiB/s", "bench_scrub"),
-    entry("scrub", "always, p99.9 under a scrub of 32 MiB/s", "bench_scrub",
-          program_case="always, median append under a scrub of 32 MiB/s",
-          figure="always, p99.9 under a scrub of 32 MiB/s"),
-    entry("core", "append to commit, 3 replicas, no I/O", "bench_replica", ">=5000000"),
     entry("validate", "100-byte records, checksum only", "bench_validate"),
     entry("validate", "100-byte records, validated", "bench_validate"),
     entry("validate", "1 KiB records, checksum only", "bench_validate"),
     entry("validate", "1 KiB records, validated", "bench_validate"),
     entry("validate", "100-byte records in LZ4, validated", "bench_validate"),
-    entry("wire", "produce, encoded and decoded", "bench_wire"),
-    entry("wire", "append, encoded and decoded", "bench_wire"),
-    entry("wire", "heartbeat of 1000 logs, encoded and decoded", "bench_wire"),
-    entry("transport", "round trip, 64 B", "bench_transport", "ratio<=1.3"),
-    entry("transport", "round trip, 64 B, by nng", "bench_transport"),
-    entry("transport", "round trip, 4 KiB", "bench_transport", "ratio<=1.3"),
-    entry("transport", "round trip, 64 KiB", "bench_transport", "ratio<=1.3"),
-    entry("transport", "round trip, 1 MiB", "bench_transport", "ratio<=1.3"),
-    entry("transport", "throughput, 64 B", "bench_transport"),
-    entry("transport", "throughput, 64 B in rows of 64", "bench_transport"),
-    entry("transport", "throughput, 4 KiB", "bench_transport"),
-    entry("transport", "throughput, 64 KiB", "bench_transport", "ratio>=0.8"),
-    entry("transport", "throughput, 1 MiB", "bench_transport", "ratio>=0.8"),
     served("P1", 1, "1 producer, p50", "1 producer", "<=1.15", figure="1 producer, p50"),
     served("P1", 1, "", "64 producers", "ratio>=0.85", peer=("bench_node", "64 producers, a bare server"),
            against="a bare server"),
@@ -188,27 +126,78 @@ ROWS = [
     served("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "ratio>=0.7", seconds=60, is_warmed_up=False),
     served("P3", 3, "", THOUSANDS, "ratio>=0.7"),
     served("P3", 1, "", "device bytes per byte appended", "value<=1.2"),
-    entry("P4", "one node, one record at a random place", "bench_fetch", "<=1.15", program_case="single read", nodes=1),
+    served("P4", 1, "one record at a random place", "single reads", "<=1.15", figure="p50"),
     served("P4", 1, "", "single reads, 16 in flight"),
     served("P4", 1, "", "single reads, 64 connections"),
-    entry("P5", "one node, sequential read, each record", "bench_fetch", program_case="sequential read", nodes=1),
-    entry("P5", "one node, sequential read, whole batches", "bench_fetch", "ratio>=0.9", program_case="sequential read, whole batches",
-          nodes=1, peer=("bench_transport", "throughput, 1 MiB"), peer_field="against_value", against="plain TCP"),
+    load("P5", "one node, sequential read, each record", READ_RECORDS, nodes=1),
+    # Each batch is one large record, so that the consumer verifies it but has nothing to parse.
+    load("P5", "one node, sequential read, whole batches", "--count=1000 --size=110KB --async=8; --mode=read --batch=10", "ratio>=0.9",
+         "bandwidth", nodes=1, peer=(TCP, "bandwidth"), against=TCP),
     entry("P6", "latency.json, three nodes, 100,000 records/s by batches of 100", "bench_node",
           program_case="100,000 records/s by batches of 100", nodes=3, config="latency"),
     entry("P6", "throughput.json, three nodes, batches of 1000, 8 in flight", "bench_node",
           program_case="batches of 1000, 8 in flight", nodes=3, config="throughput"),
     entry("P6", "durability.json, five nodes, 64 producers, 100 B", "bench_node",
           program_case="64 producers", nodes=5, config="durability"),
-    entry("P12", "always, 1000 partitions, 64 appenders, 100 B", "bench_partitions", "<=1.2"),
-    entry("P12", "always, 1000 partitions, 40000 records/s, p50", "bench_partitions", "<=1.2"),
+    load("P12", "always, 1000 partitions, 64 appenders, 100 B", PARTITIONS.format(1000), "<=1.2",
+         peer=(LOAD, PARTITIONS.format(1), "rate"), against="1 partition"),
+    load("P12", "always, 1000 partitions, 40000 records/s, p50", f"{PARTITIONS.format(1000)} --rate=40000", "<=1.2", "p50",
+         peer=(LOAD, f"{PARTITIONS.format(1)} --rate=40000", "p50"), against="1 partition"),
     served("P14", 1, "64 producers at half load, p99", "half load, p99", "ratio<=1"),
 ]
 ROWS += [entry("P15", f"one node in memory, two shards, {case}", "bench_node", aim, program_case=case, figure=case, nodes=1, partitions=16,
                directory="/dev/shm", settings={"storage.shards": 2}, peer_settings={"storage.shards": 1}, peer=("bench_node", case),
                against="one shard")
          for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))]
-ROWS += [entry("P7", case, "bench_keys") for case in KEYS]
+
+
+def option(change, default, measurement, case, figure):
+    """Return an entry that runs @case of bench_log with and without @change, which is "OPTION = VALUE"."""
+    return embedded("P7", f"{change}: {measurement}", f"{case} {change.replace(' ', '')}", figure=figure, peer=("bench_log", case, figure),
+                    against=default)
+
+
+FILLED = "sync=os batch=100 fill=64MiB"
+SMALL_WAL = "batch=1000 fill=256MiB wal_file_bytes=8MiB"
+SMALL_SEGMENTS = f"paced: {FILLED} wal_file_bytes=1MiB max_buffer_time_ms=10 segment_max_size=4MiB"
+SCRUB = f"scrub: {FILLED} scrub_interval_ms=0"
+THREADS = (LOAD, "--threads=64", "rate")
+# The effect of each option, for the table in docs/guides/tuning.md.
+ROWS += [
+    option("backend = posix", "auto", "append latency", "append:", "p50"),
+    load("P7", "backend = posix: append by 64 threads", "--threads=64 --backend=posix", peer=THREADS, against="auto"),
+    option("cache_enabled = false", "true", "append latency", "append:", "p50"),
+    option("cache_enabled = false", "true", "append latency, sync policy os", "append: sync=os", "p50"),
+    option("cache_max_size = 4 MiB", "256 MiB", "cache memory after appending 64 MiB", f"burst: {FILLED}", "cache memory"),
+    option("cache_max_size = 4 MiB", "256 MiB", "burst of 256 MiB, sync policy os", "burst: sync=os batch=100 fill=256MiB", "bandwidth"),
+    option("max_buffer_time_ms = 10", "1000", "rate of write calls to segment files, at 1000 appends per second", "paced:", "write calls"),
+    option("max_buffer_time_ms = 10", "1000", "append latency", "append:", "p50"),
+    option("wal_file_bytes = 4 MiB", "64 MiB", "crash recovery time, 256 MiB appended", "recovery: batch=1000 fill=256MiB", "time"),
+    option("wal_files_max = 2", "16", "burst of 256 MiB, files of 8 MiB", f"burst: {SMALL_WAL}", "bandwidth"),
+    option("wal_files_max = 2", "16", "crash recovery time, WAL files of 8 MiB", f"recovery: {SMALL_WAL}", "time"),
+    option("scrub_bytes_per_s = 32 MiB", "4 MiB", "read rate of the corruption scrub", SCRUB, "bandwidth"),
+    option("scrub_bytes_per_s = 0", "4 MiB", "read rate of the corruption scrub", SCRUB, "bandwidth"),
+    option("scrub_interval_ms = 0", "a week", "number of times that the corruption scrub reads a small log in one second",
+           "scrub: fill=100", "passes"),
+    load("P7", "shards = 4: append by 64 threads, one log", "--threads=64 --shards=4", peer=THREADS, against="1"),
+    option("sync = batch", "always", "append latency", "append:", "p50"),
+    option("sync = os", "always", "append latency", "append:", "p50"),
+    option("sync_interval_ms = 50", "5", "peak number of unsynced records, at 1000 appends/s", "paced: sync=batch", "unsynced"),
+    option("write_through = true", "false", "append latency, sync policy os", "append: sync=os", "p50"),
+    option("sync_on_write = true", "false", "append latency, cache off", "append: cache_enabled=false", "p50"),
+    option("use_mmap = true", "false", "random read of a record", f"read at random: {FILLED}", "p50"),
+    option("use_mmap = true", "false", "read of all records", f"read records: {FILLED}", "rate"),
+    option("use_mmap = true", "false", "read of whole batches", f"read batches: {FILLED}", "bandwidth"),
+    option("is_compacted = true", "false", "log size 2 s after writing 64 MiB to 1000 keys", f"{SMALL_SEGMENTS} batch=1000 has_keys=true",
+           "log size"),
+    option("compression = lz4", "none", "log size after writing 64 MiB of text", f"paced: {FILLED} is_text=true", "log size"),
+    option("compression = lz4", "none", "append rate of text, sync policy os", "append: sync=os batch=100 is_text=true", "rate"),
+    option("compression = lz4", "none", "rate of reading a whole log of text records", f"read records: {FILLED} is_text=true", "rate"),
+    option("segment_max_size = 4 MiB", "1 GiB", "segment count after writing 64 MiB", f"burst: {FILLED}", "segments"),
+    option("segment_max_age_ms = 100", "0", "segment count after 2 s of appends", "paced: sync=os max_buffer_time_ms=10", "segments"),
+    option("retention_ms = 100", "0", "log size 2 s after writing 64 MiB, 4 MiB segments", SMALL_SEGMENTS, "log size"),
+    option("retention_bytes = 16 MiB", "0", "log size 2 s after writing 64 MiB, 4 MiB segments", SMALL_SEGMENTS, "log size"),
+]
 
 
 def setting(name, default, count, case, settings):
@@ -227,7 +216,7 @@ ROWS += [
     setting("write_quorum = 1", "2", 3, "1 producer", quorum(3, 1)),
     setting("write_quorum = 3", "2", 3, "1 producer", quorum(3, 3)),
     setting("replication_factor = 1", "3", 3, "64 producers", quorum(1, 1)),
-    setting("carrier = socket", "nng", 3, "1 producer", {"network.backend": "socket"}),
+    setting("network.backend = socket", "nng", 3, "1 producer", {"network.backend": "socket"}),
     setting("shards = 2", "1", 1, "64 producers", {"storage.shards": 2}),
     setting("heartbeat_ms = 5", "50", 3, "64 producers", {"replication.heartbeat_ms": 5}),
     setting("network_bytes = 96 MiB", "256 MiB", 1, THOUSANDS, {"limits.network_bytes": 96 << 20}),
@@ -275,9 +264,9 @@ ROWS += table("L6", "read of values of 1 MiB", "read of values of 1 MiB", STORES
 ROWS += table("L7", "1 M keys in order", "scan", STORES, "value>10000000")
 ROWS += table("L7", "1 M keys in order", "scan backwards", STORES, "value>10000000")
 ROWS += table("L14", "mix of 100 B to 10 KB, 2 threads", "mix of 100 B to 10 KB, 2 threads", STORES)
-for load in ("1 client", "64 clients"):
+for clients in ("1 client", "64 clients"):
     for count, system, operation, times in ((3, "etcd", "get", 5), (3, "etcd", "put", 5), (1, "Redis", "get", 0.8), (1, "Redis", "put", 1)):
-        case = f"{operation}, {load}"
+        case = f"{operation}, {clients}"
         ROWS += [entry("L5", f"{'one node' if count == 1 else 'three nodes'}, {case}, against {system}", "bench_served", f"ratio>={times}",
                        program_case=case, nodes=count, peer=("bench_served", case), peer_system=system.lower(), against=system)]
 LARGER = "four times the memory limit"
@@ -293,18 +282,18 @@ def kafka(row, count, case, experiment, figure, aim, against="Kafka"):
 
 SYNCED = "synced Kafka"
 for count in (1, 3):
-    for load in ("1 producer", "32 producers"):
-        ROWS += [kafka("K1", count, load, ("produce", load), "rate", ">=2", SYNCED)]
-        ROWS += [kafka("K1", count, load, ("produce", load), "rate", ">=1")] * (count == 3)
-    for load, name in (("bulk, 100 B", "100 B on one partition"), ("bulk, 1 KB", "1 KB on 16 partitions")):
-        ROWS += [kafka("K2", count, name, ("produce", load), "rate", ">=1"), kafka("K2", count, name, ("produce", load), "rate", ">=2", SYNCED)]
+    for workload in ("1 producer", "32 producers"):
+        ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=2", SYNCED)]
+        ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=1")] * (count == 3)
+    for workload, name in (("bulk, 100 B", "100 B on one partition"), ("bulk, 1 KB", "1 KB on 16 partitions")):
+        ROWS += [kafka("K2", count, name, ("produce", workload), "rate", ">=1"), kafka("K2", count, name, ("produce", workload), "rate", ">=2", SYNCED)]
     for aim, against in (("<=0.5", SYNCED), ("<=1", "Kafka")):
         ROWS += [kafka("K3", count, "p99 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p99", aim, against)]
     for source, name in (("tail", "consume the newest records"), ("cold", "consume cold segments")):
         ROWS += [kafka("K4", count, name, ("consume", source), "rate", ">=1"),
                  kafka("K4", count, f"{name}, server CPU", ("consume", source), "server CPU", "<=1")]
-    for load in ("1 producer", "32 producers", "bulk, 100 B", "bulk, 1 KB", "20,000 records/s"):
-        ROWS += [kafka("K5", count, f"server CPU, {load}", ("produce", load), "server CPU", "<=0.5")]
+    for workload in ("1 producer", "32 producers", "bulk, 100 B", "bulk, 1 KB", "20,000 records/s"):
+        ROWS += [kafka("K5", count, f"server CPU, {workload}", ("produce", workload), "server CPU", "<=0.5")]
     ROWS += [kafka("K5", count, "resident memory, idle", ("start",), "memory", "<=0.05"),
              kafka("K5", count, "resident memory, bulk, 1 KB", ("produce", "bulk, 1 KB"), "memory", "<=0.2"),
              kafka("K5", count, "start to first acknowledged write", ("start",), "time", "<=0.1")]

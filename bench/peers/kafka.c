@@ -16,7 +16,7 @@
 #include <time.h>
 
 #include "base/limits.h"
-#include "bench.h"
+#include "common/bench.h"
 
 enum {
     PRODUCERS_MAX = 32,

@@ -13,16 +13,14 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import time
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parent.parent.parent / "test" / "interop"))
-import apache_kafka  # noqa: E402
-import clients  # noqa: E402
-import harness  # noqa: E402
-import kafka_wire  # noqa: E402
-import wire  # noqa: E402
+import apache_kafka
+import clients
+import harness
+import kafka_wire
+import wire
 
 OURS, UNSYNCED, SYNCED, NATIVE = "Pyralog", "Kafka", "synced Kafka", "the native protocol"
 # The cases of kafka.c that produce, and the partition counts of their topics.
@@ -294,7 +292,6 @@ ORDER = ["protocol", "produce", "consume", "failover", "start", "partitions"]
 def measure(entries, options, build, log):
     """Run the experiments of @entries. Yield each entry with its runs, which are pairs of our figure and the peer's."""
     apache_kafka.install()
-    os.environ["PYRALOG_BUILD"] = str(build)
     for count in sorted({entry["nodes"] for entry in entries}):
         groups = collections.defaultdict(list)
         for entry in sorted(entries, key=lambda entry: ORDER.index(entry["experiment"][0])):

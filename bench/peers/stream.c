@@ -3,7 +3,7 @@
  * Measures the throughput and latency of another streaming system.
  *
  * Each connection keeps a window of records in flight. Only acknowledged records count, and the
- * first second is excluded. bench/peers/run starts the server and sets these variables:
+ * first second is excluded. bench/run --row=streams starts the server and sets these variables:
  *
  *   PYRALOG_PEER=redis    or nats, rabbit
  *   PYRALOG_PEER_PORT=6379
@@ -261,7 +261,7 @@ static const struct stream_peer *peer_chosen(void)
             return peers[index];
         }
     }
-    bench_fail("PYRALOG_PEER is not redis, nats or rabbit: bench/peers/run sets it");
+    bench_fail("PYRALOG_PEER is not redis, nats or rabbit: bench/run --row=streams sets it");
 }
 
 /* Open all connections of @load and create the stream. */

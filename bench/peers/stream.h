@@ -11,7 +11,7 @@
 #define PEERS_STREAM_H
 
 #include "base/bytes.h"
-#include "bench.h"
+#include "common/bench.h"
 
 enum {
     STREAM_VALUE_BYTES = 100,

@@ -2,7 +2,7 @@
 """Tests two measures that keep a lagging follower's catch-up from slowing down clients: bypassing the page cache,
 and short scheduler time slices.
 
-bench/failover.py measures their effect.
+bench/cluster/failover.py measures their effect.
 """
 import ctypes
 import mmap

@@ -24,8 +24,8 @@ def figure(value, unit="records/s", **more):
 
 def source_of(program):
     """Return the source of @program, including the cases that it shares with other programs."""
-    source = (ROOT / "bench" / f"{program}.c").read_text(encoding="utf-8")
-    shared = ROOT / "bench" / "contender.c"
+    source = next((ROOT / "bench").rglob(f"{program}.c")).read_text(encoding="utf-8")
+    shared = ROOT / "bench" / "tables" / "contender.c"
     return source + (shared.read_text(encoding="utf-8") if "contender_main" in source else "")
 
 
@@ -104,15 +104,21 @@ class TestBench(unittest.TestCase):
                 self.assertTrue(name in bench.kafka.ORDER and hasattr(bench.kafka.Experiments, name), entry)
                 self.assertTrue(name != "produce" or f'"{arguments[0]}"' in source_of("peers/kafka"), entry)
                 continue
-            source = source_of(entry["program"])
             case = entry.get("program_case", entry["case"])
-            self.assertIn(f'"{case}"', source)
-            figure_name = entry.get("figure", case)
-            self.assertIn(f'"{figure_name}"', source)
+            self.check_case(entry["program"], case, entry.get("figure"))
             if entry.get("peer"):
-                program, *names = entry["peer"]
-                for name in names:
-                    self.assertIn(f'"{name}"', source_of(program))
+                self.check_case(*entry["peer"])
+
+    def check_case(self, program, case, figure_name=None):
+        """Check that @program has @case, each option or setting in it, and the result @figure_name."""
+        if program in (bench.programs.LOAD, bench.programs.TCP):
+            self.assertIn(figure_name or case, ("rate", "bandwidth", "p50"))
+            for option in re.findall(r"--[a-z-]+", case):
+                self.assertIn(f"  {option}=", (ROOT / "test/cli/golden/pyralog-load.txt").read_text(encoding="utf-8"))
+            return
+        name, _, settings = case.partition(":")
+        for word in (name, figure_name or name, *re.findall(r"(\w+)=", settings)):
+            self.assertIn(f'"{word}"', source_of(program))
 
     def test_targets(self):
         """every documented numeric target is measured, against the documented number"""
@@ -122,8 +128,7 @@ class TestBench(unittest.TestCase):
             if re.fullmatch(r"[A-Z]\d+", cells[0]):
                 targets[cells[0]] = f"{targets.get(cells[0], '')} {cells[2]}"
         measured = {entry["row"] for entry in bench.ROWS}
-        self.assertEqual(measured - set(targets),
-                         {"core", "machine", "peers", "scrub", "transport", "validate", "wire"})
+        self.assertEqual(measured - set(targets), {"machine", "peers", "validate"})
         wanted = {row for row, text in targets.items() if FIGURE.search(text)}
         self.assertEqual(wanted - measured, set())
         for entry in bench.ROWS:

@@ -152,7 +152,7 @@ def benchmarks(tree):
     """R60: each benchmark answers a question that bench/README.md lists."""
     listing = tree.read("bench/README.md") or ""
     for source in tree.under("bench"):
-        name = source.path.removeprefix("bench/")
+        name = source.path.rpartition("/")[2]
         if not re.fullmatch(r"bench_\w+\.c", name):
             continue
         opening = source.opening()

@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What is the put, get and scan throughput of an embedded table under the workloads of contender.h?
+ *
+ * Every put is written to the log. The table is reopened before reads, so its contents come from
+ * its snapshot and log. It is unordered for "get" and "put", and ordered for all other cases.
+ *
+ * An empty table is opened with pre-faulted memory (memory_warm_bytes); the stores that it is
+ * compared with have no such option.
+ */
+#include <pyralog/kv.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "base/limits.h"
+#include "tables/contender.h"
+
+#define DIR_NAME         "kv"
+#define TABLE_BYTES(k)   ((k)*400 + ((uint64_t)64 << 20))
+#define LOG_BYTES_A_KEY  200
+#define WARM_BYTES_A_KEY 180
+#define SETTLE_NS        500000000 /* Time for a new store to create its reserve WAL files. */
+
+struct pyralog_table {
+    struct pyr_store *store;
+    struct pyr_kv *kv;
+    struct contender_plan plan;
+};
+
+static void open_table(struct pyralog_table *pyralog_table,
+                       const struct bench_options *options,
+                       uint64_t warm_bytes)
+{
+    char path[PATH_BYTES_MAX];
+    bench_path(options, DIR_NAME, path, sizeof path);
+    struct pyr_kv_options kv_options;
+    pyr_kv_options_init(&kv_options);
+    kv_options.sync = pyralog_table->plan.sync;
+    kv_options.memory_max_size = TABLE_BYTES(pyralog_table->plan.keys);
+    kv_options.is_ordered = pyralog_table->plan.is_ordered;
+    kv_options.memory_warm_bytes = warm_bytes;
+    struct pyr_store_options store_options;
+    pyr_store_options_init(&store_options);
+    uint64_t memory_bytes = pyralog_table->plan.memory_bytes;
+    if (memory_bytes > 0) { /* The write cache gets the share that RocksDB's memtables get. */
+        store_options.cache_max_size = memory_bytes / 4;
+        kv_options.memory_max_size = memory_bytes - store_options.cache_max_size;
+        kv_options.memory_warm_bytes = 0;
+        kv_options.is_larger_than_memory = true;
+    }
+    struct pyr_error error;
+    bench_must(pyr_store_open(path, &store_options, &pyralog_table->store, &error), &error, "open");
+    bench_must(pyr_kv_open(pyralog_table->store, "bench", &kv_options, &pyralog_table->kv, &error),
+               &error, "open");
+}
+
+static void *ours_open(const struct bench_options *options, struct contender_plan plan)
+{
+    struct pyralog_table *pyralog_table = calloc(1, sizeof *pyralog_table);
+    if (!pyralog_table) {
+        bench_fail("no memory");
+    }
+    bench_remove(options, DIR_NAME);
+    pyralog_table->plan = plan;
+    open_table(pyralog_table, options, plan.keys * WARM_BYTES_A_KEY);
+    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &(struct timespec){.tv_nsec = SETTLE_NS}, NULL);
+    bench_warm_memory(options, plan.keys * LOG_BYTES_A_KEY);
+    return pyralog_table;
+}
+
+static void ours_shut(void *store)
+{
+    const struct pyralog_table *pyralog_table = store;
+    pyr_kv_close(pyralog_table->kv);
+    pyr_store_close(pyralog_table->store);
+}
+
+static void ours_reopen(void *store, const struct bench_options *options)
+{
+    struct pyralog_table *pyralog_table = store;
+    open_table(pyralog_table, options, 0);
+}
+
+static void ours_close(void *store, const struct bench_options *options)
+{
+    struct pyralog_table *pyralog_table = store;
+    pyr_kv_close(pyralog_table->kv);
+    pyr_store_close(pyralog_table->store);
+    bench_remove(options, DIR_NAME);
+    free(pyralog_table);
+}
+
+static void ours_put(void *store, const uint8_t *key, const uint8_t *value)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_error error;
+    bench_must(pyr_kv_put(pyralog_table->kv, key, CONTENDER_KEY_BYTES, value, CONTENDER_VALUE_BYTES,
+                          &error),
+               &error, "put");
+}
+
+static void ours_settle(void *store)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_error error;
+    bench_must(pyr_log_sync(pyr_kv_log(pyralog_table->kv), &error), &error, "sync");
+}
+
+static uint64_t ours_bytes(void *store)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_kv_stat stat;
+    pyr_kv_stat(pyralog_table->kv, &stat);
+    return stat.bytes;
+}
+
+static void *ours_reader_open(void *store)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_error error;
+    bench_must(pyr_kv_reader_open(pyralog_table->kv, &reader, &error), &error, "open a reader");
+    return reader;
+}
+
+static void ours_reader_close(void *reader)
+{
+    pyr_kv_reader_close(reader);
+}
+
+static const uint8_t *ours_get(void *reader, const uint8_t *key)
+{
+    struct pyr_kv_entry entry;
+    return pyr_kv_get(reader, key, CONTENDER_KEY_BYTES, &entry, NULL) == PYR_OK ? entry.value
+                                                                                : NULL;
+}
+
+static uint64_t ours_get_batch(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES])
+{
+    struct pyr_kv_key wanted[CONTENDER_BATCH];
+    struct pyr_kv_entry entries[CONTENDER_BATCH];
+    for (size_t index = 0; index < CONTENDER_BATCH; index++) {
+        wanted[index] = (struct pyr_kv_key){keys[index], CONTENDER_KEY_BYTES};
+    }
+    if (pyr_kv_get_many(reader, wanted, CONTENDER_BATCH, entries, NULL) != PYR_OK) {
+        bench_fail("cannot look up a batch of keys");
+    }
+    uint64_t sum = 0;
+    for (size_t index = 0; index < CONTENDER_BATCH; index++) {
+        sum += *(const uint8_t *)entries[index].value;
+    }
+    return sum;
+}
+
+static void ours_put_alone(void *store,
+                           const uint8_t *key,
+                           const uint8_t *value,
+                           size_t value_bytes)
+{
+    const struct pyralog_table *pyralog_table = store;
+    struct pyr_error error;
+    bench_must(pyr_kv_put(pyralog_table->kv, key, CONTENDER_KEY_BYTES, value, value_bytes, &error),
+               &error, "put");
+}
+
+static uint64_t ours_scan_some(void *reader, const uint8_t *key, uint64_t count)
+{
+    const struct pyr_kv_range range = {.first = {key, CONTENDER_KEY_BYTES}};
+    struct pyr_error error;
+    bench_must(pyr_kv_scan(reader, &range, &error), &error, "scan");
+    struct pyr_kv_entry entry;
+    uint64_t seen = 0;
+    while (seen < count && pyr_kv_next(reader, &entry)) {
+        bench_use(*(const uint8_t *)entry.value);
+        seen++;
+    }
+    return seen;
+}
+
+static uint64_t ours_scan(void *reader, bool is_back)
+{
+    const struct pyr_kv_range range = {.is_backward = is_back};
+    struct pyr_error error;
+    bench_must(pyr_kv_scan(reader, &range, &error), &error, "scan");
+    struct pyr_kv_entry entry;
+    uint64_t seen = 0; /* The first byte of every value is 1. */
+    while (pyr_kv_next(reader, &entry)) {
+        seen += *(const uint8_t *)entry.value;
+    }
+    return seen;
+}
+
+int main(int argument_count, char **arguments)
+{
+    static const struct contender pyralog_table = {
+        .has_memory_limit = true,
+        .open = ours_open,
+        .close = ours_close,
+        .put = ours_put,
+        .settle = ours_settle,
+        .shut = ours_shut,
+        .reopen = ours_reopen,
+        .bytes = ours_bytes,
+        .reader_open = ours_reader_open,
+        .reader_close = ours_reader_close,
+        .get = ours_get,
+        .get_batch = ours_get_batch,
+        .scan = ours_scan,
+        .put_alone = ours_put_alone,
+        .scan_some = ours_scan_some,
+    };
+    return contender_main(argument_count, arguments, &pyralog_table);
+}

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Key-value workloads shared by Pyralog's table and the stores it is compared with.
+ *
+ * Each store's program supplies open, put, get and scan callbacks. All use the same 16-byte keys,
+ * 100-byte values and access order, except that the "mix" case uses values of 100 B to 10 KB and
+ * one case reads 1 MiB values. The case that exceeds the memory limit has 1 KiB values, as YCSB
+ * does, and times all operations by wall time.
+ *
+ * Keys are drawn before timing starts, either uniformly or from a Zipf distribution with exponent
+ * 0.99. Reads start after background work has finished, touch each value, and fail on a missing
+ * key. Reads are timed by thread CPU time, to exclude other load; writes by wall time, since they
+ * involve other threads and the disk.
+ */
+#ifndef TABLES_CONTENDER_H
+#define TABLES_CONTENDER_H
+
+#include <stdbool.h>
+
+#include "common/bench.h"
+
+#define CONTENDER_KEY_BYTES   ((size_t)16)
+#define CONTENDER_VALUE_BYTES ((size_t)100)
+#define CONTENDER_BATCH       64 /* Keys per batched get. */
+
+/* Parameters for opening a store. */
+struct contender_plan {
+    uint64_t keys;
+    bool is_ordered;
+    enum pyr_sync sync; /* The other stores have no `batch` policy and sync only under `always`. */
+    /* If not 0, the store keeps its data on disk and may use this much memory for all purposes. */
+    uint64_t memory_bytes;
+};
+
+/* The operations of a key-value store. Unsupported ones are NULL. */
+struct contender {
+    bool has_memory_limit; /* The store obeys memory_bytes of the plan. */
+    void *(*open)(const struct bench_options *options, struct contender_plan plan);
+    void (*close)(void *store, const struct bench_options *options);
+    void (*put)(void *store, const uint8_t *key, const uint8_t *value);
+    void (*settle)(void *store); /* Wait for background work after the last put. */
+    void (*shut)(void *store);   /* Close the store but keep its files. */
+    void (*reopen)(void *store, const struct bench_options *options); /* Open it again. */
+    uint64_t (*bytes)(void *store); /* Return the memory in use. */
+    void *(*reader_open)(void *store);
+    void (*reader_close)(void *reader);
+    /* Return NULL if the key is missing. */
+    const uint8_t *(*get)(void *reader, const uint8_t *key);
+    /* Return the sum of the first bytes of CONTENDER_BATCH values. */
+    uint64_t (*get_batch)(void *reader, const uint8_t (*keys)[CONTENDER_KEY_BYTES]);
+    uint64_t (*scan)(void *reader, bool is_back); /* Scan all keys and return the count. */
+    /* For multithreaded cases and any value size: put in its own transaction; make new writes
+     * visible to a reader; scan up to @count keys from @key and return the count. */
+    void (*put_alone)(void *store, const uint8_t *key, const uint8_t *value, size_t value_bytes);
+    void (*refresh)(void *reader);
+    uint64_t (*scan_some)(void *reader, const uint8_t *key, uint64_t count);
+};
+
+/** Run the cases selected on the command line against @chosen, and return the exit status. */
+int contender_main(int argument_count, char **arguments, const struct contender *chosen);
+
+#endif /* TABLES_CONTENDER_H */

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs the key-value workloads of contender.h against LMDB.
+ *
+ * Bulk puts use unsynced transactions of 1000 (MDB_NOSYNC and a writable map), LMDB's fastest mode,
+ * and a reader keeps one transaction open. In the multithreaded and sync policy cases, each put is
+ * its own transaction.
+ */
+#include <lmdb.h>
+#include <stdlib.h>
+
+#include "base/bytes.h"
+#include "base/limits.h"
+#include "tables/contender.h"
+
+enum { PUTS_A_TRANSACTION = 1000 };
+
+#define DIR_NAME "lmdb"
+
+/* Generous, because a concurrent reader pins old pages. The file is sparse. */
+#define MAP_BYTES_A_KEY 16000
+#define MAP_BYTES_MIN   ((size_t)64 << 20)
+
+struct lmdb {
+    MDB_env *env;
+    MDB_dbi table;
+    MDB_txn *writing; /* The open write transaction, or NULL. */
+    int puts;
+};
+
+struct lmdb_reader {
+    MDB_txn *txn;
+    MDB_dbi table;
+};
+
+static void must(int error)
+{
+    if (error != 0) {
+        bench_fail("lmdb: %s", mdb_strerror(error));
+    }
+}
+
+static void commit(struct lmdb *lmdb)
+{
+    if (lmdb->writing) {
+        must(mdb_txn_commit(lmdb->writing));
+    }
+    lmdb->writing = NULL;
+    lmdb->puts = 0;
+}
+
+static void *lmdb_open(const struct bench_options *options, struct contender_plan plan)
+{
+    struct lmdb *lmdb = calloc(1, sizeof *lmdb);
+    if (!lmdb) {
+        bench_fail("no memory");
+    }
+    char path[PATH_BYTES_MAX];
+    bench_remove(options, DIR_NAME);
+    bench_path(options, DIR_NAME, path, sizeof path);
+    must(mdb_env_create(&lmdb->env));
+    must(mdb_env_set_mapsize(lmdb->env, plan.keys * MAP_BYTES_A_KEY + MAP_BYTES_MIN));
+    unsigned unsynced = plan.sync == PYR_SYNC_ALWAYS ? 0 : MDB_NOSYNC | MDB_WRITEMAP;
+    must(mdb_env_open(lmdb->env, path, MDB_NOSUBDIR | unsynced | MDB_NOTLS, 0600));
+    MDB_txn *txn = NULL;
+    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
+    must(mdb_dbi_open(txn, NULL, MDB_CREATE, &lmdb->table));
+    must(mdb_txn_commit(txn));
+    return lmdb;
+}
+
+static void lmdb_settle(void *store)
+{
+    commit(store);
+}
+
+static void lmdb_close(void *store, const struct bench_options *options)
+{
+    struct lmdb *lmdb = store;
+    commit(lmdb);
+    mdb_env_close(lmdb->env);
+    bench_remove(options, DIR_NAME);
+    bench_remove(options, DIR_NAME "-lock");
+    free(lmdb);
+}
+
+static void lmdb_put(void *store, const uint8_t *key, const uint8_t *value)
+{
+    struct lmdb *lmdb = store;
+    if (!lmdb->writing) {
+        must(mdb_txn_begin(lmdb->env, NULL, 0, &lmdb->writing));
+    }
+    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    MDB_val data = {CONTENDER_VALUE_BYTES, bytes_unconst(value)};
+    must(mdb_put(lmdb->writing, lmdb->table, &name, &data, 0));
+    if (++lmdb->puts == PUTS_A_TRANSACTION) {
+        commit(lmdb);
+    }
+}
+
+static void *lmdb_reader_open(void *store)
+{
+    const struct lmdb *lmdb = store;
+    struct lmdb_reader *reader = calloc(1, sizeof *reader);
+    if (!reader) {
+        bench_fail("no memory");
+    }
+    reader->table = lmdb->table;
+    must(mdb_txn_begin(lmdb->env, NULL, MDB_RDONLY, &reader->txn));
+    return reader;
+}
+
+static void lmdb_reader_close(void *opened)
+{
+    struct lmdb_reader *reader = opened;
+    mdb_txn_abort(reader->txn);
+    free(reader);
+}
+
+static const uint8_t *lmdb_get(void *opened, const uint8_t *key)
+{
+    const struct lmdb_reader *reader = opened;
+    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    MDB_val data;
+    int error = mdb_get(reader->txn, reader->table, &name, &data);
+    return error == 0 ? data.mv_data : NULL;
+}
+
+static void lmdb_put_alone(void *store,
+                           const uint8_t *key,
+                           const uint8_t *value,
+                           size_t value_bytes)
+{
+    const struct lmdb *lmdb = store;
+    MDB_txn *txn = NULL;
+    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    MDB_val data = {value_bytes, bytes_unconst(value)};
+    must(mdb_txn_begin(lmdb->env, NULL, 0, &txn));
+    must(mdb_put(txn, lmdb->table, &name, &data, 0));
+    must(mdb_txn_commit(txn));
+}
+
+/* Renew the read transaction, since an old one pins all pages replaced after it started. */
+static void lmdb_refresh(void *opened)
+{
+    const struct lmdb_reader *reader = opened;
+    mdb_txn_reset(reader->txn);
+    must(mdb_txn_renew(reader->txn));
+}
+
+static uint64_t lmdb_scan_some(void *opened, const uint8_t *key, uint64_t count)
+{
+    const struct lmdb_reader *reader = opened;
+    MDB_cursor *cursor = NULL;
+    must(mdb_cursor_open(reader->txn, reader->table, &cursor));
+    MDB_val name = {CONTENDER_KEY_BYTES, bytes_unconst(key)};
+    MDB_val data;
+    uint64_t seen = 0;
+    int error = mdb_cursor_get(cursor, &name, &data, MDB_SET_RANGE);
+    while (error == 0 && seen < count) {
+        bench_use(*(const uint8_t *)data.mv_data);
+        seen++;
+        error = mdb_cursor_get(cursor, &name, &data, MDB_NEXT);
+    }
+    mdb_cursor_close(cursor);
+    return seen;
+}
+
+static uint64_t lmdb_scan(void *opened, bool is_back)
+{
+    const struct lmdb_reader *reader = opened;
+    MDB_cursor *cursor = NULL;
+    must(mdb_cursor_open(reader->txn, reader->table, &cursor));
+    MDB_val name;
+    MDB_val data;
+    uint64_t seen = 0; /* The first byte of every value is 1. */
+    while (mdb_cursor_get(cursor, &name, &data, is_back ? MDB_PREV : MDB_NEXT) == 0) {
+        seen += *(const uint8_t *)data.mv_data;
+    }
+    mdb_cursor_close(cursor);
+    return seen;
+}
+
+int main(int argument_count, char **arguments)
+{
+    static const struct contender lmdb = {
+        .open = lmdb_open,
+        .close = lmdb_close,
+        .put = lmdb_put,
+        .settle = lmdb_settle,
+        .reader_open = lmdb_reader_open,
+        .reader_close = lmdb_reader_close,
+        .get = lmdb_get,
+        .scan = lmdb_scan,
+        .put_alone = lmdb_put_alone,
+        .refresh = lmdb_refresh,
+        .scan_some = lmdb_scan_some,
+    };
+    return contender_main(argument_count, arguments, &lmdb);
+}
