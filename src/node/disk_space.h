@@ -13,7 +13,7 @@
  * LEADERS messages, so a leader also refuses a produce that too few followers could store.
  *
  * Threads: each shard calls these functions on its own thread. See
- * docs/internals/decisions/0069-a-reserve-of-disk-space.md.
+ * docs/internals/node.md.
  */
 #ifndef NODE_DISK_SPACE_H
 #define NODE_DISK_SPACE_H

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Limits the rate at which each IP address may open connections that do not log in, because a TLS
- * handshake costs a node several milliseconds before the client has proved anything (decision
- * 0062). A connection is counted when it is accepted, and refunded when it has logged in.
+ * handshake costs a node several milliseconds before the client has proved anything.
+ * A connection is counted when it is accepted, and refunded when it has logged in.
  *
  * As with a quota, the state of an address is the time at which its connections are paid for. It
  * may run ahead of that by a burst. Beyond it, a new connection is refused.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Limits the memory that clients can hold in requests and in unsent responses (decision 0026).
+ * Limits the memory that clients can hold in requests and in unsent responses.
  *
  * Requests and responses each have a share of limits.network_bytes. A quarter of the share for
  * requests is divided among the shards and kept for small requests, so the common case touches no

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Returns a shard's memory to the kernel when its load falls (decision 0046).
+ * Returns a shard's memory to the kernel when its load falls.
  *
  * Once a second, the shard's write cache drops the records that were flushed several seconds ago.
  * Buffers that are kept for reuse are released only after the load has fallen sharply, because a

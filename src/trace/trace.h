@@ -6,7 +6,7 @@
  * fsync and replication really overlap. Their common time is charged to the fsync, and only the
  * remainder to replication; each follower's full time is listed separately.
  *
- * Threads: plain values. See docs/guides/tracing.md and decision 0040.
+ * Threads: plain values. See docs/guides/tracing.md and docs/internals/observability.md.
  */
 #ifndef TRACE_TRACE_H
 #define TRACE_TRACE_H

@@ -15,7 +15,7 @@
  * Each connection belongs to a lane, which is a set of connections with its own buffer pool and
  * counters. Threads that use different lanes share no lock. Lane 0 has the control connections and
  * those of clients. A node has one more lane per shard, and connects it to a lane of a peer on
- * demand (transport_route_add, decision 0050).
+ * demand (transport_route_add).
  *
  * Frames are reference-counted buffers, so one encoded frame can go to several followers and a
  * received frame needs no copy. This also provides backpressure: a connection stops reading while

@@ -15,7 +15,7 @@
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier.
  *
  * A job that fails for lack of space or memory is retried; any other error fails the WAL.
- * Reference: docs/internals/decisions/0019-wal-files-start-small.md.
+ * Reference: docs/internals/write-path.md.
  */
 #include "base/assert.h"
 #include "wal/internal.h"

@@ -16,7 +16,7 @@
  * Lack of space or memory is retried; any other error fails the WAL.
  *
  * Threads: the WAL's owner; a background job owns wal->prepare while is_preparing is set.
- * Reference: docs/internals/decisions/0013-wal-preallocation-is-paced.md.
+ * Reference: docs/internals/write-path.md.
  */
 #include "base/assert.h"
 #include "base/time_units.h"

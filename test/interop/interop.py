@@ -34,7 +34,7 @@ import harness  # noqa: E402
 
 CACHE = Path(os.environ.get("PYRALOG_INTEROP_CACHE", ROOT / "build" / "interop"))
 OUTPUT_LINES_MAX = 40
-# A node must also shut down cleanly, unless it has more logs than it can close within its time limit (docs/roadmap.md).
+# A node must also shut down cleanly, unless it has more logs than it can close within its time limit.
 CLEAN_STOP_LOGS_MAX = 300
 
 

@@ -34,7 +34,7 @@
  *
  * If nodes were added to a single node, its configuration may still list no others. With an empty
  * disk or an old backup, it would then run a second cluster. The other nodes keep connecting to it,
- * so it waits for their handshakes when it starts, and exits if one arrives. See decision 0063.
+ * so it waits for their handshakes when it starts, and exits if one arrives.
  *
  * Invariants:
  *   FRM-1  a new cluster is formed only from nodes whose data directories are empty, or hold

@@ -9,7 +9,7 @@
  * A node may need an added node in order to read the metadata log at all, because that node may be
  * the controller. So the list also takes committed records from the file pyralog.peers, which has
  * those that this node knew before it restarted, and from peers, which send all of theirs until
- * this node acknowledges them. See decisions 0057 and 0063.
+ * this node acknowledges them. See decision 0057.
  *
  * Threads: shard 0's thread only.
  */

@@ -18,7 +18,7 @@
  * caller waits for a flush. Unused arena memory does not count against the limit. If fragmentation
  * leaves too much of it, chunks are evicted until free blocks merge.
  *
- * A node also calls cache_age() once a second, so that its memory follows its load (decision 0046).
+ * A node also calls cache_age() once a second, so that its memory follows its load.
  * Flushed chunks are then dropped after CACHE_AGE_MAX calls, and evicted as soon as the cache is
  * half full. The other half is used once a reader misses evicted data, until the load falls.
  *

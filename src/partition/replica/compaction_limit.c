@@ -14,7 +14,7 @@
  * A consumer may read a deleted value from a replica that has not compacted it, and continue on
  * another replica, or on segments that a repair has copied from one. The tombstone must still be
  * there, because Kafka's protocol cannot tell a consumer that it has missed one. So each replica
- * asks its peers how far they have compacted. See decision 0067.
+ * asks its peers how far they have compacted. See docs/internals/replication.md.
  *
  * Invariants:
  *   CMP-4  a replica compacts only batches that a saved snapshot of its state covers

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Logins over HTTP, with a password, a token or a session cookie (see decision 0059).
+ * Logins over HTTP, with a password, a token or a session cookie (docs/internals/security.md).
  *
  * This module verifies no secret. It opens a client of the cluster with the caller's credentials
  * and address, so the service layer authenticates and authorizes the caller like any other client.

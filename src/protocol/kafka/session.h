@@ -8,7 +8,7 @@
  * request order (KAF-1), and each is freed once the server has sent its response.
  *
  * A call's memory counts against the node's working memory (protocol/protocol.h) from its start
- * until it is freed. Calls wait while that memory is low (decision 0035).
+ * until it is freed. Calls wait while that memory is low.
  */
 #ifndef KAFKA_SESSION_H
 #define KAFKA_SESSION_H
