@@ -14,6 +14,12 @@
 
 #define LOG_ID_BYTES       16
 #define LOG_ID_TOPIC_BYTES 12 /* Prefix shared by all logs of a topic. */
+#define TOPIC_ID_BYTES     16
+
+/* Random except for the last four bytes, which are zero. All zeros means no topic. */
+struct topic_id {
+    uint8_t value[TOPIC_ID_BYTES];
+};
 
 /* All zeros means no log. */
 struct log_id {

@@ -15,6 +15,7 @@
 
 #include "base/time_units.h"
 #include "client/internal.h"
+#include "wire/schema.h"
 
 /* While searching for a leader, the maximum retry delay grows by 1/SEARCH_PARTS of the call's
  * age. */
@@ -35,71 +36,19 @@ struct status {
     bool is_final; /* The leader has decided the outcome of every attempt of this table write. */
 };
 
-static struct status response_status(const struct wire_message *response)
+static struct status response_status(struct wire_message *response)
 {
-#define STATUS(body, at)                                   \
-    ((struct status){.err = response->as.body.error,       \
-                     .message = response->as.body.message, \
-                     .leader = (at)})
-    const struct node_id none = {0};
-    ASSERT(!wire_is_peer(response->kind));
+    struct status status = {.err = PYR_OK};
 
-    switch ((uint32_t)response->kind) {
-    case WIRE_PRODUCE_RESPONSE:
-        return STATUS(produce_response, response->as.produce_response.leader);
-    case WIRE_FETCH_RESPONSE:
-        return STATUS(fetch_response, response->as.fetch_response.leader);
-    case WIRE_FIND_OFFSET_RESPONSE:
-        return STATUS(find_offset_response, response->as.find_offset_response.leader);
-    case WIRE_RAISE_TOKEN_RESPONSE:
-    case WIRE_LEADER_MOVE_RESPONSE:
-    case WIRE_LOG_TRIM_RESPONSE:
-    case WIRE_FORCE_RECONFIGURE_RESPONSE:
-        return STATUS(log_response, response->as.log_response.leader);
-    case WIRE_TOPIC_CREATE_RESPONSE:
-    case WIRE_TOPIC_DELETE_RESPONSE:
-    case WIRE_TOPIC_RESTORE_RESPONSE:
-    case WIRE_TOPIC_ALTER_RESPONSE:
-    case WIRE_PARTITION_MOVE_RESPONSE:
-    case WIRE_NODE_LEAVE_RESPONSE:
-        return STATUS(topic_response, response->as.topic_response.controller);
-    case WIRE_NODE_ADD_RESPONSE:
-        return STATUS(node_add_response, response->as.node_add_response.controller);
-    case WIRE_OFFSETS_COMMIT_RESPONSE:
-    case WIRE_OFFSETS_FETCH_RESPONSE:
-        return STATUS(offsets_response, response->as.offsets_response.leader);
-    case WIRE_GROUP_JOIN_RESPONSE:
-        return STATUS(group_join_response, response->as.group_join_response.leader);
-    case WIRE_GROUP_SYNC_RESPONSE:
-        return STATUS(group_sync_response, response->as.group_sync_response.leader);
-    case WIRE_GROUP_LIST_RESPONSE:
-        return STATUS(group_list_response, response->as.group_list_response.leader);
-    case WIRE_GROUP_DESCRIBE_RESPONSE:
-        return STATUS(group_describe_response, response->as.group_describe_response.leader);
-    case WIRE_GROUP_HEARTBEAT_RESPONSE:
-    case WIRE_GROUP_LEAVE_RESPONSE:
-    case WIRE_GROUP_DELETE_RESPONSE:
-        return STATUS(group_response, response->as.group_response.leader);
-    case WIRE_TABLE_READ_RESPONSE:
-    case WIRE_TABLE_SCAN_RESPONSE:
-        return STATUS(table_entries, response->as.table_entries.leader);
-    case WIRE_TABLE_WRITE_RESPONSE:
-        return STATUS(table_write_response, response->as.table_write_response.leader);
-    case WIRE_TABLE_STAT_RESPONSE:
-        return STATUS(table_stat_response, response->as.table_stat_response.leader);
-    case WIRE_ACCESS_ALTER_RESPONSE:
-    case WIRE_ACCESS_LIST_RESPONSE:
-        return STATUS(access_response, response->as.access_response.controller);
-    case WIRE_PRODUCER_ID_RESPONSE:
-        return STATUS(producer_id_response, none);
-    case WIRE_METADATA_RESPONSE:
-        return STATUS(metadata_response, none);
-    case WIRE_NODE_STATUS_RESPONSE:
-        return STATUS(node_status_response, none);
-    default:
-        return (struct status){.err = PYR_OK};
+    if (wire_field_find(response, "error", WIRE_TYPE_ERROR) == &response->as.outcome.error) {
+        status.err = response->as.outcome.error;
+        status.message = response->as.outcome.message;
     }
-#undef STATUS
+    const struct node_id *leader = status.err != PYR_OK ? wire_leader_hint(response) : NULL;
+    if (leader) {
+        status.leader = *leader;
+    }
+    return status;
 }
 
 /* Set the resume_position field of @call's PRODUCE request, for a retry. Changing the encoded
@@ -270,11 +219,8 @@ void call_lost(struct client *client, struct client_call *call, const char *reas
 /* Return whether responses of @kind contain arrays. */
 static bool has_rows(uint32_t kind)
 {
-    return kind == WIRE_METADATA_RESPONSE || kind == WIRE_OFFSETS_FETCH_RESPONSE ||
-           kind == WIRE_GROUP_JOIN_RESPONSE || kind == WIRE_GROUP_LIST_RESPONSE ||
-           kind == WIRE_GROUP_DESCRIBE_RESPONSE || kind == WIRE_TABLE_READ_RESPONSE ||
-           kind == WIRE_TABLE_SCAN_RESPONSE || kind == WIRE_ACCESS_LIST_RESPONSE ||
-           kind == WIRE_NODE_ADD_RESPONSE;
+    const struct wire_kind_row *row = wire_kind_row(kind);
+    return row && wire_has_rows(row->body);
 }
 
 /* Return whether responses of @kind are decoded from a copy. Callers keep a list while they send

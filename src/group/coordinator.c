@@ -384,7 +384,7 @@ bool coordinator_join(struct coordinator *coordinator,
 
 /* Store the leader's @count assignments. Members that are not listed get an empty one. */
 static enum group_result store_assignments(struct group *group,
-                                           const struct group_assignment *shares,
+                                           const struct wire_group_assignment *shares,
                                            uint32_t count)
 {
     size_t bytes = 0;
@@ -408,7 +408,7 @@ static enum group_result store_assignments(struct group *group,
 
 bool coordinator_sync(struct coordinator *coordinator,
                       const struct group_caller *caller,
-                      const struct group_assignment *assignments,
+                      const struct wire_group_assignment *assignments,
                       uint32_t count,
                       struct group_wait *wait)
 {

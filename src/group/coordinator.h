@@ -42,6 +42,7 @@
 
 #include "base/limits.h"
 #include "io/io.h"
+#include "wire/messages.h"
 
 struct coordinator;
 struct group;
@@ -69,18 +70,6 @@ enum group_result {
     GROUP_NOT_EMPTY,
     GROUP_NOT_FOUND,
     GROUP_ID_RESERVED, /* The client must join again with its new member id. */
-};
-
-/* An assignment protocol that a member supports. */
-struct group_protocol {
-    struct bytes name;
-    struct bytes metadata; /* For a consumer, its subscription. */
-};
-
-/* The group leader's assignment for one member. */
-struct group_assignment {
-    struct bytes member;
-    struct bytes assignment;
 };
 
 /* Identifies the sender of a request. */
@@ -112,7 +101,7 @@ struct group_join_request {
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;
-    const struct group_protocol *protocols; /* In order of preference. */
+    const struct wire_group_protocol *protocols; /* In order of preference. */
     uint32_t protocol_count;
 };
 
@@ -155,7 +144,7 @@ bool coordinator_join(struct coordinator *coordinator,
  * result is GROUP_OK, get the member's assignment with group_member_find. */
 bool coordinator_sync(struct coordinator *coordinator,
                       const struct group_caller *caller,
-                      const struct group_assignment *assignments,
+                      const struct wire_group_assignment *assignments,
                       uint32_t count,
                       struct group_wait *wait);
 

@@ -136,16 +136,16 @@ enum pyr_err group_record_head(struct bytes record,
  * they are malformed or do not include @chosen. */
 static bool protocols_get(struct bytes text,
                           struct bytes chosen,
-                          struct group_protocol *rows,
+                          struct wire_group_protocol *rows,
                           struct group_join_request *request)
 {
     bool has_chosen = false;
-    struct group_protocol protocol;
+    struct wire_group_protocol protocol;
     request->protocols = rows;
     while (request->protocol_count < GROUP_PROTOCOLS_MAX && protocol_next(&text, &protocol)) {
         has_chosen = has_chosen || bytes_equal(protocol.name, chosen);
         rows[request->protocol_count++] =
-            (struct group_protocol){.name = protocol.name, .metadata = protocol.metadata};
+            (struct wire_group_protocol){.name = protocol.name, .metadata = protocol.metadata};
     }
     return has_chosen && text.count == 0;
 }
@@ -156,7 +156,7 @@ static enum pyr_err member_get(struct group *group,
                                struct bytes *rest,
                                uint64_t now_ns)
 {
-    struct group_protocol rows[GROUP_PROTOCOLS_MAX];
+    struct wire_group_protocol rows[GROUP_PROTOCOLS_MAX];
     struct group_join_request request = {0};
     struct bytes protocols;
     struct bytes assignment;

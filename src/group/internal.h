@@ -146,7 +146,7 @@ void group_release_id(struct group *group, struct reserved_id *reserved);
 
 /** Consume the next protocol from @rest. Returns false at the end, or if the data is malformed, in
  * which case @rest is not empty. */
-bool protocol_next(struct bytes *rest, struct group_protocol *ret_protocol);
+bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol);
 
 /** Find the metadata of @member for the protocol @name. Returns false if the member does not
  * support it. */

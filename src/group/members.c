@@ -45,7 +45,7 @@ void group_member_touch(struct group_member *member, uint64_t now_ns)
 
 /* -- Protocols -- */
 
-bool protocol_next(struct bytes *rest, struct group_protocol *ret_protocol)
+bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol)
 {
     ASSERT(rest->data || rest->count == 0);
     struct bytes left = *rest;
@@ -70,7 +70,7 @@ bool protocol_next(struct bytes *rest, struct group_protocol *ret_protocol)
 bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data)
 {
     struct bytes rest = member->protocols;
-    struct group_protocol protocol;
+    struct wire_group_protocol protocol;
     while (protocol_next(&rest, &protocol)) {
         if (bytes_equal(protocol.name, name)) {
             *ret_data = protocol.metadata;
@@ -125,7 +125,7 @@ static struct bytes put_bytes(uint8_t **cursor, struct bytes data)
 static void protocols_put(const struct group_join_request *request, uint8_t *cursor)
 {
     for (uint32_t index = 0; index < request->protocol_count; index++) {
-        const struct group_protocol *protocol = &request->protocols[index];
+        const struct wire_group_protocol *protocol = &request->protocols[index];
         put_le16(cursor, (uint16_t)protocol->name.count);
         cursor += sizeof(uint16_t);
         (void)put_bytes(&cursor, protocol->name);
@@ -139,7 +139,7 @@ bool group_member_has_same_protocols(const struct group_member *member,
                                      const struct group_join_request *request)
 {
     struct bytes rest = member->protocols;
-    struct group_protocol protocol = {0};
+    struct wire_group_protocol protocol = {0};
     for (uint32_t index = 0; index < request->protocol_count; index++) {
         if (!protocol_next(&rest, &protocol) ||
             !bytes_equal(protocol.name, request->protocols[index].name) ||
@@ -162,7 +162,7 @@ bool group_has_consumers(const struct group *group)
 static void subscription_open(const struct group_member *member, struct subscription_walk *ret_walk)
 {
     struct bytes rest = member->protocols;
-    struct group_protocol first = {0};
+    struct wire_group_protocol first = {0};
 
     if (group_has_consumers(member->group)) {
         (void)protocol_next(&rest, &first);

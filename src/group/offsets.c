@@ -79,7 +79,7 @@ static struct bytes key_bytes(const struct row_key *key)
 
 /* Return the lookup key for the committed offset @row of @group. If @row is NULL, return the prefix
  * that all the group's offset keys share. */
-static struct row_key make_key(struct bytes group, const struct group_offset *row)
+static struct row_key make_key(struct bytes group, const struct wire_group_offset *row)
 {
     ASSERT(group.count <= GROUP_NAME_BYTES_MAX);
     struct row_key key = {.count = 1, .data = {ROW_KIND}};
@@ -325,7 +325,7 @@ uint32_t offsets_group_count(const struct offsets *offsets)
     return (uint32_t)offsets->groups.count;
 }
 
-static void read_row(const struct kv_entry *entry, struct group_offset *ret_row)
+static void read_row(const struct kv_entry *entry, struct wire_group_offset *ret_row)
 {
     const struct bytes key = kv_entry_key(entry);
     const struct bytes value = kv_entry_value(entry);
@@ -339,7 +339,7 @@ static void read_row(const struct kv_entry *entry, struct group_offset *ret_row)
                                        .count = value.count - ROW_VALUE_BYTES_MIN};
 }
 
-bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row)
+bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row)
 {
     if (!is_group_name(group)) {
         return false;
@@ -353,7 +353,7 @@ bool offsets_find(const struct offsets *offsets, struct bytes group, struct grou
     return true;
 }
 
-bool offsets_next(const struct offsets *offsets, struct bytes group, struct group_offset *row)
+bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row)
 {
     if (!is_group_name(group)) {
         return false;
@@ -414,7 +414,7 @@ static enum pyr_err check_commit(const struct offsets *offsets,
     uint32_t new_rows = 0;
     size_t added_bytes = 0;
     for (size_t index = 0; index < commit->row_count; index++) {
-        struct group_offset row = commit->rows[index];
+        struct wire_group_offset row = commit->rows[index];
         if (row.partition < 0 || row.offset < -1 ||
             row.metadata.count > OFFSETS_METADATA_BYTES_MAX) {
             return err_set(reterr, PYR_ERR_INVALID,
@@ -454,7 +454,7 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
     builder_init(&builder, memory);
     uint8_t value[ROW_VALUE_BYTES_MIN + OFFSETS_METADATA_BYTES_MAX];
     for (size_t index = 0; index < commit->row_count && err == PYR_OK; index++) {
-        const struct group_offset *row = &commit->rows[index];
+        const struct wire_group_offset *row = &commit->rows[index];
         struct row_key key = make_key(commit->group, row);
         value[0] = ROW_VERSION;
         put_le64(value + 1, (uint64_t)row->offset);
@@ -487,7 +487,7 @@ enum pyr_err offsets_delete(const struct offsets *offsets,
     struct builder builder;
     builder_init(&builder, memory);
     for (size_t index = 0; index < commit->row_count; index++) {
-        struct group_offset row = commit->rows[index];
+        struct wire_group_offset row = commit->rows[index];
         if (!offsets_find(offsets, commit->group, &row)) {
             continue;
         }
@@ -574,7 +574,7 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
     struct offsets_batch batch = {.expected_end = offsets->offset_end};
     struct builder builder;
     builder_init(&builder, memory);
-    struct group_offset row = {.partition = -1};
+    struct wire_group_offset row = {.partition = -1};
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && offsets_next(offsets, group, &row)) { /* GRP-2 */
         struct row_key key = make_key(group, &row);

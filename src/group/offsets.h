@@ -29,6 +29,7 @@
 
 #include "kv/skiplist.h"
 #include "metadata/records.h"
+#include "wire/messages.h"
 
 /* The internal topic that stores offsets and group records. */
 #define OFFSETS_TOPIC "__offsets"
@@ -38,15 +39,6 @@
 #define OFFSETS_ROW_HEAD_BYTES   ((size_t)64)
 
 struct offsets;
-
-/* A group's committed offset for one partition. */
-struct group_offset {
-    struct topic_id topic;
-    int32_t partition;
-    int32_t epoch;         /* Leader epoch of the record before `offset`; 0 if unknown. */
-    int64_t offset;        /* The next offset to read; -1 for none. */
-    struct bytes metadata; /* Opaque client data, at most OFFSETS_METADATA_BYTES_MAX bytes. */
-};
 
 /* A batch to append to `__offsets`. */
 struct offsets_batch {
@@ -98,16 +90,16 @@ uint32_t offsets_group_count(const struct offsets *offsets);
  *
  * The bytes that @row->metadata points to are valid until the next call to offsets_apply.
  */
-bool offsets_find(const struct offsets *offsets, struct bytes group, struct group_offset *row);
+bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row);
 
 /** Advance @row to the next partition of @group, ordered by topic id and partition. Start with a
  * zeroed row whose partition is -1. Otherwise like offsets_find. */
-bool offsets_next(const struct offsets *offsets, struct bytes group, struct group_offset *row);
+bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row);
 
 /* A request to commit offsets. */
 struct group_commit {
     struct bytes group;
-    const struct group_offset *rows;
+    const struct wire_group_offset *rows;
     size_t row_count;
     /* The current time, by the clock that the `__offsets` log uses for retention. */
     int64_t now_ms;

@@ -99,7 +99,7 @@ static uint32_t preferred_protocol(const struct group_member *member,
                                    uint32_t count)
 {
     struct bytes rest = member->protocols;
-    struct group_protocol protocol;
+    struct wire_group_protocol protocol;
     while (protocol_next(&rest, &protocol)) {
         uint32_t index = name_find(names, count, protocol.name);
         if (index < count) {
@@ -117,7 +117,7 @@ struct bytes group_elect_protocol(const struct group *group)
     struct bytes names[GROUP_PROTOCOLS_MAX];
     uint32_t name_count = 0;
     struct bytes rest = first->protocols;
-    struct group_protocol protocol;
+    struct wire_group_protocol protocol;
     while (name_count < GROUP_PROTOCOLS_MAX && protocol_next(&rest, &protocol)) {
         if (is_supported_by_all(group, protocol.name)) {
             names[name_count++] = protocol.name;

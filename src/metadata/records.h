@@ -47,14 +47,8 @@
 #include "record/batch.h"
 #include "security/access.h"
 
-#define TOPIC_ID_BYTES   16
 #define CLUSTER_ID_BYTES 16
 #define REQUEST_ID_BYTES 16
-
-/* Random except for the last four bytes, which are zero. All zeros means no topic. */
-struct topic_id {
-    uint8_t value[TOPIC_ID_BYTES];
-};
 
 /* Random. All zeros means no cluster. */
 struct cluster_id {

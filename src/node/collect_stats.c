@@ -141,7 +141,7 @@ static uint32_t collect_group(const struct groups *groups,
     const struct metadata_view *view = service_metadata(broker);
     const struct group *group = coordinator_find(groups->coordinator, name);
     const struct view_topic *previous = NULL;
-    struct group_offset offset = {.partition = -1};
+    struct wire_group_offset offset = {.partition = -1};
     struct stats_group *row = NULL;
     uint32_t count = 0;
 

@@ -39,7 +39,7 @@ static int32_t voter_find(const struct hosted_partition *hosted, struct node_id 
 
 void leader_move_start(struct hosted_partition *hosted, struct op *op)
 {
-    struct node_id to = ((struct node_op *)op)->node;
+    struct node_id to = ((struct message_op *)op)->args.leader_move.node;
     struct broker_shard *broker = hosted->broker;
     const struct consensus *consensus = replica_consensus(hosted->replica);
     struct pyr_error error;
@@ -79,9 +79,10 @@ void leader_request_start(struct broker_shard *broker, struct op *op)
     const struct view_partition *partition =
         view_partition_by_log(service_metadata(broker), &op->log);
     struct node_id leader = partition ? view_leader(partition).node : (struct node_id){0};
-    struct wire_message message = {.kind = WIRE_TRANSFER_LEADERSHIP,
-                                   .shard = op->shard_key,
-                                   .as.leader_move = {op->log, ((struct node_op *)op)->node}};
+    struct wire_message message = {
+        .kind = WIRE_TRANSFER_LEADERSHIP,
+        .shard = op->shard_key,
+        .as.leader_move = {op->log, ((struct message_op *)op)->args.leader_move.node}};
 
     if (broker_find_peer(broker, leader)) {
         broker_send(broker, leader, BROKER_PRIORITY_DATA, &message);
@@ -129,22 +130,22 @@ int32_t hosted_live_voter_count(const struct hosted_partition *hosted)
 
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
 {
-    const struct replicas_op *lost = (struct replicas_op *)op;
+    const struct wire_force_reconfigure *lost = &((struct message_op *)op)->args.force_reconfigure;
+    struct node_id nodes[WIRE_REPLICAS_MAX];
     struct pyr_error error;
     int64_t missing = 0;
-    enum pyr_err err = PYR_OK;
 
-    for (uint32_t index = 0; index < lost->node_count && err == PYR_OK; index++) {
-        if (lost->nodes[index].value <= 0) {
-            err = err_set(&error, PYR_ERR_INVALID, "there is no node %d", lost->nodes[index].value);
+    for (uint32_t index = 0; index < lost->node_count; index++) {
+        nodes[index] = lost->nodes[index].node;
+        if (nodes[index].value <= 0) {
+            (void)err_set(&error, PYR_ERR_INVALID, "there is no node %d", nodes[index].value);
+            op_fail(hosted->broker, op, &error, (struct node_id){0});
+            return;
         }
     }
-    if (err == PYR_OK) {
-        const struct consensus_force_request order = {lost->nodes, (int32_t)lost->node_count,
-                                                      voters_alive(hosted)};
-        err = replica_force_reconfigure(hosted->replica, &order, &missing, &error);
-    }
-    if (err != PYR_OK) {
+    const struct consensus_force_request order = {nodes, (int32_t)lost->node_count,
+                                                  voters_alive(hosted)};
+    if (replica_force_reconfigure(hosted->replica, &order, &missing, &error) != PYR_OK) {
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }

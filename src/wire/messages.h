@@ -90,6 +90,7 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_C_LOG     struct log_id
 #define WIRE_C_STORAGE struct storage_id
 #define WIRE_C_UUID    struct wire_uuid
+#define WIRE_C_TOPIC   struct topic_id
 
 /* struct wire_<body> for each body and row. */
 #define WIRE_BODY(body, help)                         struct wire_##body {
@@ -128,6 +129,12 @@ enum wire_verdict {
     WIRE_VERDICT_NO_GROUP,
 };
 
+/* The body of any message. Every response to an operation starts like `outcome`. */
+union wire_any {
+#define WIRE_BODY(body, help) struct wire_##body body;
+#include "wire/messages.def"
+};
+
 /* A message and its frame header fields. */
 struct wire_message {
     enum wire_kind kind;
@@ -137,10 +144,7 @@ struct wire_message {
     struct frame_sender sender; /* Zero in client messages. */
     struct bytes payload;       /* Whole batches, if the kind has a payload. */
 
-    union {
-#define WIRE_BODY(body, help) struct wire_##body body;
-#include "wire/messages.def"
-    } as;
+    union wire_any as;
 };
 
 /* Arena for the arrays of decoded messages. Set `used` to 0 to reset it. */
@@ -191,6 +195,12 @@ MUST_CHECK enum pyr_err wire_decode(struct bytes data,
                                     struct wire_arena *arena,
                                     struct wire_message *ret_message,
                                     struct pyr_error *reterr);
+
+/** Append " name=value" to @text for each field that @body, a message of @kind, has in @version. */
+void wire_format_fields(enum wire_kind kind,
+                        const union wire_any *body,
+                        uint8_t version,
+                        struct strbuf *text);
 
 /** Format @message as one line with its kind and named fields. */
 void wire_format(const struct wire_message *message, struct strbuf *text);

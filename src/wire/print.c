@@ -105,6 +105,26 @@ static void value_put(struct wire_walk *walk,
     }
 }
 
+void wire_format_fields(enum wire_kind kind,
+                        const union wire_any *body,
+                        uint8_t version,
+                        struct strbuf *text)
+{
+    const struct wire_kind_row *row = wire_kind_row(kind);
+    struct wire_walk walk;
+    const char *value;
+    const struct wire_field *field;
+
+    if (!row) {
+        return;
+    }
+    wire_walk_begin(&walk, row->body, body, version);
+    while (!text->is_truncated && (field = wire_walk_next(&walk, &value)) != NULL) {
+        path_put(&walk, field, text);
+        value_put(&walk, field, value, text);
+    }
+}
+
 void wire_format(const struct wire_message *message, struct strbuf *text)
 {
     const struct wire_kind_row *row = wire_kind_row(message->kind);
@@ -116,14 +136,7 @@ void wire_format(const struct wire_message *message, struct strbuf *text)
     if (row->is_peer) {
         strbuf_format(text, " node=%" PRId32, message->sender.node.value);
     }
-    struct wire_walk walk;
-    wire_walk_begin(&walk, row->body, &message->as, message->version);
-    const char *value;
-    const struct wire_field *field;
-    while (!text->is_truncated && (field = wire_walk_next(&walk, &value)) != NULL) {
-        path_put(&walk, field, text);
-        value_put(&walk, field, value, text);
-    }
+    wire_format_fields(message->kind, &message->as, message->version, text);
     if (message->payload.count > 0) {
         strbuf_format(text, " payload=%zu bytes", message->payload.count);
     }

@@ -8,9 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "wire/messages.h"
-
-#define COUNT(array) COUNT_OF(array)
+#include "wire/ops.h"
 
 /* Generate a constant least_<body> for each definition in messages.def: its minimum encoded size,
  * with empty strings and arrays. */
@@ -49,13 +47,13 @@
      .limit = (count_max),                                  \
      .count_at = offsetof(struct wire_##of, field##_count), \
      .body = &body_##row},
-#define WIRE_END(of)                                                              \
-    }                                                                             \
-    ;                                                                             \
-    static const struct wire_body body_##of = {.name = #of,                       \
-                                               .fields = fields_##of,             \
-                                               .field_count = COUNT(fields_##of), \
-                                               .bytes = sizeof(struct wire_##of), \
+#define WIRE_END(of)                                                                 \
+    }                                                                                \
+    ;                                                                                \
+    static const struct wire_body body_##of = {.name = #of,                          \
+                                               .fields = fields_##of,                \
+                                               .field_count = COUNT_OF(fields_##of), \
+                                               .bytes = sizeof(struct wire_##of),    \
                                                .bytes_min = least_##of};
 #include "wire/messages.def"
 
@@ -82,9 +80,28 @@ static const struct wire_kind_row kinds[] = {
 #include "wire/messages.def"
 };
 
+#define BY_NAME true
+#define BY_CODE false
+
+const struct wire_op wire_ops[OP_KIND_COUNT] = {
+#define OP(kind, name, request, target, callers, ...) \
+    {name, OP_##kind, WIRE_##request, WIRE_TO_##target, callers},
+#include "wire/ops.def"
+};
+
+const struct wire_op *wire_op_of(enum wire_kind kind)
+{
+    for (size_t index = 0; index < OP_KIND_COUNT; index++) {
+        if (wire_ops[index].request == kind) {
+            return &wire_ops[index];
+        }
+    }
+    return NULL;
+}
+
 const struct wire_kind_row *wire_kind_row(uint32_t kind)
 {
-    if (kind >= COUNT(kinds) || !kinds[kind].body) {
+    if (kind >= COUNT_OF(kinds) || !kinds[kind].body) {
         return NULL;
     }
     ASSERT(kinds[kind].kind == kind);
@@ -93,7 +110,7 @@ const struct wire_kind_row *wire_kind_row(uint32_t kind)
 
 const struct wire_entry *wire_entry_at(size_t index)
 {
-    return index < COUNT(entries) ? &entries[index] : NULL;
+    return index < COUNT_OF(entries) ? &entries[index] : NULL;
 }
 
 bool wire_is_peer(uint32_t kind)
@@ -222,4 +239,35 @@ void wire_rows_set(const struct wire_field *field, char *value, const void *rows
     ASSERT(field->type == WIRE_TYPE_ROWS);
     memcpy(value, &rows, sizeof rows);
     memcpy(value - field->at + field->count_at, &count, sizeof count);
+}
+
+void *wire_field_find(struct wire_message *message, const char *name, enum wire_type type)
+{
+    struct wire_walk walk;
+    const char *value;
+    const struct wire_field *field;
+
+    wire_walk_begin(&walk, kinds[message->kind].body, &message->as, WIRE_VERSION);
+    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+        if (field->type == type && strcmp(field->name, name) == 0) {
+            return bytes_unconst(value);
+        }
+    }
+    return NULL;
+}
+
+bool wire_has_rows(const struct wire_body *body)
+{
+    for (uint32_t index = 0; index < body->field_count; index++) {
+        if (body->fields[index].type == WIRE_TYPE_ROWS) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct node_id *wire_leader_hint(struct wire_message *response)
+{
+    struct node_id *leader = wire_field_find(response, "leader", WIRE_TYPE_NODE);
+    return leader ? leader : wire_field_find(response, "controller", WIRE_TYPE_NODE);
 }

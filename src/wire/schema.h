@@ -14,11 +14,7 @@
 #ifndef WIRE_SCHEMA_H
 #define WIRE_SCHEMA_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include "base/bytes.h"
+#include "wire/messages.h"
 
 /* Maximum nesting in a message: the body plus three levels of nested structs. */
 #define WIRE_DEPTH_MAX 4
@@ -35,9 +31,10 @@ enum wire_type {
     WIRE_TYPE_LOG,
     WIRE_TYPE_STORAGE,
     WIRE_TYPE_UUID,
-    WIRE_TYPE_TEXT, /* A u32 length, then the bytes. */
-    WIRE_TYPE_PART, /* One embedded row. */
-    WIRE_TYPE_ROWS, /* A u32 count, then the rows. */
+    WIRE_TYPE_TEXT,                   /* A u32 length, then the bytes. */
+    WIRE_TYPE_PART,                   /* One embedded row. */
+    WIRE_TYPE_ROWS,                   /* A u32 count, then the rows. */
+    WIRE_TYPE_TOPIC = WIRE_TYPE_UUID, /* Only its C type differs. */
 };
 
 struct wire_body;
@@ -86,6 +83,16 @@ const struct wire_kind_row *wire_kind_row(uint32_t kind);
 /** Return the @index-th struct of the wire schema (a message body, or a struct nested in one), in
  * definition order. Returns NULL past the end. */
 const struct wire_entry *wire_entry_at(size_t index);
+
+/** Return the address of the field @name in @message, or NULL if it has no such field of @type.
+ * The search includes embedded structs, but not arrays. */
+void *wire_field_find(struct wire_message *message, const char *name, enum wire_type type);
+
+/** Return the field of @response that names the node to ask after an error, or NULL. */
+struct node_id *wire_leader_hint(struct wire_message *response);
+
+/** Return whether one of the fields of @body is an array. */
+bool wire_has_rows(const struct wire_body *body);
 
 /* -- Walking -- */
 

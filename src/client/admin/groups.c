@@ -216,7 +216,7 @@ enum pyr_err client_group_reset(struct client *client,
         uint32_t number = targets->first + index;
         struct log_id log =
             client_partition_log(client, client_topic_partition(client, targets->topic, number));
-        rows[index].partition = number;
+        rows[index].partition = (int32_t)number;
         rows[index].offset = targets->offsets[index];
         memcpy(rows[index].topic.value, log.value, LOG_ID_TOPIC_BYTES);
     }
@@ -405,7 +405,7 @@ static void row_add(struct description *description, const struct wire_topic *to
 
 /* Return the topic with @id, or NULL. @last, the previous result or NULL, is checked first. */
 static const struct wire_topic *topic_by_id(const struct wire_metadata_response *cluster,
-                                            const struct wire_uuid *id,
+                                            const struct topic_id *id,
                                             const struct wire_topic *last)
 {
     const struct wire_topic *end = cluster->topics + cluster->topic_count;
@@ -444,7 +444,8 @@ static void rows_add_committed(struct description *description)
     for (uint32_t index = 0; index < description->offsets->offset_count; index++) {
         const struct wire_group_offset *row = &description->offsets->offsets[index];
         topic = topic_by_id(description->cluster, &row->topic, topic);
-        row_add(description, topic, (struct row){.number = row->partition, .offset = row->offset});
+        row_add(description, topic,
+                (struct row){.number = (uint32_t)row->partition, .offset = row->offset});
     }
 }
 

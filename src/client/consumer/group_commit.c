@@ -17,7 +17,7 @@ static void row_init(struct client_group *group,
                      struct wire_group_offset *row)
 {
     struct log_id log = client_partition_log(group->client, assignment->partition);
-    *row = (struct wire_group_offset){.partition = assignment->number, .offset = -1};
+    *row = (struct wire_group_offset){.partition = (int32_t)assignment->number, .offset = -1};
     memcpy(row->topic.value, log.value, LOG_ID_TOPIC_BYTES);
 }
 

@@ -151,11 +151,12 @@ static enum pyr_err evaluate_creation(struct metadata_manager *manager,
     return cluster_topic_create(ctx, &creation, &manager->change, reterr);
 }
 
-static enum pyr_err evaluate_topic_op(struct metadata_manager *manager,
-                                      const struct controller_ctx *ctx,
-                                      const struct topic_op *args,
-                                      struct pyr_error *reterr)
+enum pyr_err controller_change_topic(struct metadata_manager *manager,
+                                     const struct controller_ctx *ctx,
+                                     struct op *op,
+                                     struct pyr_error *reterr)
 {
+    const struct topic_op *args = (struct topic_op *)op;
     char name[TOPIC_NAME_BYTES_MAX + 1];
     const struct cluster_topic_selector selector = {args->request, args->topic, name};
 
@@ -181,11 +182,12 @@ static enum pyr_err evaluate_topic_op(struct metadata_manager *manager,
                : cluster_topic_restore(ctx, &selector, &manager->change, reterr);
 }
 
-static enum pyr_err evaluate_reassignment(struct metadata_manager *manager,
-                                          const struct controller_ctx *ctx,
-                                          struct topic_op *args,
-                                          struct pyr_error *reterr)
+enum pyr_err controller_reassign(struct metadata_manager *manager,
+                                 const struct controller_ctx *ctx,
+                                 struct op *op,
+                                 struct pyr_error *reterr)
 {
+    struct topic_op *args = (struct topic_op *)op;
     uint32_t count = args->assignment.partition_count > 0 ? args->assignment.replica_count : 0;
     struct cluster_reassignment move = {.log = args->op.log,
                                         .node_count = (int32_t)count,
@@ -205,10 +207,19 @@ static enum pyr_err evaluate_reassignment(struct metadata_manager *manager,
     return err;
 }
 
+enum pyr_err controller_change_access(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      struct op *op,
+                                      struct pyr_error *reterr)
+{
+    const struct topic_op *args = (struct topic_op *)op;
+    return cluster_access_alter(ctx, &args->request, args->access, &manager->change, reterr);
+}
+
 /* Return @op as a struct topic_op, or NULL if it is of another kind. */
 static struct topic_op *as_topic_op(struct op *op)
 {
-    return op->kind == OP_DECOMMISSION || op->kind == OP_NODE_ADD ? NULL : (struct topic_op *)op;
+    return op_rules_of(op)->is_forwardable ? (struct topic_op *)op : NULL;
 }
 
 static enum pyr_err evaluate_request(struct metadata_manager *manager,
@@ -218,18 +229,13 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     struct controller_ctx ctx = make_context(manager);
     struct topic_op *topic = as_topic_op(op);
 
-    if (!topic) {
-        return node_list_evaluate(manager, &ctx, (const struct node_op *)op, reterr);
-    }
-    if (op->kind == OP_ACCESS_ALTER) {
-        return cluster_access_alter(&ctx, &topic->request, topic->access, &manager->change, reterr);
-    }
-    topic->rejected = REQUEST_PART_NONE;
-    ctx.ret_rejected = &topic->rejected;
     ctx.has_old_nodes = has_old_nodes(manager);
-    enum pyr_err err = op->kind == OP_REASSIGN ? evaluate_reassignment(manager, &ctx, topic, reterr)
-                                               : evaluate_topic_op(manager, &ctx, topic, reterr);
-    if (topic->is_dry_run) {
+    if (topic) {
+        topic->rejected = REQUEST_PART_NONE;
+        ctx.ret_rejected = &topic->rejected;
+    }
+    enum pyr_err err = op_rules_of(op)->evaluate(manager, &ctx, op, reterr);
+    if (topic && topic->is_dry_run) {
         manager->change.batch.count = 0;
     }
     return err;

@@ -168,6 +168,15 @@ void producer_ids_on_request(struct metadata_manager *manager, struct node_id no
 /** Queue an admin request for the controller. */
 void controller_enqueue(struct broker_shard *broker, struct op *op);
 
+/** Create, alter, delete or restore a topic. */
+controller_op_fn controller_change_topic;
+
+/** Start moving a partition to other nodes. */
+controller_op_fn controller_reassign;
+
+/** Store or delete credentials, quotas and ACLs. */
+controller_op_fn controller_change_access;
+
 /** Give @op a copy of @topic as its result. */
 void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic);
 

@@ -251,12 +251,12 @@ static enum pyr_err build_change(struct metadata_manager *manager,
     return err;
 }
 
-/* Check that the node of @op can have the address of @op. */
+/* Check that the node of @args can have the address of @args. */
 static enum pyr_err check_addition(const struct metadata_manager *manager,
-                                   const struct node_op *op,
+                                   const struct wire_node_add *args,
                                    struct pyr_error *reterr)
 {
-    const struct bytes address = op->address;
+    const struct bytes address = args->address;
     uint32_t count = manager->broker->node->identity->node_count;
     char text[WIRE_ADDRESS_BYTES_MAX + 1];
 
@@ -265,7 +265,7 @@ static enum pyr_err check_addition(const struct metadata_manager *manager,
                        "this node has no address for other nodes: list it in node.cluster_nodes, "
                        "and restart it");
     }
-    if (count >= CONFIG_NODES_MAX && !op->is_existing) {
+    if (count >= CONFIG_NODES_MAX && !args->is_existing) {
         return err_set(reterr, PYR_ERR_CONDITION, "the cluster already has the maximum of %d nodes",
                        CONFIG_NODES_MAX);
     }
@@ -275,7 +275,8 @@ static enum pyr_err check_addition(const struct metadata_manager *manager,
                        "an address must not be empty or contain a NUL byte");
     }
     for (int32_t other = 1; other < EPOCH_NODES; other++) {
-        if (other != op->node.value && strcmp(text, manager->node_list.nodes[other].address) == 0) {
+        if (other != args->node.value &&
+            strcmp(text, manager->node_list.nodes[other].address) == 0) {
             return err_set(reterr, PYR_ERR_EXISTS, "node %" PRId32 " already has the address '%s'",
                            other, text);
         }
@@ -283,47 +284,89 @@ static enum pyr_err check_addition(const struct metadata_manager *manager,
     return manager->broker->env.check_address(text, reterr);
 }
 
-enum pyr_err node_list_evaluate(struct metadata_manager *manager,
-                                const struct controller_ctx *ctx,
-                                const struct node_op *op,
-                                struct pyr_error *reterr)
+/* Return whether node @id was added to the cluster, but has not joined yet. */
+static bool is_expected(const struct metadata_manager *manager, struct node_id id)
 {
-    bool is_valid = epoch_node_is_valid(op->node);
-    const struct cluster_peer *entry = &manager->node_list.nodes[is_valid ? op->node.value : 0];
-    struct cluster_node node;
-    bool has_joined = metadata_image_node(ctx->meta, op->node, &node);
-    bool is_expected = entry->version > 0 && entry->address[0] && !has_joined;
+    const struct cluster_peer *entry =
+        &manager->node_list.nodes[epoch_node_is_valid(id) ? id.value : 0];
+    return entry->version > 0 && entry->address[0] &&
+           !metadata_image_node(manager->meta, id, &(struct cluster_node){0});
+}
 
-    if (op->op.kind == OP_DECOMMISSION) {
-        return is_expected && !op->is_undo
-                   ? build_change(manager, ctx, op->node, (struct bytes){0}, reterr)
-                   : cluster_node_decommission(ctx, op->node, op->is_undo, &manager->change,
-                                               reterr);
+enum pyr_err node_list_decommission(struct metadata_manager *manager,
+                                    const struct controller_ctx *ctx,
+                                    struct op *op,
+                                    struct pyr_error *reterr)
+{
+    const struct wire_node_leave *args = &((struct message_op *)op)->args.node_leave;
+
+    if (is_expected(manager, args->node) && !args->is_back) {
+        return build_change(manager, ctx, args->node, (struct bytes){0}, reterr);
     }
-    if (!is_valid) {
+    return cluster_node_decommission(ctx, args->node, args->is_back, &manager->change, reterr);
+}
+
+/* Set the result of @op to the values that a new node needs in its configuration. */
+static void describe_cluster(struct broker_shard *broker, struct message_op *op)
+{
+    const struct access_control *access = broker->node->access;
+    const struct metadata_view *view = service_metadata(broker);
+    struct wire_node_add_response *result = &op->result.node_add_response;
+
+    region_clear(&op->op.results); /* Free the result of an earlier evaluation. */
+    struct wire_peer *rows = region_alloc(&op->op.results, view->node_count, sizeof *rows);
+    for (uint32_t index = 0; rows && index < view->node_count; index++) {
+        rows[index].node = view->nodes[index].id;
+        rows[index].address =
+            region_copy(&op->op.results, bytes_of_text(view->nodes[index].peer_address));
+    }
+    result->nodes = rows;
+    result->node_count = view->node_count;
+    result->cluster_name = bytes_of_text(broker->node->cluster_name);
+    if (access) {
+        result->has_tls = access->has_tls;
+        result->requires_cert = access->requires_cert;
+        result->has_auth = access->is_enabled;
+        result->has_admin_file = access->has_admin;
+        result->super_users = bytes_of_text(access->super_users ? access->super_users : "");
+    }
+}
+
+enum pyr_err node_list_add(struct metadata_manager *manager,
+                           const struct controller_ctx *ctx,
+                           struct op *op,
+                           struct pyr_error *reterr)
+{
+    const struct wire_node_add *args = &((struct message_op *)op)->args.node_add;
+    if (!epoch_node_is_valid(args->node)) {
         return err_set(reterr, PYR_ERR_INVALID, "a node id must be between 1 and %d",
                        EPOCH_NODES - 1);
     }
-    if (op->is_existing && !has_joined && !is_expected) {
+    const struct cluster_peer *entry = &manager->node_list.nodes[args->node.value];
+    struct cluster_node node;
+    bool has_joined = metadata_image_node(ctx->meta, args->node, &node);
+
+    if (args->is_existing && !has_joined && !is_expected(manager, args->node)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "the cluster has no node %" PRId32 "; add it with pyralog cluster add",
-                       op->node.value);
+                       args->node.value);
     }
     /* The list already has the node if this is a retry, which can arrive after the node has joined,
      * or if this node's configuration was written before the addition. */
-    bool is_retry = entry->address[0] && bytes_equal(op->address, string_bytes(entry->address)) &&
+    bool is_retry = entry->address[0] && bytes_equal(args->address, string_bytes(entry->address)) &&
                     (!has_joined || (entry->version > 0 && !node.is_decommissioning));
-    if (!is_retry && !op->is_existing && (has_joined || entry->address[0])) {
+    if (!is_retry && !args->is_existing && (has_joined || entry->address[0])) {
         return err_set(reterr, PYR_ERR_EXISTS,
                        "node %" PRId32 " is already in the cluster, at '%s'; choose another id, or "
                        "use pyralog cluster set-address",
-                       op->node.value, has_joined ? node.peer_address : entry->address);
+                       args->node.value, has_joined ? node.peer_address : entry->address);
     }
     /* A retry writes the record again, because only an append proves that the list is current. */
     if (!is_retry) {
-        TRY(check_addition(manager, op, reterr));
+        TRY(check_addition(manager, args, reterr));
     }
-    return build_change(manager, ctx, op->node, op->address, reterr);
+    describe_cluster(manager->broker, (struct message_op *)op);
+    return build_change(manager, ctx, args->node, args->address, reterr);
 }
 
 /* Return whether node @id can be disconnected without weakening a quorum. */

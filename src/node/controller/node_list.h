@@ -44,11 +44,11 @@ void node_list_on_message(struct metadata_manager *manager, const struct wire_me
  * node has been added or removed, because the configuration may be out of date from then on. */
 bool node_list_awaits_nodes(const struct metadata_manager *manager);
 
-/** On the controller, evaluate @op, which adds or decommissions a node, into manager->change. */
-MUST_CHECK enum pyr_err node_list_evaluate(struct metadata_manager *manager,
-                                           const struct controller_ctx *ctx,
-                                           const struct node_op *op,
-                                           struct pyr_error *reterr);
+/** Add a node to the cluster, or change its address. */
+controller_op_fn node_list_add;
+
+/** Start or cancel the decommissioning of a node. */
+controller_op_fn node_list_decommission;
 
 /** On the controller, build in manager->change the records that remove a decommissioned node which
  * is no longer needed, if there is one. A configured node stays until it has been stopped. */

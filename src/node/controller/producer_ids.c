@@ -65,13 +65,14 @@ void producer_ids_step(struct metadata_manager *manager)
 void producer_id_start(struct broker_shard *broker, struct op *op)
 {
     struct producer_ids *ids = &broker->manager->producer_ids;
-    struct producer_id_op *id = (struct producer_id_op *)op;
+    const struct wire_producer_id *old = &((struct message_op *)op)->args.producer_id;
+    struct wire_producer_id_response *id = &((struct message_op *)op)->result.producer_id_response;
 
-    if (id->producer >= 0 && id->epoch >= 0 && id->epoch < INT16_MAX) {
-        id->epoch++;
+    if (old->producer >= 0 && old->epoch >= 0 && old->epoch < INT16_MAX) {
+        id->producer = old->producer;
+        id->epoch = old->epoch + 1;
     } else if (ids->next < ids->end) {
         id->producer = ids->next++;
-        id->epoch = 0;
     } else {
         op_fail_as(broker, op, STATUS_BUSY,
                    "the node is waiting for producer ids from the controller; check that a "

@@ -67,13 +67,9 @@ struct password_check {
  * with STATUS_BUSY if the client may try again later. The front end then closes the connection. */
 struct login_op {
     struct op op;
-    struct bytes mechanism; /* Used only in the first round. */
-    struct bytes message;
-    struct bytes caller; /* If not empty, replaces the session's address in the first round. */
-
-    /* Results. */
-    struct bytes reply;
-    bool is_complete; /* The session is now logged in. */
+    /* As in struct message_op. Only the first round uses the mechanism and the caller. */
+    union wire_any args;
+    union wire_any result;
 
     /* Private to the service. */
     struct io_job job;
@@ -81,18 +77,6 @@ struct login_op {
     struct bytes password;
     struct password_check check;
     bool is_refusal_final;
-};
-
-/* OP_ACCESS_LIST. Changes are made by OP_ACCESS_ALTER, which is a struct topic_op. */
-struct access_list_op {
-    struct op op;
-    bool only_caller;  /* Return no entries, which needs no permission. */
-    bool with_secrets; /* Include the salts and keys. Needs a superuser. */
-
-    /* Results. */
-    struct access_table table;
-    int64_t metadata_end;        /* This node has applied the metadata log up to here. */
-    uint32_t cluster_operations; /* As returned by session_operations. */
 };
 
 /* -- Logins -- */

@@ -60,26 +60,6 @@ struct topic_op {
     int32_t led_count;    /* Index of the first partition that may still be electing a leader. */
 };
 
-/* OP_FORCE_RECONFIGURE: remove permanently lost voters from the partition `op.log`, which may lose
- * records. Afterward, `op.message` says how much of the log is known to be missing. */
-struct replicas_op {
-    struct op op;
-    const struct node_id *nodes; /* The voters that are lost for good. */
-    uint32_t node_count;
-};
-
-/* Arguments of four operations. OP_NODE_ADD adds `node` at the peer `address`, and OP_DECOMMISSION
- * decommissions it. OP_LEADER_MOVE makes `node` the leader of `op.log`. OP_LEADER_REQUEST does the
- * same, but may be submitted on any node, which forwards it to the current leader, and it never
- * reports a failure. */
-struct node_op {
-    struct op op;
-    struct node_id node;
-    bool is_undo;     /* Cancel the decommissioning of the node. */
-    bool is_existing; /* OP_NODE_ADD only changes the address of a node of the cluster. */
-    struct bytes address;
-};
-
 struct log_usage {
     struct log_id log;
     uint64_t bytes;
@@ -90,13 +70,6 @@ struct log_usage_op {
     struct op op;
     struct log_usage *logs;
     uint32_t count;
-};
-
-/* OP_NODE_STATUS: one page of the status of the shard that `op.shard_key` selects. */
-struct node_status_op {
-    struct op op;
-    struct bytes cursor; /* Empty for the first page; then the "next" value of the previous page. */
-    struct bytes json;   /* The result. */
 };
 
 /* OP_METADATA: calls `read` on the shard that `op.shard_key` selects. A response that describes the

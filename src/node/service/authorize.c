@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Decides what a session may do, and writes the audit log. The permission that each kind of
- * operation needs is in its rules (service.c). This file finds the resource, and handles the
+ * operation needs is in its row of wire/ops.def. This file finds the resource, and handles the
  * operations whose permission depends on their arguments.
  */
 #include <inttypes.h>
@@ -133,7 +133,7 @@ uint32_t session_operations(const struct session *session,
 
 static bool is_topic_op(const struct op *op)
 {
-    return op->kind >= OP_TOPIC_CREATE && op->kind <= OP_TOPIC_RESTORE;
+    return op_rules_of(op)->is_forwardable && op_rules_of(op)->resource == ACL_TOPIC;
 }
 
 /* Return the topic that @op addresses, or NULL if this node's metadata lacks it. */
@@ -186,13 +186,14 @@ static enum status op_check(const struct op *op, struct acl_action action, struc
 static enum status check_offsets(const struct group_op *group, struct pyr_error *reterr)
 {
     const struct op *op = &group->op;
+    const struct wire_offsets *args = &group->args.offsets;
     enum acl_operation operation = op->kind == OP_OFFSETS_FETCH ? ACL_DESCRIBE : ACL_READ;
     enum status status = STATUS_OK;
 
-    for (uint32_t index = 0; index < group->offset_count && status == STATUS_OK; index++) {
-        const struct topic_id *id = &group->offsets[index].topic;
+    for (uint32_t index = 0; index < args->offset_count && status == STATUS_OK; index++) {
+        const struct topic_id *id = &args->offsets[index].topic;
         const struct view_topic *topic = view_topic_by_id(service_metadata(op->origin), id);
-        if (topic && (index == 0 || !topic_id_equal(id, &group->offsets[index - 1].topic))) {
+        if (topic && (index == 0 || !topic_id_equal(id, &args->offsets[index - 1].topic))) {
             const struct acl_action action = {operation, ACL_TOPIC, topic->name};
             status = op_check(op, action, reterr);
         }
@@ -246,7 +247,7 @@ static enum status check_arguments(const struct op *op,
                                    struct pyr_error *reterr)
 {
     const struct session *session = op->session;
-    const struct access_list_op *list = (const struct access_list_op *)op;
+    const struct wire_access_list *list = &((const struct message_op *)op)->args.access_list;
     struct acl_action second = action;
 
     switch ((uint32_t)op->kind) {
@@ -343,7 +344,8 @@ struct access_table access_table_copy(struct access_table table, struct region *
 
 void access_list_start(struct broker_shard *broker, struct op *op)
 {
-    struct access_list_op *list = (struct access_list_op *)op;
+    const struct wire_access_list *list = &((struct message_op *)op)->args.access_list;
+    struct wire_access_response *result = &((struct message_op *)op)->result.access_response;
     const struct metadata_view *view = service_metadata(broker);
 
     /* Only the controller is sure to have every change that has been acknowledged. */
@@ -352,13 +354,16 @@ void access_list_start(struct broker_shard *broker, struct op *op)
         op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
         return;
     }
-    list->metadata_end = view->applied_end;
-    list->cluster_operations = operations_on(op->session, broker, ACL_CLUSTER, (struct bytes){0});
+    result->user = bytes_of_text(op->session->user ? op->session->user : "");
+    result->metadata_end = view->applied_end;
+    result->cluster_operations = operations_on(op->session, broker, ACL_CLUSTER, (struct bytes){0});
     if (!list->only_caller) {
-        list->table = access_table_copy(view->access, &op->results);
+        const struct access_table copy = access_table_copy(view->access, &op->results);
+        result->rows = copy.entries;
+        result->row_count = copy.count;
     }
-    struct wire_access *entries = bytes_unconst(list->table.entries);
-    for (uint32_t index = 0; index < list->table.count && !list->with_secrets; index++) {
+    struct wire_access *entries = bytes_unconst(result->rows);
+    for (uint32_t index = 0; index < result->row_count && !list->with_secrets; index++) {
         entries[index].salt.count = 0;
         entries[index].stored_key.count = entries[index].server_key.count = 0;
     }
@@ -371,13 +376,20 @@ static void put_subject(const struct op *op, struct strbuf *text)
 {
     const struct topic_op *admin = is_topic_op(op) ? (const struct topic_op *)op : NULL;
     int32_t partition = -1;
-    if (op->kind == OP_DECOMMISSION || op->kind == OP_NODE_ADD) {
-        const struct node_op *node = (const struct node_op *)op;
-        strbuf_format(text, " node %" PRId32 "%s", node->node.value,
-                      node->is_undo             ? " (undo)"
-                      : op->kind == OP_NODE_ADD ? " at "
-                                                : "");
-        strbuf_put_bytes(text, node->address);
+    const union wire_any *args = &((const struct message_op *)op)->args;
+
+    if (op->kind == OP_DECOMMISSION) {
+        strbuf_format(text, " node %" PRId32 "%s", args->node_leave.node.value,
+                      args->node_leave.is_back ? " (undo)" : "");
+        return;
+    }
+    if (op->kind == OP_NODE_ADD) {
+        strbuf_format(text, " node %" PRId32 " at ", args->node_add.node.value);
+        strbuf_put_bytes(text, args->node_add.address);
+        return;
+    }
+    if (!op_rules_of(op)->is_forwardable && log_id_equal(&op->log, &(struct log_id){0})) {
+        wire_format_fields(wire_ops[op->kind].request, args, WIRE_VERSION, text);
         return;
     }
     struct bytes name =

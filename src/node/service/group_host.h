@@ -98,4 +98,27 @@ bool group_process(struct groups *groups, struct group_op *op);
 /** Complete @op with the coordinator's result. */
 void group_respond(struct groups *groups, struct group_op *op);
 
+/* -- The handlers in wire/ops.def. Each returns false to be called again later. -- */
+
+/** Store the offsets of a group. */
+bool groups_commit_offsets(struct groups *groups, struct group_op *op);
+
+/** Return committed offsets (GRP-6). An offset is -1 if the group has committed none. */
+bool groups_fetch_offsets(struct groups *groups, struct group_op *op);
+
+/** Delete offsets, except in topics that the group is reading. */
+bool groups_delete_offsets(struct groups *groups, struct group_op *op);
+
+/** Handle a member's join, sync, heartbeat or leave. */
+bool groups_serve_member(struct groups *groups, struct group_op *op);
+
+/** Return one page of the groups that the client may see. */
+bool groups_list(struct groups *groups, struct group_op *op);
+
+/** Return a group's state and members. */
+bool groups_describe(struct groups *groups, struct group_op *op);
+
+/** Delete a group that has no members, and its offsets. */
+bool groups_delete(struct groups *groups, struct group_op *op);
+
 #endif /* SERVICE_GROUP_HOST_H */

@@ -105,7 +105,7 @@ void group_respond(struct groups *groups, struct group_op *op)
         bool is_found = group_member_find(coordinator_find(groups->coordinator, op->group),
                                           op->member, &member);
         ASSERT(is_found);
-        op->assignment = region_copy(&op->op.results, member.assignment);
+        op->result.group_sync_response.assignment = region_copy(&op->op.results, member.assignment);
     }
     bool is_canceled =
         op->wait.result == GROUP_PENDING && op->op.is_canceled && op->op.is_long_poll;
@@ -191,11 +191,11 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
 
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
-    struct group_offset row = {.partition = -1};
-    struct group_offset *rows =
-        view_is_ready(view) && view->is_current
-            ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row, _Alignof(struct group_offset))
-            : NULL;
+    struct wire_group_offset row = {.partition = -1};
+    struct wire_group_offset *rows = view_is_ready(view) && view->is_current
+                                         ? io_alloc(broker->io, DROPPED_ROWS_MAX * sizeof row,
+                                                    _Alignof(struct wire_group_offset))
+                                         : NULL;
     struct group_commit stale = {.group = name,
                                  .rows = rows,
                                  .now_ms = partition_now_ms(groups->hosted->partition)};
@@ -227,7 +227,7 @@ static bool drop_deleted_topics(struct groups *groups, struct bytes name)
  * deletes them if @op is a deletion. Return false if the caller must retry. */
 static bool write_offsets(struct groups *groups,
                           struct group_op *op,
-                          const struct group_offset *rows,
+                          const struct wire_group_offset *rows,
                           uint32_t count)
 {
     struct broker_shard *broker = groups->hosted->broker;
@@ -262,10 +262,9 @@ static bool write_offsets(struct groups *groups,
     return is_handled;
 }
 
-/* Delete the offsets of @op, except in topics that the group is reading. Return false if the caller
- * must retry. */
-static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
+bool groups_delete_offsets(struct groups *groups, struct group_op *op)
 {
+    const struct wire_offsets *args = &op->args.offsets;
     struct broker_shard *broker = groups->hosted->broker;
     const struct group *group = coordinator_find(groups->coordinator, op->group);
     bool has_members = group && group_get_description(group).member_count > 0;
@@ -277,17 +276,18 @@ static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
         return true;
     }
     region_clear(&op->op.results); /* Free the results of an earlier attempt. */
-    op->is_subscribed = region_alloc(&op->op.results, op->offset_count, sizeof(bool));
-    struct group_offset *rows = region_alloc(&op->op.results, op->offset_count, sizeof *rows);
-    struct group_topic *topics = region_alloc(&op->op.results, op->offset_count, sizeof *topics);
+    op->is_subscribed = region_alloc(&op->op.results, args->offset_count, sizeof(bool));
+    struct wire_group_offset *rows =
+        region_alloc(&op->op.results, args->offset_count, sizeof *rows);
+    struct group_topic *topics = region_alloc(&op->op.results, args->offset_count, sizeof *topics);
     if (!op->is_subscribed || !rows || !topics) {
         op_complete(broker, &op->op, STATUS_NO_MEMORY);
         return true;
     }
     uint32_t topic_count = 0;
-    for (uint32_t index = 0; index < op->offset_count; index++) {
+    for (uint32_t index = 0; index < args->offset_count; index++) {
         const struct view_topic *topic =
-            view_topic_by_id(service_metadata(broker), &op->offsets[index].topic);
+            view_topic_by_id(service_metadata(broker), &args->offsets[index].topic);
         if (topic) {
             topics[topic_count++] = (struct group_topic){topic->name, &op->is_subscribed[index]};
         }
@@ -296,8 +296,8 @@ static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
         group_find_subscribed(group, topics, topic_count);
     }
     uint32_t count = 0;
-    for (uint32_t index = 0; index < op->offset_count; index++) {
-        rows[count] = op->offsets[index];
+    for (uint32_t index = 0; index < args->offset_count; index++) {
+        rows[count] = args->offsets[index];
         count += !op->is_subscribed[index];
     }
     return write_offsets(groups, op, rows, count);
@@ -306,7 +306,7 @@ static bool handle_offsets_delete(struct groups *groups, struct group_op *op)
 static bool has_unknown_topic(const struct groups *groups, struct bytes name)
 {
     const struct metadata_view *view = service_metadata(groups->hosted->broker);
-    struct group_offset row = {.partition = -1};
+    struct wire_group_offset row = {.partition = -1};
 
     while (offsets_next(groups->offsets, name, &row)) {
         if (!view_topic_by_id(view, &row.topic)) {
@@ -320,7 +320,7 @@ static bool has_unknown_topic(const struct groups *groups, struct bytes name)
 /* Advance @row to the group's next offset in a topic that the client of @op may describe. */
 static bool next_visible_offset(const struct groups *groups,
                                 const struct group_op *op,
-                                struct group_offset *row)
+                                struct wire_group_offset *row)
 {
     struct broker_shard *broker = groups->hosted->broker;
 
@@ -335,42 +335,44 @@ static bool next_visible_offset(const struct groups *groups,
     return false;
 }
 
-/* Complete @op with the requested offsets (GRP-6). */
-static void handle_offsets_fetch(struct groups *groups, struct group_op *op)
+bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
 {
-    const struct group_offset start =
-        op->after ? *op->after : (struct group_offset){.partition = -1};
-    struct group_offset row = start;
-    uint32_t count = op->offset_count;
+    const struct wire_offsets *args = &op->args.offsets;
+    bool is_listing = args->offset_count == 0 || args->page_count_max > 0;
+    const struct wire_group_offset start =
+        args->offset_count > 0 ? args->offsets[0] : (struct wire_group_offset){.partition = -1};
+    struct wire_group_offset row = start;
+    uint32_t count = is_listing ? 0 : args->offset_count;
 
-    while (op->offset_count == 0 && (op->page_count_max == 0 || count < op->page_count_max) &&
+    while (is_listing && (args->page_count_max == 0 || count < args->page_count_max) &&
            next_visible_offset(groups, op, &row)) {
         count++;
     }
-    struct group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
+    struct wire_group_offset *rows = region_alloc(&op->op.results, count, sizeof *rows);
     row = start;
     for (uint32_t index = 0; rows && index < count; index++) {
-        if (op->offset_count == 0 && !next_visible_offset(groups, op, &row)) {
+        if (is_listing && !next_visible_offset(groups, op, &row)) {
             count = index; /* An ACL has changed since they were counted. */
             break;
         }
-        if (op->offset_count > 0) {
-            row = (struct group_offset){.topic = op->offsets[index].topic,
-                                        .partition = op->offsets[index].partition};
+        if (!is_listing) {
+            row = (struct wire_group_offset){.topic = args->offsets[index].topic,
+                                             .partition = args->offsets[index].partition};
             row.offset = offsets_find(groups->offsets, op->group, &row) ? row.offset : -1;
         }
         rows[index] = row;
         rows[index].metadata = region_copy(&op->op.results, row.metadata);
     }
     op->has_unknown_topic = has_unknown_topic(groups, op->group);
-    op->committed = rows;
-    op->committed_count = rows ? count : 0;
+    op->result.offsets_response.offsets = rows;
+    op->result.offsets_response.offset_count = rows ? count : 0;
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);
+    return true;
 }
 
 /* -- Listing, describing and deleting -- */
 
-static struct group_summary summarize(const struct groups *groups, struct bytes name)
+static struct wire_group_row summarize(const struct groups *groups, struct bytes name)
 {
     const struct group *group = coordinator_find(groups->coordinator, name);
     struct bytes record;
@@ -378,15 +380,15 @@ static struct group_summary summarize(const struct groups *groups, struct bytes 
 
     if (group) {
         const struct group_view view = group_get_description(group);
-        return (struct group_summary){name, view.type, view.state, view.member_count};
+        return (struct wire_group_row){name, view.type, (uint8_t)view.state, view.member_count};
     }
     if (offsets_members(groups->offsets, name, &record) &&
         group_record_head(record, &head, NULL) == PYR_OK) {
         /* The group is not loaded in the coordinator, so use its stored record. Its member count is
          * normally 0, because groups with members are always loaded unless memory ran out. */
-        return (struct group_summary){name, head.type, (enum group_state)head.state, head.members};
+        return (struct wire_group_row){name, head.type, (uint8_t)head.state, head.members};
     }
-    return (struct group_summary){.group = name};
+    return (struct wire_group_row){.group = name};
 }
 
 /* Advance @name to the next group that the client of @op may describe. As in Kafka, a user who
@@ -406,29 +408,31 @@ static bool next_visible_group(const struct groups *groups, const struct op *op,
     return false;
 }
 
-static void groups_list(struct groups *groups, struct group_op *op)
+bool groups_list(struct groups *groups, struct group_op *op)
 {
+    struct wire_group_list_response *page = &op->result.group_list_response;
     struct region *results = &op->op.results;
-    struct bytes name = op->group;
+    struct bytes name = op->args.group_list.after;
     uint32_t count = 0;
 
     while (count < WIRE_GROUPS_MAX && next_visible_group(groups, &op->op, &name)) {
         count++;
     }
-    struct group_summary *rows = region_alloc(results, count, sizeof *rows);
-    name = op->group;
-    while (rows && op->group_count < count && next_visible_group(groups, &op->op, &name)) {
-        struct group_summary *row = &rows[op->group_count++];
+    struct wire_group_row *rows = region_alloc(results, count, sizeof *rows);
+    name = op->args.group_list.after;
+    while (rows && page->group_count < count && next_visible_group(groups, &op->op, &name)) {
+        struct wire_group_row *row = &rows[page->group_count++];
         *row = summarize(groups, name);
         row->group = region_copy(results, row->group);
         row->type = region_copy(results, row->type);
     }
-    op->groups = rows;
-    op->has_more = op->group_count == WIRE_GROUPS_MAX;
+    page->groups = rows;
+    page->has_more = page->group_count == WIRE_GROUPS_MAX;
     op_complete(groups->hosted->broker, &op->op, STATUS_OK);
+    return true;
 }
 
-static void group_describe(struct groups *groups, struct group_op *op)
+bool groups_describe(struct groups *groups, struct group_op *op)
 {
     const struct group *group = coordinator_find(groups->coordinator, op->group);
     struct group_record_head head = {0};
@@ -445,10 +449,10 @@ static void group_describe(struct groups *groups, struct group_op *op)
         op->wait.result = GROUP_NOT_FOUND;
     }
     group_respond(groups, op);
+    return true;
 }
 
-/* Return false if the caller must retry later. */
-static bool group_delete(struct groups *groups, struct group_op *op)
+bool groups_delete(struct groups *groups, struct group_op *op)
 {
     struct hosted_partition *hosted = groups->hosted;
     struct io *io = hosted->broker->io;
@@ -486,7 +490,7 @@ static bool group_delete(struct groups *groups, struct group_op *op)
     return is_handled;
 }
 
-/* -- Dispatch; a handler returns false to retry the operation later -- */
+/* -- Members and commits -- */
 
 void group_load(struct groups *groups, struct bytes name, uint32_t owner)
 {
@@ -529,7 +533,7 @@ static void generate_member_id(struct group_op *op, struct prng *prng)
 {
     enum { UUID_BYTES = 37 }; /* A dash and the 36 characters of a UUID. */
 
-    struct bytes name = shorten(op->instance.count > 0 ? op->instance : op->client,
+    struct bytes name = shorten(op->instance.count > 0 ? op->instance : op->args.group_join.client,
                                 GROUP_ID_BYTES_MAX - UUID_BYTES);
     char id[GROUP_ID_BYTES_MAX + 1];
     char hex[UUID_BYTES];
@@ -544,24 +548,26 @@ static void generate_member_id(struct group_op *op, struct prng *prng)
 
 static bool handle_join(struct groups *groups, struct group_op *op)
 {
-    if (op->is_new && op->member.count == 0) {
+    const struct wire_group_join *args = &op->args.group_join;
+
+    if (args->is_new && op->member.count == 0) {
         generate_member_id(op, &groups->hosted->broker->prng);
     }
     const struct group_commit commit = commit_of(groups, op);
     const struct group_join_request joining = {
         .owner = commit.owner,
         .caller = caller_of(groups, op),
-        .is_new = op->is_new,
+        .is_new = args->is_new,
         .only_reserves_id = op->only_reserves_id,
-        .client = shorten(op->client, GROUP_ID_BYTES_MAX),
+        .client = shorten(args->client, GROUP_ID_BYTES_MAX),
         .host = shorten(session_host(op->op.session), GROUP_ID_BYTES_MAX),
-        .session_ms = op->session_ms,
-        .rebalance_ms = op->rebalance_ms,
-        .type = op->type,
-        .protocols = op->protocols,
-        .protocol_count = op->protocol_count};
+        .session_ms = args->session_ms,
+        .rebalance_ms = args->rebalance_ms,
+        .type = args->type,
+        .protocols = args->protocols,
+        .protocol_count = args->protocol_count};
 
-    if (op->is_new && !offsets_has_group(groups->offsets, op->group) &&
+    if (args->is_new && !offsets_has_group(groups->offsets, op->group) &&
         offsets_check_space(groups->offsets, &commit, 0, NULL) != PYR_OK) {
         op->wait.result = GROUP_FULL;
         return true;
@@ -570,7 +576,7 @@ static bool handle_join(struct groups *groups, struct group_op *op)
     return coordinator_join(groups->coordinator, &joining, &op->wait);
 }
 
-static bool handle_member_op(struct groups *groups, struct group_op *op)
+bool groups_serve_member(struct groups *groups, struct group_op *op)
 {
     const struct group_caller caller = caller_of(groups, op);
     bool is_handled = false;
@@ -578,8 +584,8 @@ static bool handle_member_op(struct groups *groups, struct group_op *op)
     if (op->op.kind == OP_GROUP_JOIN) {
         is_handled = handle_join(groups, op);
     } else if (op->op.kind == OP_GROUP_SYNC) {
-        is_handled = coordinator_sync(groups->coordinator, &caller, op->assignments,
-                                      op->assignment_count, &op->wait);
+        is_handled = coordinator_sync(groups->coordinator, &caller, op->args.group_sync.shares,
+                                      op->args.group_sync.share_count, &op->wait);
     } else if (op->op.kind == OP_GROUP_LEAVE) {
         is_handled = coordinator_leave(groups->coordinator, &caller, &op->wait);
     } else {
@@ -599,17 +605,18 @@ static bool handle_member_op(struct groups *groups, struct group_op *op)
  * have been unknown when the request was authorized. */
 static bool commit_existing(struct groups *groups, struct group_op *op)
 {
+    const struct wire_offsets *args = &op->args.offsets;
     struct broker_shard *broker = groups->hosted->broker;
     const struct metadata_view *view = service_metadata(broker);
     const struct view_topic *allowed = NULL;
-    struct group_offset *rows = io_alloc_raw(broker->io, (op->offset_count + 1) * sizeof *rows,
-                                             _Alignof(struct group_offset));
+    struct wire_group_offset *rows = io_alloc_raw(
+        broker->io, (args->offset_count + 1) * sizeof *rows, _Alignof(struct wire_group_offset));
     uint32_t count = 0;
     bool is_handled = true;
 
     op->skipped = NULL;
-    for (uint32_t index = 0; rows && index < op->offset_count; index++) {
-        const struct group_offset *row = &op->offsets[index];
+    for (uint32_t index = 0; rows && index < args->offset_count; index++) {
+        const struct wire_group_offset *row = &args->offsets[index];
         const struct view_topic *topic = view_topic_by_id(view, &row->topic);
         if (view_partition(topic, row->partition) &&
             (topic == allowed ||
@@ -637,7 +644,7 @@ static bool commit_existing(struct groups *groups, struct group_op *op)
     return is_handled;
 }
 
-static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
+bool groups_commit_offsets(struct groups *groups, struct group_op *op)
 {
     const struct group_caller caller = caller_of(groups, op);
 
@@ -658,7 +665,7 @@ static bool handle_offsets_commit(struct groups *groups, struct group_op *op)
 static enum pyr_err check_group(const struct group_op *op, struct pyr_error *reterr)
 {
     TRY(offsets_group_check(op->group, reterr));
-    if ((op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN)) {
+    if (op->op.kind != OP_OFFSETS_COMMIT && op->op.kind != OP_GROUP_JOIN) {
         return PYR_OK;
     }
     int32_t wanted = offsets_partition(op->group, OFFSETS_PARTITIONS);
@@ -677,28 +684,9 @@ bool group_process(struct groups *groups, struct group_op *op)
 {
     struct pyr_error error;
 
-    if (op->op.kind == OP_GROUP_LIST) {
-        groups_list(groups, op);
-        return true;
-    }
-    if (check_group(op, &error) != PYR_OK) {
+    if (op->op.kind != OP_GROUP_LIST && check_group(op, &error) != PYR_OK) {
         op_fail(groups->hosted->broker, &op->op, &error, (struct node_id){0});
         return true;
     }
-    switch ((uint32_t)op->op.kind) {
-    case OP_OFFSETS_COMMIT:
-        return handle_offsets_commit(groups, op);
-    case OP_OFFSETS_FETCH:
-        handle_offsets_fetch(groups, op);
-        return true;
-    case OP_OFFSETS_DELETE:
-        return handle_offsets_delete(groups, op);
-    case OP_GROUP_DESCRIBE:
-        group_describe(groups, op);
-        return true;
-    case OP_GROUP_DELETE:
-        return group_delete(groups, op);
-    default:
-        return handle_member_op(groups, op);
-    }
+    return op_rules_of(&op->op)->process(groups, op);
 }

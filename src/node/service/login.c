@@ -179,11 +179,13 @@ static void finish(struct login_op *login, bool is_verified, const char *method)
         return;
     }
     memcpy(session->key_start, exchange->credential.stored_key, sizeof session->key_start);
-    login->reply = region_copy(&login->op.results, bytes_of_text(exchange->reply));
-    login->is_complete = set_user(session, exchange->user, method);
+    login->result.login_response.reply =
+        region_copy(&login->op.results, bytes_of_text(exchange->reply));
+    login->result.login_response.is_complete = set_user(session, exchange->user, method);
     session->login = LOGIN_DONE;
     end_exchange(session);
-    op_complete(session->broker, &login->op, login->is_complete ? STATUS_OK : STATUS_NO_MEMORY);
+    op_complete(session->broker, &login->op,
+                login->result.login_response.is_complete ? STATUS_OK : STATUS_NO_MEMORY);
 }
 
 /* -- Mechanisms -- */
@@ -246,7 +248,7 @@ static void refuse_not_ready(struct login_op *login)
 static void begin_scram(struct login_op *login, enum credential_type type)
 {
     struct session *session = login->op.session;
-    if (!scram_server_begin(session->exchange, login->message)) {
+    if (!scram_server_begin(session->exchange, login->args.login.message)) {
         fail(login, "malformed SCRAM message");
     } else if (!find_password(session, type)) {
         refuse_not_ready(login);
@@ -254,7 +256,8 @@ static void begin_scram(struct login_op *login, enum credential_type type)
         fail(login, "the SCRAM nonce is too long");
     } else {
         session->login = LOGIN_CHALLENGED;
-        login->reply = region_copy(&login->op.results, bytes_of_text(session->exchange->reply));
+        login->result.login_response.reply =
+            region_copy(&login->op.results, bytes_of_text(session->exchange->reply));
         op_complete(session->broker, &login->op, STATUS_OK);
     }
 }
@@ -320,7 +323,7 @@ static void verify_done(struct io_job *job)
 static void begin_plain(struct login_op *login)
 {
     struct session *session = login->op.session;
-    struct bytes parts[3] = {{0}, {0}, login->message};
+    struct bytes parts[3] = {{0}, {0}, login->args.login.message};
     bool is_valid = true;
     for (size_t index = 0; index < 2 && is_valid; index++) {
         const uint8_t *end = parts[2].count > 0 ? memchr(parts[2].data, 0, parts[2].count) : NULL;
@@ -363,7 +366,8 @@ static void begin_token(struct login_op *login)
     struct session *session = login->op.session;
     struct scram *exchange = session->exchange;
     const struct metadata_view *view = service_metadata(session->broker);
-    if (!view_is_ready(view) || !credential_from_token(login->message, &exchange->credential)) {
+    if (!view_is_ready(view) ||
+        !credential_from_token(login->args.login.message, &exchange->credential)) {
         refuse_not_ready(login);
         return;
     }
@@ -382,7 +386,7 @@ static void begin(struct login_op *login)
 {
     struct session *session = login->op.session;
     const char *const *mechanism = session_mechanisms(session);
-    while (*mechanism && !bytes_equal(login->mechanism, bytes_of_text(*mechanism))) {
+    while (*mechanism && !bytes_equal(login->args.login.mechanism, bytes_of_text(*mechanism))) {
         mechanism++;
     }
     if (!*mechanism) {
@@ -428,23 +432,23 @@ void login_start(struct broker_shard *broker, struct op *op)
     struct login_op *login = (struct login_op *)op;
     struct session *session = op->session;
     bool is_alone = session->ops.sentinel.next == session->ops.sentinel.previous;
-    bool is_token =
-        session->login == LOGIN_NONE && bytes_equal(login->mechanism, bytes_of_text(mechanisms[0]));
+    bool is_token = session->login == LOGIN_NONE &&
+                    bytes_equal(login->args.login.mechanism, bytes_of_text(mechanisms[0]));
 
     if (!is_alone || session->login >= LOGIN_DONE) { /* ACC-3 */
         op_fail_as(broker, op, STATUS_INVALID_REQUEST,
                    "a connection can log in only once, and while it has no other request pending");
-    } else if (login->caller.count > 0 && !session->is_node) {
+    } else if (login->args.login.caller.count > 0 && !session->is_node) {
         const char *reason = "only a node may log in on behalf of another address";
         session_audit(session, "login_failed", reason);
         refuse(login, STATUS_CLUSTER_DENIED, reason);
-    } else if (login->caller.count > 0 && session->login == LOGIN_NONE &&
-               !adopt_caller(session, login->caller)) {
+    } else if (login->args.login.caller.count > 0 && session->login == LOGIN_NONE &&
+               !adopt_caller(session, login->args.login.caller)) {
         refuse(login, STATUS_BUSY, status_text(STATUS_NO_MEMORY));
     } else if (!is_token && is_guessing(session)) {
         refuse_busy(login);
     } else if (session->login == LOGIN_CHALLENGED) {
-        finish(login, scram_server_finish(session->exchange, login->message),
+        finish(login, scram_server_finish(session->exchange, login->args.login.message),
                credential_names[session->exchange->credential.type]);
     } else {
         begin(login);

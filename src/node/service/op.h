@@ -16,6 +16,18 @@ struct op_queue {
     struct op *last;
 };
 
+struct controller_ctx;
+struct group_op;
+struct groups;
+struct metadata_manager;
+
+/* Checks @op against the controller's metadata, and builds the records that carry it out in
+ * manager->change. It runs again if the metadata log grows before those records are appended. */
+typedef enum pyr_err controller_op_fn(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      struct op *op,
+                                      struct pyr_error *reterr);
+
 /* Where and how one kind of operation runs. Exactly one of the start functions is set. */
 struct op_rules {
     const char *name; /* For traces and the slow log. */
@@ -24,6 +36,11 @@ struct op_rules {
     void (*start)(struct broker_shard *broker, struct op *op);
     /** Called if @op is canceled while it is in any queue. May be NULL. */
     void (*cancel)(struct hosted_partition *hosted, struct op *op);
+    /** Handles a consumer group operation on its coordinator. Returns false to be called again. */
+    bool (*process)(struct groups *groups, struct group_op *op);
+    controller_op_fn *evaluate;
+    bool is_forwardable; /* The operation is a struct topic_op; see controller/forwarder.h. */
+    bool is_large;       /* A request of a few bytes can have a response of megabytes. */
     bool needs_shard_0;
     /* True if the operation appends a client's data or commands to a partition. */
     bool is_write;

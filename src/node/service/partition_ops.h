@@ -165,11 +165,4 @@ struct find_offset_op {
     int64_t offset;
 };
 
-/* OP_PRODUCER_ID: returns a new producer id, or the next epoch of an existing one. */
-struct producer_id_op {
-    struct op op;
-    int64_t producer; /* -1 for a new id. Also a result. */
-    int32_t epoch;    /* The producer epoch. Also a result. */
-};
-
 #endif /* SERVICE_PARTITION_OPS_H */

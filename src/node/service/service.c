@@ -16,6 +16,7 @@
 #include "node/service/produce.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
+#include "wire/schema.h"
 
 /* -- Statuses -- */
 
@@ -59,78 +60,62 @@ static void metadata_start(struct broker_shard *broker, struct op *op)
     op_complete(broker, op, op->status);
 }
 
-#define WRITE_RULES .start_on = produce_start, .cancel = produce_cancel, .is_write = true
-#define GROUP_RULES .start_on = group_enqueue
-#define WAIT_RULES  GROUP_RULES, .cancel = group_cancel, .is_long_poll = true
-#define TABLE_RULES .start_on = table_read_start, .cancel = table_read_cancel, .is_read = true
-#define ADMIN_RULES .start = forwarder_start, .needs_shard_0 = true, AUDITED
+/* The abbreviations that wire/ops.def uses. */
+#define NEEDS(what, on)  .operation = ACL_##what, .resource = ACL_##on
+#define LISTING          .is_listing = true
+#define AUDITED          .is_audited = true
+#define LARGE            .is_large = true
+#define APPENDS          .start_on = produce_start, .cancel = produce_cancel, .is_write = true
+#define READS_TABLE      .start_on = table_read_start, .cancel = table_read_cancel, .is_read = true
+#define AWAITS_REBALANCE .cancel = group_cancel, .is_long_poll = true
 
-#define NEEDS(what, on) .operation = ACL_##what, .resource = ACL_##on
-#define LISTING         .is_listing = true
-#define AUDITED         .is_audited = true
+#define ON_COORDINATOR(handler) .start_on = group_enqueue, .process = (handler)
+#define ON_CONTROLLER(handler) \
+    .start = controller_enqueue, .evaluate = (handler), .needs_shard_0 = true
+#define FORWARDABLE(handler) \
+    .start = forwarder_start, .evaluate = (handler), .needs_shard_0 = true, .is_forwardable = true
 
-/* clang-format off */
 static const struct op_rules rules[OP_KIND_COUNT] = {
-    [OP_PRODUCE] = {.name = "produce", NEEDS(WRITE, TOPIC), WRITE_RULES},
-    [OP_RAISE_TOKEN] = {.name = "raise_token", NEEDS(WRITE, TOPIC), WRITE_RULES},
-    [OP_DELETE_RECORDS] = {.name = "delete_records", NEEDS(DELETE, TOPIC), WRITE_RULES, AUDITED},
-    [OP_FETCH] = {.name = "fetch", NEEDS(READ, TOPIC), .start_on = fetch_start,
-                  .cancel = fetch_cancel, .is_read = true, .is_long_poll = true},
-    [OP_FIND_OFFSET] = {.name = "list_offsets", NEEDS(DESCRIBE, TOPIC),
-                        .start_on = list_offsets_start, .is_read = true},
-    [OP_PRODUCER_ID] = {.name = "producer_id", NEEDS(IDEMPOTENT_WRITE, CLUSTER),
-                        .start = producer_id_start, .needs_shard_0 = true},
-
-    [OP_TABLE_READ] = {.name = "table_read", NEEDS(READ, TOPIC), TABLE_RULES},
-    [OP_TABLE_SCAN] = {.name = "table_scan", NEEDS(READ, TOPIC), TABLE_RULES},
-    [OP_TABLE_STAT] = {.name = "table_stat", NEEDS(DESCRIBE, TOPIC), TABLE_RULES},
-    [OP_TABLE_WRITE] = {.name = "table_write", NEEDS(WRITE, TOPIC), WRITE_RULES},
-
-    [OP_OFFSETS_COMMIT] = {.name = "offsets_commit", NEEDS(READ, GROUP), GROUP_RULES},
-    [OP_OFFSETS_FETCH] = {.name = "offsets_fetch", NEEDS(DESCRIBE, GROUP), GROUP_RULES},
-    [OP_OFFSETS_DELETE] = {.name = "offsets_delete", NEEDS(DELETE, GROUP), GROUP_RULES, AUDITED},
-    [OP_GROUP_JOIN] = {.name = "group_join", NEEDS(READ, GROUP), WAIT_RULES},
-    [OP_GROUP_SYNC] = {.name = "group_sync", NEEDS(READ, GROUP), WAIT_RULES},
-    [OP_GROUP_HEARTBEAT] = {.name = "group_heartbeat", NEEDS(READ, GROUP), GROUP_RULES},
-    [OP_GROUP_LEAVE] = {.name = "group_leave", NEEDS(READ, GROUP), GROUP_RULES},
-    [OP_GROUP_LIST] = {.name = "group_list", LISTING, GROUP_RULES},
-    [OP_GROUP_DESCRIBE] = {.name = "group_describe", NEEDS(DESCRIBE, GROUP), GROUP_RULES},
-    [OP_GROUP_DELETE] = {.name = "group_delete", NEEDS(DELETE, GROUP), GROUP_RULES, AUDITED},
-
-    [OP_TOPIC_CREATE] = {.name = "topic_create", NEEDS(CREATE, TOPIC), ADMIN_RULES},
-    [OP_TOPIC_ALTER] = {.name = "topic_alter", NEEDS(ALTER_CONFIGS, TOPIC), ADMIN_RULES},
-    [OP_TOPIC_DELETE] = {.name = "topic_delete", NEEDS(DELETE, TOPIC), ADMIN_RULES},
-    [OP_TOPIC_RESTORE] = {.name = "topic_restore", NEEDS(CREATE, TOPIC), ADMIN_RULES},
-    [OP_REASSIGN] = {.name = "reassign", NEEDS(ALTER, CLUSTER), ADMIN_RULES},
-    [OP_FORCE_RECONFIGURE] = {.name = "force_reconfigure", NEEDS(ALTER, CLUSTER),
-                              .start_on = force_reconfigure_start, AUDITED},
-    [OP_LEADER_MOVE] = {.name = "leader_move", NEEDS(ALTER, CLUSTER),
-                        .start_on = leader_move_start, AUDITED},
-    [OP_LEADER_REQUEST] = {.name = "leader_request", NEEDS(ALTER, CLUSTER),
-                           .start = leader_request_start, AUDITED},
-    [OP_DECOMMISSION] = {.name = "decommission", NEEDS(ALTER, CLUSTER),
-                         .start = controller_enqueue, .needs_shard_0 = true, AUDITED},
-    [OP_NODE_ADD] = {.name = "node_add", NEEDS(ALTER, CLUSTER),
-                     .start = controller_enqueue, .needs_shard_0 = true, AUDITED},
-    [OP_LOG_USAGE] = {.name = "log_usage", NEEDS(DESCRIBE, CLUSTER), .start = log_usage_start,
-                      .is_read = true},
-    [OP_NODE_STATUS] = {.name = "node_status", LISTING, .start = node_status_start,
-                        .is_read = true},
-    [OP_METADATA] = {.name = "metadata", LISTING, .start = metadata_start, .is_read = true},
-    [OP_ACCESS_ALTER] = {.name = "access_alter", NEEDS(ALTER, CLUSTER), ADMIN_RULES},
-
-    [OP_ACCESS_LIST] = {.name = "access_list", NEEDS(DESCRIBE, CLUSTER),
-                        .start = access_list_start, .needs_shard_0 = true, .is_read = true},
-    [OP_LOGIN] = {.name = "login", .start = login_start},
+#define OP(kind, text, request, target, callers, ...) {.name = (text), __VA_ARGS__},
+#include "wire/ops.def"
 };
-
-/* clang-format on */
 
 const struct op_rules *op_rules_of(const struct op *op)
 {
     ASSERT(op->kind < OP_KIND_COUNT);
 
     return &rules[op->kind];
+}
+
+void op_copy_message(struct op *op, struct wire_message *message, bool with_texts)
+{
+    const struct wire_kind_row *row = wire_kind_row(message->kind);
+    struct wire_walk walk;
+    const char *value;
+    const struct wire_field *field;
+
+    if (!with_texts && !wire_has_rows(row->body)) {
+        return;
+    }
+    wire_walk_begin(&walk, row->body, &message->as, message->version);
+    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+        struct wire_variable old = wire_variable_get(field, value);
+        if (field->type == WIRE_TYPE_TEXT && with_texts) {
+            *(struct bytes *)bytes_unconst(value) = region_copy(&op->results, old.text);
+        }
+        if (field->type != WIRE_TYPE_ROWS || old.count == 0) {
+            continue;
+        }
+        void *rows = region_alloc(&op->results, old.count, field->body->bytes);
+        if (!rows) {
+            return;
+        }
+        memcpy(rows, old.rows, old.count * field->body->bytes);
+        wire_rows_set(field, bytes_unconst(value), rows, (uint32_t)old.count);
+        if (with_texts || wire_has_rows(field->body)) {
+            wire_walk_enter(&walk, field, rows, (uint32_t)old.count);
+        }
+    }
 }
 
 /* -- Checks -- */

@@ -31,6 +31,7 @@
 #include "io/region.h"
 #include "node/node_limits.h"
 #include "trace/trace.h"
+#include "wire/ops.h"
 
 struct broker_shard;
 struct op_queue;
@@ -43,57 +44,6 @@ enum status {
 #include "node/service/status.def"
 #undef STATUS
     STATUS_COUNT
-};
-
-/* The comment on each kind names its struct, whose first member is the struct op. */
-enum op_kind {
-    /* Declared in partition_ops.h. */
-    OP_PRODUCE,        /* struct produce_op */
-    OP_RAISE_TOKEN,    /* struct produce_op */
-    OP_DELETE_RECORDS, /* struct produce_op */
-    OP_FETCH,          /* struct fetch_op */
-    OP_FIND_OFFSET,    /* struct find_offset_op */
-    OP_PRODUCER_ID,    /* struct producer_id_op */
-
-    /* Declared in table_ops.h. */
-    OP_TABLE_READ,  /* struct table_read_op */
-    OP_TABLE_SCAN,  /* struct table_read_op */
-    OP_TABLE_STAT,  /* struct table_read_op */
-    OP_TABLE_WRITE, /* struct table_write_op */
-
-    /* Declared in group_ops.h. All use struct group_op. */
-    OP_OFFSETS_COMMIT,
-    OP_OFFSETS_FETCH,
-    OP_OFFSETS_DELETE,
-    OP_GROUP_JOIN,
-    OP_GROUP_SYNC,
-    OP_GROUP_HEARTBEAT,
-    OP_GROUP_LEAVE,
-    OP_GROUP_LIST,
-    OP_GROUP_DESCRIBE,
-    OP_GROUP_DELETE,
-
-    /* Declared in admin_ops.h. */
-    OP_TOPIC_CREATE,      /* struct topic_op */
-    OP_TOPIC_ALTER,       /* struct topic_op */
-    OP_TOPIC_DELETE,      /* struct topic_op */
-    OP_TOPIC_RESTORE,     /* struct topic_op */
-    OP_REASSIGN,          /* struct topic_op */
-    OP_FORCE_RECONFIGURE, /* struct replicas_op */
-    OP_LEADER_MOVE,       /* struct node_op */
-    OP_LEADER_REQUEST,    /* struct node_op */
-    OP_DECOMMISSION,      /* struct node_op */
-    OP_NODE_ADD,          /* struct node_op */
-    OP_NODE_STATUS,       /* struct node_status_op */
-    OP_LOG_USAGE,         /* struct log_usage_op */
-    OP_METADATA,          /* struct metadata_op */
-    OP_ACCESS_ALTER,      /* struct topic_op */
-
-    /* Declared in access_ops.h. */
-    OP_ACCESS_LIST, /* struct access_list_op */
-    OP_LOGIN,       /* struct login_op */
-
-    OP_KIND_COUNT
 };
 
 /* One client connection, as the service sees it. */
@@ -177,6 +127,19 @@ struct op {
     struct trace_context trace;
 };
 
+/* An operation whose arguments and result are the bodies of its native request and response. Every
+ * operation has this type unless one of the *_ops.h headers gives it another. A handler reads the
+ * partition and the timeout from `op`, and reports failures there. */
+struct message_op {
+    struct op op;
+    union wire_any args;
+    union wire_any result; /* Its strings and arrays must be in `op.results`. */
+};
+
+/** Replace the arrays of @message and, if @with_texts, its strings by copies in @op->results. If
+ * memory runs out, @op->results.has_failed is set. */
+void op_copy_message(struct op *op, struct wire_message *message, bool with_texts);
+
 /** Return the library's error code for @status. */
 enum pyr_err status_error(enum status status);
 
@@ -215,7 +178,7 @@ bool service_is_overloaded(const struct broker_shard *broker);
 bool service_lacks_fetch_memory(const struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1360
+#define OP_BLOCK_BYTES 1440
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

@@ -255,14 +255,15 @@ static void put_partitions(struct broker_shard *broker,
 
 void node_status_start(struct broker_shard *broker, struct op *op)
 {
-    struct node_status_op *status = (struct node_status_op *)op;
+    struct message_op *status = (struct message_op *)op;
     static const struct parse_range buckets = {0, HOSTED_BUCKETS - 1};
     char word[WIRE_NAME_BYTES_MAX + 1];
     struct strbuf text = strbuf_of((char *)broker->rows, WIRE_STATUS_BYTES_MAX);
     struct pyr_error error;
     int64_t bucket = 0;
-    string_copy(status->cursor, word, sizeof word);
-    if (status->cursor.count > 0 && parse_number(word, buckets, &bucket, &error) != PYR_OK) {
+    string_copy(status->args.node_status.subject, word, sizeof word);
+    if (status->args.node_status.subject.count > 0 &&
+        parse_number(word, buckets, &bucket, &error) != PYR_OK) {
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
@@ -306,7 +307,8 @@ void node_status_start(struct broker_shard *broker, struct op *op)
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
-    status->json = region_copy(&op->results, (struct bytes){(uint8_t *)text.data, text.count});
+    status->result.node_status_response.json =
+        region_copy(&op->results, (struct bytes){(uint8_t *)text.data, text.count});
     op_complete(broker, op, STATUS_OK);
 }
 

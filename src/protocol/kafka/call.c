@@ -185,7 +185,7 @@ static uint64_t now_ns(const struct call_state *state)
  * because it must wait for all of its partitions at once. */
 static bool is_in_window(const struct call_state *state, const struct op *op)
 {
-    bool is_group_op = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_GROUP_DELETE;
+    bool is_group_op = wire_ops[op->kind].target == WIRE_TO_COORDINATOR;
 
     return state->header.key == KAFKA_API_Produce || state->header.key == KAFKA_API_Fetch ||
            state->pending_count < (is_group_op ? WINDOW_GROUP_OPS : WINDOW_OPS);

@@ -13,7 +13,7 @@
  *
  *     void kafka_handle_init_producer_id(struct kafka_call *call)
  *     {
- *         struct producer_id_op *id = KAFKA_NEW(call, struct producer_id_op, 1);
+ *         struct message_op *id = KAFKA_NEW(call, struct message_op, 1);
  *         id->op.kind = OP_PRODUCER_ID;
  *         kafka_submit(call, &id->op, on_producer_id, NULL);
  *     }

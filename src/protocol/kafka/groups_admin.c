@@ -173,11 +173,12 @@ static struct page *page_create(struct kafka_call *call, struct log_id log, uint
 
 static void on_page(struct kafka_call *call, struct op *op, void *ctx)
 {
-    const struct group_op *list = ctx;
+    const struct wire_group_list_response *list =
+        &((struct group_op *)ctx)->result.group_list_response;
 
     if (op->status == STATUS_OK && list->has_more) {
         struct page *page = page_create(call, op->log, op->shard_key);
-        page->list.group = list->groups[list->group_count - 1].group;
+        page->list.args.group_list.after = list->groups[list->group_count - 1].group;
         kafka_submit(call, &page->list.op, on_page, &page->list);
     } else if (op->status == STATUS_BUSY || op->status == STATUS_TIMEOUT ||
                op->status == STATUS_NO_MEMORY) {
@@ -204,13 +205,14 @@ static void list_pages(struct kafka_call *call)
                                          state_name((enum group_state)state));
     }
     for (const struct page *page = call->state; page; page = page->previous) {
-        count_max += page->list.group_count;
+        count_max += page->list.result.group_list_response.group_count;
     }
     KAFKA_ROWS(call, response, groups, count_max);
     response->groups_count = 0;
     for (const struct page *page = call->state; page; page = page->previous) {
-        for (uint32_t index = 0; index < page->list.group_count; index++) {
-            const struct group_summary *group = &page->list.groups[index];
+        const struct wire_group_list_response *list = &page->list.result.group_list_response;
+        for (uint32_t index = 0; index < list->group_count; index++) {
+            const struct wire_group_row *group = &list->groups[index];
             response->groups[response->groups_count] = (struct kafka_list_groups_response_group){
                 group->group, group->type, state_name(group->state), type};
             response->groups_count += is_wanted[group->state];

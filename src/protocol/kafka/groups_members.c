@@ -61,25 +61,26 @@ void kafka_handle_join_group(struct kafka_call *call)
     if (!join) {
         return;
     }
-    struct group_protocol *protocols =
-        KAFKA_NEW(call, struct group_protocol, request->protocols_count);
+    struct wire_group_protocol *protocols =
+        KAFKA_NEW(call, struct wire_group_protocol, request->protocols_count);
     for (uint32_t index = 0; index < request->protocols_count; index++) {
-        protocols[index] = (struct group_protocol){request->protocols[index].name,
-                                                   request->protocols[index].metadata};
+        protocols[index] = (struct wire_group_protocol){request->protocols[index].name,
+                                                        request->protocols[index].metadata};
     }
     join->waits_for_rebalance = true;
     join->member = request->member_id;
     join->instance = request->group_instance_id;
-    join->is_new = request->member_id.count == 0;
-    join->only_reserves_id = join->is_new && join->instance.count == 0 && call->version >= 4;
-    join->client = call->client_id;
-    join->session_ms = (uint32_t)request->session_timeout_ms;
-    join->rebalance_ms = request->rebalance_timeout_ms < 0
-                             ? join->session_ms
-                             : (uint32_t)request->rebalance_timeout_ms;
-    join->type = request->protocol_type;
-    join->protocols = protocols;
-    join->protocol_count = request->protocols_count;
+    join->only_reserves_id =
+        join->member.count == 0 && join->instance.count == 0 && call->version >= 4;
+    int32_t rebalance_ms = request->rebalance_timeout_ms;
+    join->args.group_join = (struct wire_group_join){
+        .is_new = join->member.count == 0,
+        .client = call->client_id,
+        .session_ms = (uint32_t)request->session_timeout_ms,
+        .rebalance_ms = (uint32_t)(rebalance_ms < 0 ? request->session_timeout_ms : rebalance_ms),
+        .type = request->protocol_type,
+        .protocols = protocols,
+        .protocol_count = request->protocols_count};
     kafka_submit(call, &join->op, on_joined, join);
 }
 
@@ -94,7 +95,7 @@ static void on_synced(struct kafka_call *call, struct op *op, void *ctx)
     if (op->status == STATUS_OK) {
         response->protocol_type = sync->type;
         response->protocol_name = sync->protocol;
-        response->assignment = sync->assignment;
+        response->assignment = sync->result.group_sync_response.assignment;
     }
 }
 
@@ -116,11 +117,11 @@ void kafka_handle_sync_group(struct kafka_call *call)
     if (!sync) {
         return;
     }
-    struct group_assignment *rows =
-        KAFKA_NEW(call, struct group_assignment, request->assignments_count);
+    struct wire_group_assignment *rows =
+        KAFKA_NEW(call, struct wire_group_assignment, request->assignments_count);
     for (uint32_t index = 0; index < request->assignments_count; index++) {
-        rows[index] = (struct group_assignment){request->assignments[index].member_id,
-                                                request->assignments[index].assignment};
+        rows[index] = (struct wire_group_assignment){request->assignments[index].member_id,
+                                                     request->assignments[index].assignment};
     }
     sync->waits_for_rebalance = true;
     sync->member = request->member_id;
@@ -130,8 +131,8 @@ void kafka_handle_sync_group(struct kafka_call *call)
         sync->type = request->protocol_type;
         sync->protocol = request->protocol_name;
     }
-    sync->assignments = rows;
-    sync->assignment_count = request->assignments_count;
+    sync->args.group_sync.shares = rows;
+    sync->args.group_sync.share_count = request->assignments_count;
     kafka_submit(call, &sync->op, on_synced, sync);
 }
 

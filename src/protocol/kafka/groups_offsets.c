@@ -18,7 +18,7 @@ enum { CONFIRM_MS = 2000 };
  * KAFKA_NONE, or an error code if the client may not read the topic or there is no such
  * partition. */
 static int16_t row_init(struct kafka_call *call,
-                        struct group_offset *row,
+                        struct wire_group_offset *row,
                         struct bytes name,
                         int32_t number)
 {
@@ -31,7 +31,7 @@ static int16_t row_init(struct kafka_call *call,
     if (!view_partition(topic, number)) {
         return KAFKA_UNKNOWN_TOPIC_OR_PARTITION;
     }
-    *row = (struct group_offset){.topic = topic->topic.id, .partition = number};
+    *row = (struct wire_group_offset){.topic = topic->topic.id, .partition = number};
     return KAFKA_NONE;
 }
 
@@ -70,7 +70,7 @@ static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
 static uint32_t add_commits(struct kafka_call *call,
                             const struct kafka_offset_commit_request_topic *wanted,
                             struct kafka_topic_errors *result,
-                            struct group_offset *rows)
+                            struct wire_group_offset *rows)
 {
     struct kafka_partition_error *errors =
         KAFKA_ROWS(call, result, partitions, wanted->partitions_count);
@@ -103,7 +103,7 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     for (uint32_t index = 0; index < request->topics_count; index++) {
         count_max += request->topics[index].partitions_count;
     }
-    struct group_offset *rows = KAFKA_NEW(call, struct group_offset, count_max);
+    struct wire_group_offset *rows = KAFKA_NEW(call, struct wire_group_offset, count_max);
     for (uint32_t index = 0; index < request->topics_count; index++) {
         count += add_commits(call, &request->topics[index], &results[index], &rows[count]);
     }
@@ -116,8 +116,8 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     commit->member = request->member_id;
     commit->instance = request->group_instance_id;
     commit->generation = request->generation_id_or_member_epoch;
-    commit->offsets = rows;
-    commit->offset_count = count;
+    commit->args.offsets.offsets = rows;
+    commit->args.offsets.offset_count = count;
     kafka_submit(call, &commit->op, on_committed, commit);
 }
 
@@ -161,7 +161,7 @@ void kafka_handle_offset_delete(struct kafka_call *call)
     for (uint32_t index = 0; index < request->topics_count; index++) {
         count_max += request->topics[index].partitions_count;
     }
-    struct group_offset *rows = KAFKA_NEW(call, struct group_offset, count_max);
+    struct wire_group_offset *rows = KAFKA_NEW(call, struct wire_group_offset, count_max);
     struct kafka_topic_errors *results = KAFKA_ROWS(call, response, topics, request->topics_count);
     for (uint32_t at = 0; at < request->topics_count; at++) {
         const struct kafka_offset_delete_request_topic *wanted = &request->topics[at];
@@ -172,11 +172,11 @@ void kafka_handle_offset_delete(struct kafka_call *call)
             int32_t number = wanted->partitions[index].partition_index;
             errors[index].partition_index = number;
             errors[index].error_code =
-                row_init(call, &rows[deletion->offset_count], wanted->name, number);
-            deletion->offset_count += errors[index].error_code == KAFKA_NONE;
+                row_init(call, &rows[deletion->args.offsets.offset_count], wanted->name, number);
+            deletion->args.offsets.offset_count += errors[index].error_code == KAFKA_NONE;
         }
     }
-    deletion->offsets = rows;
+    deletion->args.offsets.offsets = rows;
     kafka_submit(call, &deletion->op, on_offsets_deleted, deletion);
 }
 
@@ -185,7 +185,7 @@ void kafka_handle_offset_delete(struct kafka_call *call)
 /* Fill @result from @row, the group's committed offset for one partition (NULL if it has none). */
 static void fill_offset(struct kafka_call *call,
                         struct kafka_offset_fetch_response_partition *result,
-                        const struct group_offset *row)
+                        const struct wire_group_offset *row)
 {
     result->metadata = bytes_of_text("");
     if (!row) {
@@ -204,7 +204,7 @@ static void fill_offset(struct kafka_call *call,
 static void list_requested(struct kafka_call *call,
                            const struct kafka_offset_fetch_request_group *wanted,
                            struct kafka_offset_fetch_response_group *result,
-                           const struct group_offset *rows)
+                           const struct wire_group_offset *rows)
 {
     struct kafka_offset_fetch_response_topic *topics =
         KAFKA_ROWS(call, result, topics, wanted->topics_count);
@@ -235,12 +235,13 @@ static void list_all(struct kafka_call *call,
                      const struct group_op *fetch,
                      struct kafka_offset_fetch_response_group *result)
 {
-    const struct group_offset *rows = fetch->committed;
+    const struct wire_group_offset *rows = fetch->result.offsets_response.offsets;
+    uint32_t row_count = fetch->result.offsets_response.offset_count;
     uint32_t count = 0;
 
-    KAFKA_ROWS(call, result, topics, fetch->committed_count);
-    for (uint32_t first = 0, end = 0; first < fetch->committed_count; first = end) {
-        while (end < fetch->committed_count &&
+    KAFKA_ROWS(call, result, topics, row_count);
+    for (uint32_t first = 0, end = 0; first < row_count; first = end) {
+        while (end < row_count &&
                memcmp(&rows[end].topic, &rows[first].topic, sizeof rows->topic) == 0) {
             end++;
         }
@@ -273,7 +274,7 @@ static void finish_fetch(struct kafka_call *call,
         list_all(call, fetch, result);
     } else if (result->error_code == KAFKA_NONE || call->version < 2) {
         /* Version 1 has no field for the group's error, and reports it for each partition. */
-        list_requested(call, wanted, result, fetch ? fetch->committed : NULL);
+        list_requested(call, wanted, result, fetch ? fetch->result.offsets_response.offsets : NULL);
     }
     if (call->version < 8) {
         response->error_code = result->error_code;
@@ -286,7 +287,7 @@ static void finish_fetch(struct kafka_call *call,
 struct group_fetch {
     const struct kafka_offset_fetch_request_group *wanted;
     struct kafka_offset_fetch_response_group *result;
-    struct group_offset *rows; /* One for each requested partition. */
+    struct wire_group_offset *rows; /* One for each requested partition. */
     uint32_t row_count;
     bool is_confirmed; /* The metadata view has all topics that existed when the call started. */
 };
@@ -297,7 +298,7 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group);
  * requested topic name. Return whether any topic id differs from the one stored before. */
 static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
 {
-    struct group_offset *row = group->rows;
+    struct wire_group_offset *row = group->rows;
     bool has_changed = false;
 
     for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
@@ -313,8 +314,8 @@ static bool resolve_topics(struct kafka_call *call, struct group_fetch *group)
              * offset. */
             int32_t number = named->partition_indexes[index];
             has_changed |= memcmp(&row->topic, &id, sizeof id) != 0;
-            *row =
-                (struct group_offset){.topic = id, .partition = topic && number >= 0 ? number : -1};
+            *row = (struct wire_group_offset){.topic = id,
+                                              .partition = topic && number >= 0 ? number : -1};
         }
     }
     return has_changed;
@@ -369,8 +370,8 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
         return;
     }
     (void)resolve_topics(call, group);
-    fetch->offsets = group->rows;
-    fetch->offset_count = group->row_count;
+    fetch->args.offsets.offsets = group->rows;
+    fetch->args.offsets.offset_count = group->row_count;
     kafka_submit(call, &fetch->op, on_offsets_fetched, group);
 }
 
@@ -384,7 +385,7 @@ static void start_fetch(struct kafka_call *call, uint32_t index)
     for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
         group->row_count += group->wanted->topics[at].partition_indexes_count;
     }
-    group->rows = KAFKA_NEW(call, struct group_offset, group->row_count);
+    group->rows = KAFKA_NEW(call, struct wire_group_offset, group->row_count);
     submit_fetch(call, group);
 }
 

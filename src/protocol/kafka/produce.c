@@ -228,7 +228,7 @@ static void on_producer_id(struct kafka_call *call, struct op *op, void *ctx)
     struct kafka_init_producer_id_response *response = ctx;
 
     if (op->status == STATUS_OK) {
-        response->producer_id = container_of(op, struct producer_id_op, op)->producer;
+        response->producer_id = ((struct message_op *)op)->result.producer_id_response.producer;
     } else if (op->status == STATUS_CLUSTER_DENIED) {
         response->error_code = kafka_error_of(op->status);
         response->producer_epoch = -1;
@@ -257,8 +257,8 @@ void kafka_handle_init_producer_id(struct kafka_call *call)
         response->producer_epoch = -1;
         return;
     }
-    struct producer_id_op *id = KAFKA_NEW(call, struct producer_id_op, 1);
+    struct message_op *id = KAFKA_NEW(call, struct message_op, 1);
     id->op.kind = OP_PRODUCER_ID;
-    id->producer = -1; /* -1 requests a new id; a non-transactional producer always gets one. */
+    id->args.producer_id.producer = -1; /* Without transactions, a producer always gets a new id. */
     kafka_submit(call, &id->op, on_producer_id, response);
 }

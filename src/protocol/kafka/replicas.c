@@ -291,11 +291,11 @@ static void poll_elections(struct kafka_call *call)
         /* This node may not know yet that a replica which was just added is in sync. */
         bool is_in_sync = view_leader(partition).in_sync & 1;
         if (is_in_sync && election->polls++ % ELECTION_POLLS_PER_REQUEST == 0) {
-            struct node_op *op = KAFKA_NEW(call, struct node_op, 1);
+            struct message_op *op = KAFKA_NEW(call, struct message_op, 1);
             op->op.kind = OP_LEADER_REQUEST;
             op->op.log = partition->log;
             op->op.shard_key = partition->shard_key;
-            op->node = partition->replicas[0];
+            op->args.leader_move.node = partition->replicas[0];
             kafka_submit(call, &op->op, NULL, NULL);
         }
     }

@@ -43,7 +43,7 @@ static void on_login(struct kafka_call *call, struct op *op, void *ctx)
     struct kafka_session *session = call_state_of(call)->session;
     const struct login_op *login = ctx;
 
-    response->auth_bytes = login->reply;
+    response->auth_bytes = login->result.login_response.reply;
     if (op->status != STATUS_OK) {
         /* Clients give up after an error code, but reconnect if the connection merely closes. */
         call->has_no_response = session->has_bare_sasl || err_can_retry(status_error(op->status));
@@ -53,7 +53,7 @@ static void on_login(struct kafka_call *call, struct op *op, void *ctx)
         response->error_message = kafka_message_of(op);
         kafka_disconnect(call, op->message);
     }
-    session->has_bare_sasl = session->has_bare_sasl && !login->is_complete;
+    session->has_bare_sasl = session->has_bare_sasl && !login->result.login_response.is_complete;
 }
 
 void kafka_handle_sasl_authenticate(struct kafka_call *call)
@@ -69,7 +69,7 @@ void kafka_handle_sasl_authenticate(struct kafka_call *call)
     }
     struct login_op *login = KAFKA_NEW(call, struct login_op, 1);
     login->op.kind = OP_LOGIN;
-    login->mechanism = bytes_of_text(mechanism);
-    login->message = call->request.sasl_authenticate.auth_bytes;
+    login->args.login.mechanism = bytes_of_text(mechanism);
+    login->args.login.message = call->request.sasl_authenticate.auth_bytes;
     kafka_submit(call, &login->op, on_login, login);
 }

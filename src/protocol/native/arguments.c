@@ -1,24 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Turns a decoded request into the arguments of its operation. Strings keep pointing into the
- * frame.
+ * frame. A struct message_op takes the request as it is, so it needs no code here.
  */
 #include <inttypes.h>
 #include <string.h>
 
 #include "protocol/native/request.h"
 #include "record/partitioner.h"
+#include "wire/schema.h"
 
 ASSERT_STATIC((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
               "read levels have their numbers on the wire");
 ASSERT_STATIC(ACKS_ALL == 2 && OFFSET_AT_TIME == 2, "so do acks and offset queries");
 
-static void address(struct op *op, enum op_kind kind, const struct log_id *log, uint32_t timeout_ms)
+ASSERT_STATIC(offsetof(struct group_op, result) == offsetof(struct message_op, result) &&
+                  offsetof(struct login_op, result) == offsetof(struct message_op, result),
+              "group operations and logins start like a struct message_op");
+
+/* Copy the field @name of @message to the @bytes at @to, if the message has that field. */
+static void take(struct wire_message *message,
+                 const char *name,
+                 enum wire_type type,
+                 void *to,
+                 size_t bytes)
 {
-    op->kind = kind;
-    op->log = log ? *log : (struct log_id){0};
-    op->timeout_ms = timeout_ms;
+    const void *value = wire_field_find(message, name, type);
+    if (value) {
+        memcpy(to, value, bytes);
+    }
 }
+
+#define TAKE(message, name, type, to) take(message, name, WIRE_TYPE_##type, &(to), sizeof(to))
 
 /* -- Partitions -- */
 
@@ -35,7 +48,6 @@ static enum pyr_err produce_in(struct produce_op *produce,
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid acks %u: expected 0, 1, 2 (all) or 3 (restore)", args->acks);
     }
-    address(&produce->op, OP_PRODUCE, &args->log, args->timeout_ms);
     produce->batch = message->payload;
     produce->is_restored = args->acks == WIRE_ACKS_RESTORE;
     produce->acks = produce->is_restored ? ACKS_ALL : (enum acks)args->acks;
@@ -60,8 +72,8 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
                              struct pyr_error *reterr)
 {
     fetch->bounds.start = -1; /* Reported if the fetch fails before it reaches its partition. */
-    address(&fetch->op, OP_FETCH, &args->log, args->wait_ms);
     fetch->offset = args->offset;
+    fetch->op.timeout_ms = args->wait_ms;
     fetch->level = (enum read_level)args->level;
     fetch->bytes_min = args->bytes_min;
     fetch->bytes_max = args->bytes_max;
@@ -79,7 +91,6 @@ static enum pyr_err find_offset_in(struct find_offset_op *find,
                        "invalid offset selector %u: expected 0 (start), 1 (end) or 2 (time)",
                        args->at);
     }
-    address(&find->op, OP_FIND_OFFSET, &args->log, 0);
     find->query = (enum offset_query)args->at;
     find->timestamp_ms = args->timestamp_ms;
     return PYR_OK;
@@ -92,166 +103,40 @@ static enum pyr_err log_trim_in(struct produce_op *produce,
     if (args->offset < 0) { /* The service would interpret -1 as the high watermark. */
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
     }
-    address(&produce->op, OP_DELETE_RECORDS, &args->log, args->timeout_ms);
     produce->delete_before = args->offset;
     return PYR_OK;
 }
 
 /* -- Tables -- */
 
-/* Copy the decoded array of @count @rows of @bytes each into memory owned by @op. */
-static const void *rows_in(struct op *op, const void *rows, uint32_t count, size_t bytes)
-{
-    return count > 0 ? region_copy(&op->results, (struct bytes){rows, count * bytes}).data : NULL;
-}
-
 static enum pyr_err table_read_in(struct table_read_op *read,
                                   const struct wire_message *message,
                                   struct pyr_error *reterr)
 {
     struct wire_table_query *query = &read->args.query;
-    struct wire_table_read *get = &read->args.read;
-    enum op_kind kind = OP_TABLE_STAT;
 
-    if (message->kind == WIRE_TABLE_READ) {
-        kind = OP_TABLE_READ;
-        *get = message->as.table_read;
-        get->keys = rows_in(&read->op, get->keys, get->key_count, sizeof *get->keys);
-    } else if (message->kind == WIRE_TABLE_SCAN) {
-        kind = OP_TABLE_SCAN;
-        read->args.scan = message->as.table_scan;
-    } else {
-        *query = message->as.table_stat.query;
-    }
-    address(&read->op, kind, &query->log, query->timeout_ms);
+    memcpy(&read->args, &message->as, sizeof read->args);
     /* The slow log needs the label after the frame has been released. */
-    query->label.data = rows_in(&read->op, query->label.data, (uint32_t)query->label.count, 1);
+    query->label = region_copy(&read->op.results, query->label);
     return level_check(query->level, reterr);
-}
-
-static void table_write_in(struct table_write_op *write, const struct wire_table_write *request)
-{
-    struct op *op = &write->produce.op;
-    struct wire_table_write *args = &write->args;
-
-    address(op, OP_TABLE_WRITE, &request->log, request->timeout_ms);
-    write->produce.acks = ACKS_ALL;
-    *args = *request;
-    args->changes = rows_in(op, args->changes, args->change_count, sizeof *args->changes);
-    args->seen_keys = rows_in(op, args->seen_keys, args->seen_key_count, sizeof *args->seen_keys);
-    args->seen_ranges =
-        rows_in(op, args->seen_ranges, args->seen_range_count, sizeof *args->seen_ranges);
 }
 
 /* -- Groups -- */
 
-static void offsets_in(struct group_op *group, enum op_kind kind, const struct wire_offsets *args)
+static void group_in(struct group_op *group, struct wire_message *message)
 {
-    struct group_offset *rows = region_alloc(&group->op.results, args->offset_count, sizeof *rows);
+    struct wire_offsets *offsets = &group->args.offsets;
 
-    address(&group->op, kind, &args->log, 0);
-    group->group = args->group;
-    group->member = args->member;
-    group->instance = args->instance;
-    group->generation = args->generation;
-    group->offsets = rows;
-    group->offset_count = args->offset_count;
-    /* One offset too many fails the response, instead of shortening the list. */
-    group->page_count_max = WIRE_OFFSETS_MAX + 1;
-    if (kind == OP_OFFSETS_FETCH && args->page_count_max > 0) {
-        group->after = args->offset_count > 0 ? rows : NULL;
-        group->offset_count = 0;
-        if (args->page_count_max < group->page_count_max) {
-            group->page_count_max = args->page_count_max;
-        }
-    }
-    for (uint32_t index = 0; rows && index < args->offset_count; index++) {
-        const struct wire_group_offset *row = &args->offsets[index];
-        rows[index] = (struct group_offset){.partition = (int32_t)row->partition,
-                                            .offset = row->offset,
-                                            .epoch = row->epoch,
-                                            .metadata = row->metadata};
-        memcpy(rows[index].topic.value, row->topic.value, TOPIC_ID_BYTES);
-    }
-}
-
-static void join_in(struct group_op *group, const struct wire_group_join *args)
-{
-    struct group_protocol *rows =
-        region_alloc(&group->op.results, args->protocol_count, sizeof *rows);
-
-    address(&group->op, OP_GROUP_JOIN, &args->log, args->wait_ms);
-    group->group = args->group;
-    group->member = args->member;
-    group->instance = args->instance;
-    group->is_new = args->is_new;
-    group->client = args->client;
-    group->session_ms = args->session_ms;
-    group->rebalance_ms = args->rebalance_ms;
-    group->type = args->type;
-    group->protocols = rows;
-    group->protocol_count = args->protocol_count;
-    for (uint32_t index = 0; rows && index < args->protocol_count; index++) {
-        rows[index] =
-            (struct group_protocol){args->protocols[index].name, args->protocols[index].metadata};
-    }
-}
-
-static void sync_in(struct group_op *group, const struct wire_group_sync *args)
-{
-    struct group_assignment *rows =
-        region_alloc(&group->op.results, args->share_count, sizeof *rows);
-
-    address(&group->op, OP_GROUP_SYNC, &args->log, args->wait_ms);
-    group->group = args->group;
-    group->member = args->member;
-    group->instance = args->instance;
-    group->generation = args->generation;
-    group->assignments = rows;
-    group->assignment_count = args->share_count;
-    for (uint32_t index = 0; rows && index < args->share_count; index++) {
-        rows[index] =
-            (struct group_assignment){args->shares[index].member, args->shares[index].assignment};
-    }
-}
-
-static void group_in(struct group_op *group, const struct wire_message *message)
-{
-    const struct wire_group_request *args = &message->as.group_request;
-    enum op_kind kind = message->kind == WIRE_GROUP_HEARTBEAT  ? OP_GROUP_HEARTBEAT
-                        : message->kind == WIRE_GROUP_LEAVE    ? OP_GROUP_LEAVE
-                        : message->kind == WIRE_GROUP_DESCRIBE ? OP_GROUP_DESCRIBE
-                                                               : OP_GROUP_DELETE;
-
-    address(&group->op, kind, &args->log, 0);
-    group->group = args->group;
-    group->member = args->member;
-    group->instance = args->instance;
-    group->generation = args->generation;
-}
-
-static void group_request_in(struct group_op *group, const struct wire_message *message)
-{
-    switch ((uint32_t)message->kind) {
-    case WIRE_OFFSETS_COMMIT:
-        offsets_in(group, OP_OFFSETS_COMMIT, &message->as.offsets);
-        break;
-    case WIRE_OFFSETS_FETCH:
-        offsets_in(group, OP_OFFSETS_FETCH, &message->as.offsets);
-        break;
-    case WIRE_GROUP_JOIN:
-        join_in(group, &message->as.group_join);
-        break;
-    case WIRE_GROUP_SYNC:
-        sync_in(group, &message->as.group_sync);
-        break;
-    case WIRE_GROUP_LIST:
-        address(&group->op, OP_GROUP_LIST, &message->as.group_list.log, 0);
-        group->group = message->as.group_list.after;
-        break;
-    default:
-        group_in(group, message);
-        break;
+    TAKE(message, "wait_ms", U32, group->op.timeout_ms);
+    TAKE(message, "group", TEXT, group->group);
+    TAKE(message, "member", TEXT, group->member);
+    TAKE(message, "instance", TEXT, group->instance);
+    TAKE(message, "generation", I32, group->generation);
+    if (group->op.kind == OP_OFFSETS_FETCH &&
+        ((offsets->offset_count == 0 && offsets->page_count_max == 0) ||
+         offsets->page_count_max > WIRE_OFFSETS_MAX)) {
+        /* One offset too many fails the response, instead of shortening the list. */
+        offsets->page_count_max = WIRE_OFFSETS_MAX + 1;
     }
 }
 
@@ -334,7 +219,6 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
 
     topic->is_direct = true;
     if (message->kind == WIRE_TOPIC_CREATE) {
-        address(&topic->op, OP_TOPIC_CREATE, NULL, create->timeout_ms);
         memcpy(topic->request.value, create->request.value, REQUEST_ID_BYTES);
         topic->name = create->name;
         topic->partition_count = (int32_t)create->partition_count;
@@ -343,7 +227,6 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
             topic->settings.cleanup = PYR_CLEANUP_COMPACT;
         }
     } else if (message->kind == WIRE_TOPIC_ALTER) {
-        address(&topic->op, OP_TOPIC_ALTER, NULL, alter->timeout_ms);
         memcpy(topic->request.value, alter->request.value, REQUEST_ID_BYTES);
         memcpy(topic->topic.value, alter->topic.value, TOPIC_ID_BYTES);
         topic->version = alter->version;
@@ -351,8 +234,6 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
         settings_in(topic, &alter->settings);
         configs_in(topic, alter);
     } else {
-        address(&topic->op, message->kind == WIRE_TOPIC_DELETE ? OP_TOPIC_DELETE : OP_TOPIC_RESTORE,
-                NULL, selector->timeout_ms);
         memcpy(topic->request.value, selector->request.value, REQUEST_ID_BYTES);
         memcpy(topic->topic.value, selector->topic.value, TOPIC_ID_BYTES);
         topic->name = selector->name;
@@ -372,130 +253,79 @@ static const struct node_id *nodes_in(struct op *op,
     return nodes;
 }
 
-/* Copy the arguments of @message into the operation of @request. For these kinds of request, the
- * arguments are not validated until the operation runs. */
-static void other_request_in(struct native_request *request, const struct wire_message *message)
+static enum pyr_err arguments_in(struct native_request *request,
+                                 struct wire_message *message,
+                                 struct pyr_error *reterr)
 {
     struct op *op = &request->as.op;
     const struct wire_partition_move *move = &message->as.partition_move;
-    const struct wire_force_reconfigure *force = &message->as.force_reconfigure;
+    const struct wire_access_alter *alter = &message->as.access_alter;
 
-    switch ((uint32_t)message->kind) {
-    case WIRE_METADATA:
-        native_metadata_in(&request->as.metadata, op->origin, &message->as.metadata);
-        break;
-    case WIRE_RAISE_TOKEN:
-        address(op, OP_RAISE_TOKEN, &message->as.raise_token.log,
-                message->as.raise_token.timeout_ms);
+    switch ((uint32_t)op->kind) {
+    case OP_PRODUCE:
+        return produce_in(&request->as.produce, message, reterr);
+    case OP_RAISE_TOKEN:
         request->as.produce.token = message->as.raise_token.token;
         break;
-    case WIRE_TABLE_WRITE:
-        table_write_in(&request->as.table_write, &message->as.table_write);
+    case OP_DELETE_RECORDS:
+        return log_trim_in(&request->as.produce, &message->as.log_trim, reterr);
+    case OP_FETCH:
+        return fetch_in(&request->as.fetch, &message->as.fetch, reterr);
+    case OP_FIND_OFFSET:
+        return find_offset_in(&request->as.find, &message->as.find_offset, reterr);
+    case OP_TABLE_READ:
+    case OP_TABLE_SCAN:
+    case OP_TABLE_STAT:
+        return table_read_in(&request->as.table_read, message, reterr);
+    case OP_TABLE_WRITE:
+        request->as.table_write.produce.acks = ACKS_ALL;
+        request->as.table_write.args = message->as.table_write;
         break;
-    case WIRE_PRODUCER_ID:
-        op->kind = OP_PRODUCER_ID;
-        request->as.producer_id.producer = message->as.producer_id.producer;
-        request->as.producer_id.epoch = message->as.producer_id.epoch;
+    case OP_METADATA:
+        native_metadata_in(&request->as.metadata, op->origin, &message->as.metadata);
         break;
-    case WIRE_TOPIC_CREATE:
-    case WIRE_TOPIC_ALTER:
-    case WIRE_TOPIC_DELETE:
-    case WIRE_TOPIC_RESTORE:
+    case OP_TOPIC_CREATE:
+    case OP_TOPIC_ALTER:
+    case OP_TOPIC_DELETE:
+    case OP_TOPIC_RESTORE:
         topic_in(&request->as.topic, message);
         break;
-    case WIRE_PARTITION_MOVE:
-        address(op, OP_REASSIGN, &move->log, move->timeout_ms);
+    case OP_REASSIGN:
         request->as.topic.is_direct = true;
         request->as.topic.reassignments = move->moves;
         request->as.topic.bytes_per_s = move->bytes_per_s;
         request->as.topic.assignment = (struct cluster_assignment){
             1, move->node_count, nodes_in(op, move->nodes, move->node_count)};
         break;
-    case WIRE_FORCE_RECONFIGURE:
-        address(op, OP_FORCE_RECONFIGURE, &force->log, 0);
-        request->as.replicas.nodes = nodes_in(op, force->nodes, force->node_count);
-        request->as.replicas.node_count = force->node_count;
-        break;
-    case WIRE_LEADER_MOVE:
-        address(op, OP_LEADER_MOVE, &message->as.leader_move.log, 0);
-        request->as.node.node = message->as.leader_move.node;
-        break;
-    case WIRE_NODE_LEAVE:
-        address(op, OP_DECOMMISSION, NULL, message->as.node_leave.timeout_ms);
-        request->as.node.node = message->as.node_leave.node;
-        request->as.node.is_undo = message->as.node_leave.is_back;
-        break;
-    case WIRE_NODE_ADD:
-        address(op, OP_NODE_ADD, NULL, message->as.node_add.timeout_ms);
-        request->as.node.node = message->as.node_add.node;
-        request->as.node.address = message->as.node_add.address;
-        request->as.node.is_existing = message->as.node_add.is_existing;
-        break;
-    case WIRE_NODE_STATUS:
-        op->kind = OP_NODE_STATUS;
-        request->as.status.cursor = message->as.node_status.subject;
-        break;
-    default:
-        group_request_in(&request->as.group, message);
-        break;
-    }
-}
-
-static void access_in(struct native_request *request, const struct wire_message *message)
-{
-    struct op *op = &request->as.op;
-    const struct wire_access_alter *alter = &message->as.access_alter;
-
-    if (message->kind == WIRE_LOGIN) {
-        op->kind = OP_LOGIN;
-        request->as.login.mechanism = message->as.login.mechanism;
-        request->as.login.message = message->as.login.message;
-        request->as.login.caller = message->as.login.caller;
-    } else if (message->kind == WIRE_ACCESS_LIST) {
-        op->kind = OP_ACCESS_LIST;
-        request->as.access_list.only_caller = message->as.access_list.only_caller;
-        request->as.access_list.with_secrets = message->as.access_list.with_secrets;
-    } else {
-        address(op, OP_ACCESS_ALTER, NULL, alter->timeout_ms);
+    case OP_ACCESS_ALTER:
         request->as.topic.is_direct = true;
         memcpy(request->as.topic.request.value, alter->request.value, REQUEST_ID_BYTES);
-        request->as.topic.access = (struct access_table){
-            rows_in(op, alter->changes, alter->change_count, sizeof *alter->changes),
-            alter->change_count};
+        request->as.topic.access = (struct access_table){alter->changes, alter->change_count};
+        break;
+    default:
+        request->as.message.args = message->as;
+        break;
     }
+    if (op_rules_of(op)->process) {
+        group_in(&request->as.group, message);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err native_to_op(struct native_request *request,
-                          const struct wire_message *message,
+                          struct wire_message *message,
                           struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
+    struct op *op = &request->as.op;
 
-    request->as.op.shard_key = message->shard;
-    switch ((uint32_t)message->kind) {
-    case WIRE_PRODUCE:
-        return produce_in(&request->as.produce, message, reterr);
-    case WIRE_FETCH:
-        return fetch_in(&request->as.fetch, &message->as.fetch, reterr);
-    case WIRE_FIND_OFFSET:
-        return find_offset_in(&request->as.find, &message->as.find_offset, reterr);
-    case WIRE_LOG_TRIM:
-        return log_trim_in(&request->as.produce, &message->as.log_trim, reterr);
-    case WIRE_TABLE_READ:
-    case WIRE_TABLE_SCAN:
-    case WIRE_TABLE_STAT:
-        err = table_read_in(&request->as.table_read, message, reterr);
-        break;
-    case WIRE_LOGIN:
-    case WIRE_ACCESS_ALTER:
-    case WIRE_ACCESS_LIST:
-        access_in(request, message);
-        break;
-    default:
-        other_request_in(request, message);
-        break;
+    op->kind = wire_op_of(message->kind)->kind;
+    op->shard_key = message->shard;
+    TAKE(message, "log", LOG, op->log);
+    TAKE(message, "timeout_ms", U32, op->timeout_ms);
+    op_copy_message(op, message, false);
+    TRY(arguments_in(request, message, reterr));
+    if (op->results.has_failed) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory decoding the request; retry");
     }
-    return request->as.op.results.has_failed
-               ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory decoding the request; retry")
-               : err;
+    return PYR_OK;
 }

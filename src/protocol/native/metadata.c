@@ -221,23 +221,17 @@ void native_metadata_in(struct native_metadata *metadata,
                         const struct wire_metadata *args)
 {
     struct op *op = &metadata->op.op;
-    struct wire_topic_name *names = region_alloc(&op->results, args->topic_count, sizeof *names);
     bool has_missing = false;
 
     (void)partitions_count(broker, NULL, args, &has_missing);
-    op->kind = OP_METADATA;
     /* Only a controller that holds its leader lease can be sure that a topic does not exist, and
      * only shard 0 can check that lease. */
     op->shard_key = has_missing ? 0 : broker_index(broker);
     metadata->op.read = read_metadata;
-    metadata->args = (struct wire_metadata){.topics = names,
-                                            .topic_count = args->topic_count,
-                                            .page_count_max = UINT32_MAX};
+    metadata->args = *args;
+    metadata->args.page_count_max = UINT32_MAX;
     if (args->page_count_max > 0) {
         metadata->args = (struct wire_metadata){.page_count_max = args->page_count_max};
         metadata->after = args->topic_count > 0 ? args->topics[0].name : (struct bytes){0};
-    }
-    for (uint32_t index = 0; names && index < args->topic_count; index++) {
-        names[index] = args->topics[index];
     }
 }

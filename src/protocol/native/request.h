@@ -32,20 +32,16 @@ struct native_metadata {
 struct native_request {
     union {
         struct op op;
+        struct message_op message; /* `group` and `login` start with the same members. */
         struct produce_op produce;
         struct fetch_op fetch;
         struct find_offset_op find;
-        struct producer_id_op producer_id;
         struct table_read_op table_read;
         struct table_write_op table_write;
         struct group_op group;
         struct topic_op topic;
-        struct replicas_op replicas;
-        struct node_op node;
-        struct node_status_op status;
         struct native_metadata metadata;
         struct login_op login;
-        struct access_list_op access_list;
     } as;
 
     struct protocol_session *session;
@@ -65,7 +61,7 @@ struct native_request {
 /** Set the operation of @request from @message, whose arrays it copies. Fails with PYR_ERR_INVALID
  * or PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err native_to_op(struct native_request *request,
-                                     const struct wire_message *message,
+                                     struct wire_message *message,
                                      struct pyr_error *reterr);
 
 /** Return whether the client expects a response to @request, whose operation has completed. */
@@ -79,8 +75,7 @@ void native_encode_result(struct native_request *request);
  * message of the operation instead. */
 void native_encode(struct native_request *request, struct wire_message *response);
 
-/** Prepare @metadata so that @broker can serve a METADATA request. @args is the decoded request;
- * its array of topic names is copied. */
+/** Prepare @metadata so that @broker can serve a METADATA request with @args. */
 void native_metadata_in(struct native_metadata *metadata,
                         struct broker_shard *broker,
                         const struct wire_metadata *args);

@@ -261,8 +261,8 @@ static enum pyr_err decode_request(struct broker_shard *broker,
     struct wire_arena space = {.data = broker->scratch, .bytes = BROKER_SCRATCH_BYTES};
     TRY(wire_decode(frame, &space, ret_message, reterr));
 
-    /* Requests have even kind numbers, and responses odd ones. */
-    if ((wire_is_peer(ret_message->kind) || (int)ret_message->kind % 2 != 0)) {
+    enum wire_kind kind = ret_message->kind;
+    if (kind != WIRE_CLIENT_HELLO && kind != WIRE_PING && !wire_op_of(kind)) {
         return err_set(reterr, PYR_ERR_INVALID, "received %s, which is not a client request",
                        wire_kind_name(ret_message->kind));
     }
@@ -272,13 +272,10 @@ static enum pyr_err decode_request(struct broker_shard *broker,
 static void request_admit(struct native_request *request)
 {
     struct protocol_session *session = request->session;
-    enum op_kind kind = request->as.op.kind;
 
     request->as.op.done = on_op_done;
     request->as.op.ctx = request;
-    request->is_large = kind == OP_METADATA || kind == OP_NODE_STATUS || kind == OP_OFFSETS_FETCH ||
-                        kind == OP_GROUP_LIST || kind == OP_GROUP_DESCRIBE ||
-                        kind == OP_ACCESS_LIST;
+    request->is_large = op_rules_of(&request->as.op)->is_large;
     if (!request->is_large || session->large_count < LARGE_RESPONSES_MAX) {
         request_start(request);
         return;

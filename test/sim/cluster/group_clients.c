@@ -76,7 +76,7 @@ static bool log_find(struct readers *readers)
     char name[32];
     (void)snprintf(name, sizeof name, OFFSETS_TOPIC "-%d", (int)number);
     readers->log = found->partitions[number].log;
-    readers->topic = found->topic;
+    memcpy(readers->topic.value, found->topic.value, TOPIC_ID_BYTES);
     readers->shard = dir_shard_key(name);
     return true;
 }
@@ -222,7 +222,7 @@ static enum wire_verdict sync_step(struct readers *readers, struct reader *reade
 
 int64_t readers_offset(struct readers *readers, uint32_t partition)
 {
-    struct wire_group_offset row = {.partition = partition};
+    struct wire_group_offset row = {.partition = (int32_t)partition};
     struct wire_message response;
     row.topic = readers->topic;
     struct wire_message request = {.kind = WIRE_OFFSETS_FETCH,
@@ -247,7 +247,7 @@ static enum wire_verdict commit(struct readers *readers,
                                 uint32_t partition,
                                 int64_t offset)
 {
-    struct wire_group_offset row = {.partition = partition, .offset = offset};
+    struct wire_group_offset row = {.partition = (int32_t)partition, .offset = offset};
     struct wire_message response;
     row.topic = readers->topic;
     struct wire_message request = {.kind = WIRE_OFFSETS_COMMIT,
@@ -348,7 +348,7 @@ void reader_leave(struct readers *readers, uint32_t number)
 
 void readers_store(struct readers *readers,
                    int32_t number,
-                   const struct group_offset *rows,
+                   const struct wire_group_offset *rows,
                    size_t count)
 {
     static uint8_t memory[MIB];

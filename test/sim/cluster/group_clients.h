@@ -44,7 +44,7 @@ struct readers {
     uint32_t shard;
     int32_t coordinator; /* Presumed coordinator node. */
     struct reader all[READERS_MAX];
-    struct wire_uuid topic; /* What the members read: `__offsets`, which always exists. */
+    struct topic_id topic; /* What the members read: `__offsets`, which always exists. */
 
     /* The checker's state. */
     int32_t generation_max;
@@ -85,7 +85,7 @@ bool readers_ask(struct readers *readers,
  * their partitions do not exist. */
 void readers_store(struct readers *readers,
                    int32_t number,
-                   const struct group_offset *rows,
+                   const struct wire_group_offset *rows,
                    size_t count);
 
 #endif /* SIM_CLUSTER_GROUP_CLIENTS_H */

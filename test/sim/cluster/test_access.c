@@ -228,12 +228,12 @@ TEST(access, refuses_every_operation)
 {
     world_open();
     struct broker_shard *broker = cluster_sim_broker(world.cluster, 0, 1);
-    for (int round = 0; round < 2 * OP_LOGIN; round++) {
+    for (int round = 0; round < 2 * OP_KIND_COUNT; round++) {
         struct session session;
         struct op *op = service_op_create(broker);
         bool is_done = false;
-        bool has_user = round >= OP_LOGIN;
-        op->kind = (enum op_kind)(round % OP_LOGIN);
+        bool has_user = round >= OP_KIND_COUNT;
+        op->kind = (enum op_kind)(round % OP_KIND_COUNT);
         op->log = world.log;
         op->done = on_done;
         op->ctx = &is_done;
@@ -244,7 +244,7 @@ TEST(access, refuses_every_operation)
         if (has_user) {
             session_set_certificate(&session, "CN=ann");
         }
-        if (!has_user || !op_rules_of(op)->is_listing) {
+        if (op->kind != OP_LOGIN && (!has_user || !op_rules_of(op)->is_listing)) {
             int refusals = world.refusals;
             service_submit(&session, op);
             cluster_sim_step_shard(world.cluster, 0, 1);
@@ -256,7 +256,6 @@ TEST(access, refuses_every_operation)
         service_op_destroy(op);
         session_deinit(&session);
     }
-    ASSERT_STATIC(OP_LOGIN == OP_KIND_COUNT - 1, "the loop covers all other operations");
     cluster_sim_destroy(world.cluster);
 }
 
@@ -829,8 +828,8 @@ static enum pyr_err commit_new_group(struct native *client,
         (void)snprintf(name, sizeof name, "group-%d", (*serial)++);
     } while (offsets_partition(bytes_of_text(name), OFFSETS_PARTITIONS) != 0);
     for (uint32_t number = 0; number < OFFSETS_PARTITIONS; number++) {
-        rows[number] =
-            (struct wire_group_offset){.partition = number, .metadata = {text, sizeof text}};
+        rows[number] = (struct wire_group_offset){.partition = (int32_t)number,
+                                                  .metadata = {text, sizeof text}};
         memcpy(rows[number].topic.value, home->log.value, LOG_ID_TOPIC_BYTES);
     }
     return call(client, (struct wire_message){.kind = WIRE_OFFSETS_COMMIT,

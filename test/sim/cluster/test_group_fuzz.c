@@ -18,7 +18,7 @@ enum { NODES = 3, STEPS = 3000, ROWS = 4 };
 struct fuzzer {
     struct prng prng;
     struct log_id log;
-    struct wire_uuid topic;
+    struct topic_id topic;
     uint64_t requests;
     uint64_t responses;
     int32_t generation; /* The last generation seen. */
@@ -116,7 +116,7 @@ static struct wire_message any_offsets(struct fuzzer *non_member)
         /* Includes UINT32_MAX. */
         non_member->offsets[index] =
             (struct wire_group_offset){.topic = non_member->topic,
-                                       .partition = below(non_member, 5) - 1,
+                                       .partition = (int32_t)below(non_member, 5) - 1,
                                        .offset = (int64_t)below(non_member, 9) - 1,
                                        .metadata = any_name(non_member)};
     }

@@ -305,8 +305,8 @@ TEST(groups, reload_with_backoff_after_read_errors)
     for (int32_t number = 1; number < 8000; number++) {
         static const uint8_t text[OFFSETS_METADATA_BYTES_MAX];
         /* Distinct keys, so that compaction keeps them. */
-        const struct group_offset row = {.partition = number % 2000,
-                                         .metadata = {text, sizeof text}};
+        const struct wire_group_offset row = {.partition = number % 2000,
+                                              .metadata = {text, sizeof text}};
         readers_store(&readers, 0, &row, 1);
     }
     cluster_sim_run(cluster, 60 * S); /* Now most of the data is only in segments. */

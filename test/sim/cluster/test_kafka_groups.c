@@ -340,7 +340,7 @@ TEST(kafka_groups, do_not_deny_an_offset_in_a_topic_that_the_coordinator_does_no
     cluster_sim_cut(fixture.cluster, controller, behind, true);
     CHECK_INT(ask_create(fixture.cluster, NODES, "new", 2), PYR_OK);
     /* An earlier coordinator could have accepted this commit. */
-    const struct group_offset row = {
+    const struct wire_group_offset row = {
         .topic = view_topic_by_name(view_of(controller), ask_text("new"))->topic.id,
         .offset = 7};
     readers_store(&readers, behind, &row, 1);
@@ -363,13 +363,13 @@ TEST(kafka_groups, drop_the_offsets_of_deleted_topics_at_the_limit)
     enum { PARTITIONS = 1024 };
 
     static struct readers readers;
-    static struct group_offset rows[PARTITIONS];
+    static struct wire_group_offset rows[PARTITIONS];
     struct member *member = start(0);
     readers_begin(&readers, fixture.cluster, NODES, GROUP);
     for (uint32_t topic = 1; topic <= OFFSETS_GROUP_ROWS_MAX / PARTITIONS; topic++) {
         for (uint32_t index = 0; index < PARTITIONS; index++) {
-            rows[index] =
-                (struct group_offset){.topic = {{(uint8_t)topic}}, .partition = (int32_t)index};
+            rows[index] = (struct wire_group_offset){.topic = {{(uint8_t)topic}},
+                                                     .partition = (int32_t)index};
         }
         readers_store(&readers, fixture.coordinator, rows, PARTITIONS);
     }

@@ -402,7 +402,7 @@ TEST(service, releases_everything_when_a_node_stops_or_crashes)
         cluster_sim_stall(fetch_many(&world, &stalled, 3), true);
         (void)fetch_many(&world, &parked, 3);
         run_ms(&world, 100);
-        struct producer_id_op unsent = {0};
+        struct message_op unsent = {0};
         submit(&world, &world.session, &unsent.op, OP_PRODUCER_ID);
         unsent.op.done = service_release;
         (is_crash ? cluster_sim_crash : cluster_sim_stop)(world.cluster, 0);

@@ -34,7 +34,7 @@ static void committer_send(struct fuzz *fuzz, struct fuzz_committer *committer)
 {
     static const uint8_t padding[VALUE_BYTES_MAX];
     struct wire_topic_name name = {bytes_of_text(OFFSETS_TOPIC)};
-    struct wire_group_offset row = {.partition = committer->partition,
+    struct wire_group_offset row = {.partition = (int32_t)committer->partition,
                                     .offset = committer->offset,
                                     .metadata = {padding, fuzz->options->value_bytes}};
     struct wire_message request = {.kind = WIRE_METADATA,

@@ -825,7 +825,8 @@ TEST(client, joins_the_pages_of_a_list_that_exceeds_one_response)
     CHECK_INT(topics.response.as.metadata_response.topic_count, 3);
     for (uint32_t index = 0; index < 3; index++) {
         const struct wire_group_offset *row = &offsets.response.as.offsets_response.offsets[index];
-        CHECK(row->partition == index && bytes_equal(row->metadata, bytes_of_text("text")));
+        CHECK(row->partition == (int32_t)index &&
+              bytes_equal(row->metadata, bytes_of_text("text")));
         CHECK_INT(topics.response.as.metadata_response.topics[index].name.data[0], 'a' + index);
     }
     client_call_release(fixture.client, &offsets);

@@ -242,8 +242,8 @@ static void join(struct fixture *fixture, struct consumer *consumer, bool only_r
                                               .generation = (int32_t)consumer->ids};
     uint8_t data[64];
     const struct bytes metadata = {data, subscription_put(&subscription, data)};
-    const struct group_protocol protocols[] = {{bytes_of_text("sticky"), metadata},
-                                               {bytes_of_text("range"), metadata}};
+    const struct wire_group_protocol protocols[] = {{bytes_of_text("sticky"), metadata},
+                                                    {bytes_of_text("range"), metadata}};
     const struct group_join_request joining = {
         .caller = caller_of(fixture, consumer),
         .is_new = consumer->is_new,
@@ -267,7 +267,8 @@ static void sync(struct fixture *fixture, struct consumer *consumer)
     struct group_member_view members[MEMBERS];
     const struct group *group = coordinator_find(fixture->coordinator, GROUP);
     const struct group_caller caller = caller_of(fixture, consumer);
-    struct group_assignment share = {.member = caller.member, .assignment = bytes_of_text("x")};
+    struct wire_group_assignment share = {.member = caller.member,
+                                          .assignment = bytes_of_text("x")};
     uint32_t count = group && consumer->is_leader ? group_get_description(group).member_count : 0;
     CHECK(count <= MEMBERS);
     if (count > 0) {
@@ -513,7 +514,7 @@ TEST(coordinator, rejects_oversized_names)
     for (size_t index = 0; index < 4; index++) {
         struct bytes names[] = {{text, 1}, {text, 1}, {text, 1}, {text, 1}};
         names[index].count = sizeof text;
-        const struct group_protocol protocol = {.name = names[0]};
+        const struct wire_group_protocol protocol = {.name = names[0]};
         const struct group_join_request joining = {
             .caller = {.group = GROUP, .member = names[2], .instance = names[3]},
             .is_new = true,
@@ -554,7 +555,7 @@ TEST(coordinator, drops_the_oldest_reserved_id)
     static struct fixture fixture;
     fixture_init(&fixture);
     run_steps(&fixture, (const char *[]){"@A", "@B", NULL});
-    const struct group_protocol protocol = {.name = bytes_of_text("range")};
+    const struct wire_group_protocol protocol = {.name = bytes_of_text("range")};
     for (uint32_t count = 2; count <= GROUP_MEMBERS_MAX; count++) {
         const struct group_join_request joining = {
             .caller = {.group = GROUP,
@@ -645,8 +646,8 @@ static enum group_result join_and_sync_alone(struct fixture *fixture,
                                              struct bytes metadata,
                                              struct bytes assigned)
 {
-    const struct group_protocol protocol = {bytes_of_text("range"), metadata};
-    const struct group_assignment share = {bytes_of_text("m"), assigned};
+    const struct wire_group_protocol protocol = {bytes_of_text("range"), metadata};
+    const struct wire_group_assignment share = {bytes_of_text("m"), assigned};
     struct group_wait wait;
     struct group_join_request joining = {
         .caller = {.group = name, .member = bytes_of_text("m"), .now_ns = fixture->now_ns},
@@ -710,7 +711,7 @@ TEST(coordinator, limits_members_without_metadata)
     enum { LEAST_BYTES = 256 };
     static struct fixture fixture;
     static struct group_wait waits[OFFSETS_BYTES_MAX / LEAST_BYTES];
-    const struct group_protocol protocol = {bytes_of_text("r"), {0}};
+    const struct wire_group_protocol protocol = {bytes_of_text("r"), {0}};
     uint32_t count = 0;
     enum group_result result = GROUP_PENDING;
     fixture_init(&fixture);

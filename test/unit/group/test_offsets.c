@@ -64,17 +64,17 @@ static bool append(struct fixture *fixture, const struct offsets_batch *batch)
     return true;
 }
 
-static struct group_offset row_of(int32_t partition, int64_t offset)
+static struct wire_group_offset row_of(int32_t partition, int64_t offset)
 {
-    return (struct group_offset){.topic = {{9}},
-                                 .partition = partition,
-                                 .offset = offset,
-                                 .epoch = (int32_t)offset + 7};
+    return (struct wire_group_offset){.topic = {{9}},
+                                      .partition = partition,
+                                      .offset = offset,
+                                      .epoch = (int32_t)offset + 7};
 }
 
 static void commit(struct fixture *fixture, const char *group, int32_t partition, int64_t offset)
 {
-    struct group_offset row = row_of(partition, offset);
+    struct wire_group_offset row = row_of(partition, offset);
     row.metadata = bytes_of_text("host 7");
     struct group_commit wanted = {.group = bytes_of_text(group),
                                   .rows = &row,
@@ -102,7 +102,7 @@ static struct offsets_batch expire(struct fixture *fixture, int64_t idle_ms)
 /* Return the committed offset of @group for @partition, or -1. */
 static int64_t offset_of(const struct offsets *offsets, const char *group, int32_t partition)
 {
-    struct group_offset row = row_of(partition, 0);
+    struct wire_group_offset row = row_of(partition, 0);
     bool is_found = offsets_find(offsets, bytes_of_text(group), &row);
     CHECK_INT(row.epoch, row.offset + 7);
     return is_found ? row.offset : -1;
@@ -122,7 +122,7 @@ TEST(offsets, returns_the_latest_commit)
     CHECK_INT(offset_of(fixture.offsets, "app", 3), 20);
     CHECK_INT(offset_of(fixture.offsets, "app", 2), -1);
     CHECK_INT(offset_of(fixture.offsets, "apple", 3), 99);
-    struct group_offset row = {.partition = -1};
+    struct wire_group_offset row = {.partition = -1};
     CHECK(offsets_next(fixture.offsets, bytes_of_text("app"), &row));
     CHECK_INT(row.partition, 1);
     CHECK(bytes_equal(row.metadata, bytes_of_text("host 7")));
@@ -140,7 +140,7 @@ TEST(offsets_delete, removes_only_the_named_partitions)
     fixture_init(&fixture);
     commit(&fixture, "app", 1, 10);
     commit(&fixture, "app", 2, 20);
-    const struct group_offset rows[] = {row_of(1, 0), row_of(3, 0)};
+    const struct wire_group_offset rows[] = {row_of(1, 0), row_of(3, 0)};
     const struct group_commit wanted = {.group = bytes_of_text("app"),
                                         .rows = rows,
                                         .row_count = 2};
@@ -206,8 +206,8 @@ TEST(offsets_commit, reports_invalid_requests)
 {
     struct fixture fixture;
     fixture_init(&fixture);
-    struct group_offset good = row_of(1, 1);
-    struct group_offset bad = row_of(1, -5);
+    struct wire_group_offset good = row_of(1, 1);
+    struct wire_group_offset bad = row_of(1, -5);
     static const uint8_t zero[] = {'a', 0};
 
     const struct {
@@ -240,7 +240,7 @@ static enum pyr_err commit_many(struct fixture *fixture,
                                 int32_t count,
                                 struct bytes metadata)
 {
-    static struct group_offset rows[100];
+    static struct wire_group_offset rows[100];
     CHECK(count <= 100);
     for (int32_t index = 0; index < count; index++) {
         rows[index] = row_of(first + index, 1);
@@ -296,7 +296,7 @@ TEST(offsets, expire_even_if_one_batch_is_too_small)
     enum { ROWS = 16000, COMMITS = 3 };
 
     static char name[GROUP_NAME_BYTES_MAX + 1];
-    static struct group_offset rows[ROWS];
+    static struct wire_group_offset rows[ROWS];
     struct offsets_batch batches[COMMITS];
     struct bytes_mut memory[COMMITS];
     struct fixture fixture;
