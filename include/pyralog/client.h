@@ -339,6 +339,22 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_leader_move(struct pyr_client *client,
                                                     int32_t node,
                                                     struct pyr_error *reterr);
 
+/**
+ * Run the administrative @operation, such as "delete_records", with @arguments of the form
+ * "name=value". The command `pyralog admin` lists the operations and their arguments. An omitted
+ * argument is zero or empty. Stores the result in *@ret_json as a JSON object, which the caller must
+ * release with free. Thread-safe. Blocks.
+ *
+ * PYR_ERR_NOT_FOUND: the operation, or its topic or group, does not exist. PYR_ERR_INVALID: an
+ * argument is unknown or malformed. PYR_ERR_TIMEOUT: the outcome is unknown.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_admin_call(struct pyr_client *client,
+                                                   const char *operation,
+                                                   const char *const *arguments,
+                                                   size_t argument_count,
+                                                   char **ret_json,
+                                                   struct pyr_error *reterr);
+
 #ifdef __cplusplus
 }
 #endif

@@ -301,35 +301,13 @@ enum pyr_err view_get_metadata(struct client *client,
                                struct client_call *ret_call,
                                struct pyr_error *reterr)
 {
-    struct wire_topic_name row = {.name = bytes_of_text(name ? name : "")};
     *ret_call = (struct client_call){.target = target,
-                                     .is_idempotent = true,
                                      .deadline_ns = client_deadline_ns(client, timeout_ms)};
-    if (name && (row.name.count == 0 || row.name.count > TOPIC_NAME_BYTES_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "a topic name must have 1 to %d characters, not %zu", TOPIC_NAME_BYTES_MAX,
-                       row.name.count);
+    enum pyr_err err = client_get_metadata(client, name, ret_call, reterr);
+    if (err == PYR_ERR_NOT_FOUND && name) {
+        return err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name);
     }
-    struct wire_message message = {.kind = WIRE_METADATA,
-                                   .as.metadata = {.topics = &row, .topic_count = name ? 1 : 0}};
-    TRY(client_call_list(client, ret_call, &message, reterr));
-    if (!name) {
-        return PYR_OK;
-    }
-    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
-    if (response->topic_count > 1) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "a node answered a request for topic '%s' with %" PRIu32 " topics", name,
-                       response->topic_count);
-    }
-    if (response->topic_count > 0 && response->topics[0].error == PYR_ERR_DENIED) {
-        return client_topic_error(PYR_ERR_DENIED, name, reterr);
-    }
-    if (response->topic_count == 0 || response->topics[0].error != PYR_OK) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "topic '%s' not found; see pyralog topic list",
-                       name);
-    }
-    return PYR_OK;
+    return err;
 }
 
 /* Request metadata for @name from the controller, falling back to any node. */

@@ -69,6 +69,7 @@ static const struct args_command *const commands[] = {
     &acl_add_command,
     &acl_remove_command,
     &acl_list_command,
+    &admin_command,
     &config_check_command,
     &config_print_command,
     &config_schema_command,

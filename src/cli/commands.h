@@ -63,6 +63,7 @@ extern const struct args_command user_token_command;
 extern const struct args_command acl_add_command;
 extern const struct args_command acl_remove_command;
 extern const struct args_command acl_list_command;
+extern const struct args_command admin_command;
 extern const struct args_command log_stat_command;
 extern const struct args_command log_dump_command;
 extern const struct args_command log_verify_command;

@@ -142,9 +142,24 @@ enum pyr_err api_topic_open(struct pyr_client *client,
                             struct pyr_error *reterr)
 {
     TRY(api_check_fork(client, reterr));
-    TRY(api_check_topic(name, reterr));
-    enum pyr_err err = client_topic_open(client->client, name, 0, ret_topic, reterr);
-    return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no topic '%s'", name) : err;
+    return client_topic_open(client->client, name, 0, ret_topic, reterr);
+}
+
+enum pyr_err api_partition_open(struct pyr_client *client,
+                                const char *name,
+                                uint32_t number,
+                                struct client_topic **ret_topic,
+                                struct client_partition **ret_partition,
+                                struct pyr_error *reterr)
+{
+    TRY(api_topic_open(client, name, ret_topic, reterr));
+    uint32_t count = client_topic_partitions(client->client, *ret_topic);
+    if (number >= count) {
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' has partitions 0 to %u", name,
+                       count - 1);
+    }
+    *ret_partition = client_topic_partition(client->client, *ret_topic, number);
+    return PYR_OK;
 }
 
 void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread)

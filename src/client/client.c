@@ -327,26 +327,6 @@ enum pyr_err client_call_sync(struct client *client,
     return err;
 }
 
-enum pyr_err client_call_controller(struct client *client,
-                                    struct wire_message *message,
-                                    struct pyr_error *reterr)
-{
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-
-    enum pyr_err err = client_call_sync(client, &call, message, NULL, reterr);
-    client_call_release(client, &call);
-    return err;
-}
-
-struct wire_uuid client_request_id(struct client *client)
-{
-    struct wire_uuid request;
-    const uint64_t drawn[] = {io_random_seed(client->io), io_random_seed(client->io)};
-
-    memcpy(request.value, drawn, sizeof request.value);
-    return request;
-}
-
 void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count)
 {
     sem_t ended;

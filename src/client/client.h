@@ -89,9 +89,6 @@ struct tls_context *client_tls(const struct client *client);
 /** Return how @client logs in. The strings are valid as long as @client. */
 struct client_login client_login_of(const struct client *client);
 
-/** Let @client send calls to @node, which a METADATA response has listed. */
-void client_learn_node(struct client *client, const struct wire_node *node);
-
 /** Make all current and future calls of @client expire at once, so that the threads that wait for
  * them return and @client can be closed. */
 void client_abort(struct client *client);
@@ -148,9 +145,6 @@ MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
                                                    const char *name,
                                                    struct pyr_error *reterr);
 
-/** Describe @err, which a METADATA response has for the topic @name, and return it. */
-enum pyr_err client_topic_error(enum pyr_err err, const char *name, struct pyr_error *reterr);
-
 /** Release @topic (NULL does nothing). No call on it may be in flight. */
 void client_topic_close(struct client *client, struct client_topic *topic);
 
@@ -197,7 +191,8 @@ struct client_call {
     enum client_target target;
     struct client_partition *partition; /* For CLIENT_LEADER. */
     struct node_id node;                /* For CLIENT_NODE; with CLIENT_ANY, a node to prefer. */
-    bool needs_controller;              /* For METADATA: reject the answer of any other node. */
+    /* For METADATA: wait for the controller. Otherwise another node answers if it is unreachable. */
+    bool needs_controller;
     /* Calls that share a stream are sent in order. NULL if order does not matter. */
     struct client_stream *stream;
     /* Chooses among the connections to a node: the index is this value modulo their count. */
@@ -232,6 +227,7 @@ struct client_call {
     uint64_t started_ns;
     struct log_id log; /* The log of `partition` when the call was started. */
     uint32_t tries;
+    uint8_t redirects; /* How often a METADATA response has sent the call on to the controller. */
     uint8_t state;
     bool is_connecting;      /* Waiting for a connection. */
     bool is_outcome_unknown; /* An earlier attempt may have taken effect. */
@@ -297,14 +293,32 @@ MUST_CHECK enum pyr_err client_call_list(struct client *client,
                                          struct wire_message *message,
                                          struct pyr_error *reterr);
 
-/** Send the idempotent @message to the controller, wait for the result, and discard the
- * response. */
-MUST_CHECK enum pyr_err client_call_controller(struct client *client,
-                                               struct wire_message *message,
-                                               struct pyr_error *reterr);
+/* What client_run cannot learn from the request itself. */
+struct client_route {
+    struct client_partition *partition; /* Required for an operation on a partition's leader. */
+    struct node_id node; /* If set, send the request to this node, and never resend it. */
+    uint32_t timeout_ms; /* 0: the client's timeout. */
+};
 
-/** Return a random request ID, by which the controller recognizes a retry. */
-struct wire_uuid client_request_id(struct client *client);
+/**
+ * Send @message to the target that its row in wire/ops.def names, and wait for the result. This sets
+ * the fields `request`, `log` and, if it is 0, `timeout_ms`. The operation must be safe to repeat.
+ *
+ * @route may be NULL. Pass NULL as @ret_call to discard the response; otherwise the caller must
+ * release @ret_call, even after an error.
+ */
+MUST_CHECK enum pyr_err client_run(struct client *client,
+                                   const struct client_route *route,
+                                   struct wire_message *message,
+                                   struct client_call *ret_call,
+                                   struct pyr_error *reterr);
+
+/** Fetch the nodes and the topic @name, or all topics if it is NULL, with @call. The caller sets its
+ * target and must release it, even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
+MUST_CHECK enum pyr_err client_get_metadata(struct client *client,
+                                            const char *name,
+                                            struct client_call *call,
+                                            struct pyr_error *reterr);
 
 /* A call and its request message. */
 struct client_request {

@@ -92,13 +92,6 @@ void links_set_address(struct client *client, int32_t id, struct bytes address)
     }
 }
 
-void client_learn_node(struct client *client, const struct wire_node *node)
-{
-    client_lock(client);
-    links_set_address(client, node->node.value, node->address);
-    client_unlock(client);
-}
-
 /* -- Choosing a link -- */
 
 bool link_is_down(const struct client_link *link, uint64_t now_ns)

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/checksum.h"
+#include "client/api.h"
 #include "client/internal.h"
 
 uint32_t client_shard(const char *topic, uint32_t number)
@@ -174,18 +175,28 @@ static void refresh_done(struct client_call *call)
 }
 
 bool metadata_is_inconclusive(struct client *client,
-                              const struct client_call *call,
+                              struct client_call *call,
                               const struct wire_metadata_response *response)
 {
-    bool is_missing = false;
+    enum { REDIRECTS_MAX = 2 }; /* The first node may name a controller that was just replaced. */
 
-    for (uint32_t index = 0; index < response->topic_count; index++) {
-        is_missing |= response->topics[index].error != PYR_OK;
+    /* A background refresh is not repeated, because its response is useful even if it lags. */
+    if (call->target != CLIENT_CONTROLLER || call == &client->refresh ||
+        response->error != PYR_OK || nodes_apply(client, call, response)) {
+        return false;
     }
-    /* A background refresh is not retried when a topic is missing, because the response is still
-     * useful for the other topics. */
-    return (is_missing || call->needs_controller) && call->target == CLIENT_CONTROLLER &&
-           call != &client->refresh && !nodes_apply(client, call, response);
+    for (uint32_t index = 0; index < response->topic_count; index++) {
+        if (response->topics[index].error != PYR_OK) {
+            return true;
+        }
+    }
+    const struct client_link *controller = links_find(client, client->controller, call->lane);
+    if (controller && !link_is_down(controller, io_now_mono_ns(client->io)) &&
+        call->redirects < REDIRECTS_MAX) {
+        call->redirects++;
+        return true;
+    }
+    return call->needs_controller;
 }
 
 /* Request metadata for @names, releasing the lock meanwhile. */
@@ -310,13 +321,43 @@ static void topic_release(struct client *client, struct client_topic *topic)
     io_free(client->io, topic);
 }
 
-enum pyr_err client_topic_error(enum pyr_err err, const char *name, struct pyr_error *reterr)
+/* Describe @err, which a METADATA response has for the topic @name, and return it. */
+static enum pyr_err topic_error(enum pyr_err err, const char *name, struct pyr_error *reterr)
 {
-    return err == PYR_ERR_DENIED
-               ? err_set(reterr, err,
-                         "permission denied: the user has no ACL that allows access to topic '%s'",
-                         name)
-               : err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", name);
+    if (err == PYR_ERR_DENIED) {
+        return err_set(reterr, err,
+                       "permission denied: the user has no ACL that allows access to topic '%s'",
+                       name);
+    }
+    return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", name);
+}
+
+enum pyr_err client_get_metadata(struct client *client,
+                                 const char *name,
+                                 struct client_call *call,
+                                 struct pyr_error *reterr)
+{
+    const struct wire_metadata_response *response = &call->response.as.metadata_response;
+    struct wire_message message = {.kind = WIRE_METADATA, .as.metadata = {.topic_count = 0}};
+
+    call->is_idempotent = true;
+    if (!name) {
+        return client_call_list(client, call, &message, reterr);
+    }
+    const struct wire_topic_name row = {bytes_of_text(name)};
+    message.as.metadata = (struct wire_metadata){.topics = &row, .topic_count = 1};
+    TRY(api_check_topic(name, reterr));
+    TRY(client_call_sync(client, call, &message, NULL, reterr));
+    if (response->topic_count > 1) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "a node answered a request for topic '%s' with %" PRIu32 " topics", name,
+                       response->topic_count);
+    }
+    enum pyr_err err = response->topic_count > 0 ? response->topics[0].error : PYR_ERR_NOT_FOUND;
+    if (err != PYR_OK) {
+        return topic_error(err, name, reterr);
+    }
+    return PYR_OK;
 }
 
 /* Report why waiting for the metadata of @topic timed out. The caller holds the client's lock. */
@@ -357,10 +398,11 @@ static enum pyr_err topic_await(struct client *client,
             return topic_timeout_error(client, topic, reterr);
         }
     }
-    return topic->is_missing
-               ? client_topic_error(topic->is_denied ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND,
-                                    topic->name, reterr)
-               : PYR_OK;
+    if (topic->is_missing) {
+        return topic_error(topic->is_denied ? PYR_ERR_DENIED : PYR_ERR_NOT_FOUND, topic->name,
+                           reterr);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err client_topics_open(struct client *client,
@@ -375,18 +417,16 @@ enum pyr_err client_topics_open(struct client *client,
     uint32_t held = 0;
     enum pyr_err err = PYR_OK;
 
+    for (uint32_t index = 0; index < count; index++) {
+        TRY(api_check_topic(names[index], reterr));
+    }
     client_lock(client);
-    for (; held < count && err == PYR_OK; held += err == PYR_OK) {
-        size_t bytes = strlen(names[held]);
-        bool is_name = bytes > 0 && bytes <= TOPIC_NAME_BYTES_MAX;
-        struct client_topic *topic = is_name ? topic_retain(client, names[held]) : NULL;
-        if (topic) {
-            ret_topics[held] = topic;
-        } else {
-            err = is_name ? err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a topic")
-                          : err_set(reterr, PYR_ERR_INVALID,
-                                    "topic name must be 1 to %d bytes long, not %zu",
-                                    TOPIC_NAME_BYTES_MAX, bytes);
+    for (; held < count; held++) {
+        ret_topics[held] = topic_retain(client, names[held]);
+        if (!ret_topics[held]) {
+            err =
+                err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening topic '%s'", names[held]);
+            break;
         }
     }
     for (uint32_t index = 0; index < count && err == PYR_OK; index++) {

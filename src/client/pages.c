@@ -50,6 +50,7 @@ static enum pyr_err fetch_page(struct client *client,
     *page = (struct client_call){.target = call->target,
                                  .partition = call->partition,
                                  .node = call->node,
+                                 .needs_controller = call->needs_controller,
                                  .is_idempotent = true,
                                  .pages = call->pages};
     call->pages = page;
@@ -109,10 +110,7 @@ enum pyr_err client_call_list(struct client *client,
     }
     client_call_release(client, call);
     do {
-        err = fetch_page(client, call, request, reterr);
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(fetch_page(client, call, request, reterr));
         bytes += rows_of(&call->pages->response).count;
     } while (rows_of(&call->pages->response).count > 0);
     return join_pages(client, call, bytes, reterr);

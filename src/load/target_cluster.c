@@ -472,8 +472,7 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
     const struct load_options *options = cluster->options;
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = client_request_id(cluster->api->client),
-                            .name = bytes_of_text(options->topic),
+        .as.topic_create = {.name = bytes_of_text(options->topic),
                             .partition_count =
                                 options->partitions > 0 ? (uint32_t)options->partitions : 1,
                             .settings = {.sync = (uint8_t)options->sync,
@@ -481,7 +480,7 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
                                          .segment_bytes = (uint64_t)options->segment_bytes,
                                          .retention_bytes = (uint64_t)options->retention_bytes},
                             .timeout_ms = cluster->timeout_ms}};
-    enum pyr_err err = client_call_controller(cluster->api->client, &message, reterr);
+    enum pyr_err err = client_run(cluster->api->client, NULL, &message, NULL, reterr);
     return err == PYR_OK || err == PYR_ERR_EXISTS
                ? client_topic_await_leaders(cluster->api->client, options->topic, reterr)
                : err;

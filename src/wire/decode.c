@@ -42,9 +42,7 @@ static bool value_get(const struct wire_field *field, const uint8_t *data, void 
     }
 }
 
-/* Return zeroed memory for an array of @count structs of the type that @body describes, or NULL if
- * @arena is too small. */
-static void *rows_make(struct wire_arena *arena, const struct wire_body *body, uint32_t count)
+void *wire_rows_alloc(struct wire_arena *arena, const struct wire_body *body, uint32_t count)
 {
     ASSERT((uintptr_t)arena->data % ARENA_ALIGNMENT == 0);
     size_t first = (size_t)align_up(arena->used, ARENA_ALIGNMENT);
@@ -79,7 +77,7 @@ static enum pyr_err variable_get(struct cursor *cursor,
         cursor->at += count;
         return PYR_OK;
     }
-    void *rows = rows_make(cursor->arena, field->body, count);
+    void *rows = wire_rows_alloc(cursor->arena, field->body, count);
     if (!rows) {
         return PYR_ERR_TOO_LARGE;
     }

@@ -3,8 +3,8 @@ wire_lib = static_library('wire',
   'decode.c',
   'encode.c',
   'frame.c',
-  'print.c',
   'schema.c',
+  'text.c',
   include_directories: includes, implicit_include_directories: false, dependencies: base_dep, pic: true,
   gnu_symbol_visibility: 'hidden')
 wire_dep = declare_dependency(link_with: wire_lib, include_directories: includes, dependencies: base_dep)

@@ -196,13 +196,4 @@ MUST_CHECK enum pyr_err wire_decode(struct bytes data,
                                     struct wire_message *ret_message,
                                     struct pyr_error *reterr);
 
-/** Append " name=value" to @text for each field that @body, a message of @kind, has in @version. */
-void wire_format_fields(enum wire_kind kind,
-                        const union wire_any *body,
-                        uint8_t version,
-                        struct strbuf *text);
-
-/** Format @message as one line with its kind and named fields. */
-void wire_format(const struct wire_message *message, struct strbuf *text);
-
 #endif /* WIRE_MESSAGES_H */

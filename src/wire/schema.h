@@ -158,6 +158,9 @@ struct wire_variable {
  * return a zeroed struct. */
 struct wire_variable wire_variable_get(const struct wire_field *field, const char *value);
 
+/** Return @count zeroed structs of the type @body, or NULL if @arena is too small. */
+void *wire_rows_alloc(struct wire_arena *arena, const struct wire_body *body, uint32_t count);
+
 /** Set the array field @field, stored at address @value, to the @count elements at @rows. */
 void wire_rows_set(const struct wire_field *field, char *value, const void *rows, uint32_t count);
 

@@ -128,6 +128,28 @@ class HttpApi(unittest.TestCase):
         for path in ("9/status", "2/nothing", "2/debug/nothing", "2/debug/../api/v1/cluster", "2/debug/%2e%2e/status", "2/api/v1/cluster"):
             self.api("GET", "/nodes/" + path, status=404)
 
+    def test_operations_by_name(self):
+        """http: an operation runs on its target by name, and `pyralog admin` gives the same result"""
+        self.create("by-name", partition_count=2)
+        self.api("POST", "/topics/by-name/records", {"value": "v", "partition": 1})
+        self.assertEqual(self.api("POST", "/admin/delete_records", {"log": "by-name-1", "offset": 1}), {})
+        self.assertIn("offset", json.loads(self.cluster.type("admin", "list_offsets", "log=by-name-1", "at=1").stdout))
+        self.api("POST", "/groups/named/offsets", {"topic": "by-name", "to": "end"})
+        found = self.api("POST", "/admin/offsets_fetch", {"group": "named"})
+        self.assertEqual([(row["partition"], row["offset"]) for row in found["offsets"]], [(0, 0), (1, 1)])
+        self.assertEqual(json.loads(self.cluster.type("admin", "offsets_fetch", "group=named").stdout), found)
+        for status in 200, 404:
+            self.api("POST", "/admin/group_delete", {"group": "named"}, status)
+        topics = self.api("POST", "/admin/metadata", {"topics[0].name": "by-name", "topics[1].name": "none"})["topics"]
+        self.assertEqual([[len(row["replicas"]) for row in topic["partitions"]] for topic in topics], [[3, 3], []])
+        for body in ({}, {"log": "by-name-2"}, {"log": "by-name-0", "at": 256}, {"log": "by-name-0", "ta": 1}, {"log": []}):
+            self.api("POST", "/admin/list_offsets", body, 400)
+        self.api("POST", "/admin/list_offsets", {"log": "x" * 5000}, 413)
+        self.api("POST", "/admin/access_list", {}, 404)
+        self.api("POST", "/admin/topic_delete", {"topic": topics[0]["topic"]})
+        self.api("GET", "/topics/by-name", status=404, node=2)
+        self.assertIn("  nodes[N].node: ", self.cluster.type("admin").stdout)
+
     def test_topics(self):
         """http: topics are created, altered, listed and deleted, and look as in the CLI"""
         settings = {"partition_count": 2, "replication_factor": 2, "write_quorum": 2, "read_quorum": 1, "sync": "batch",

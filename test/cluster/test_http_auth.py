@@ -40,11 +40,12 @@ FOR_ANY_USER = {("GET", "/openapi.json"): {}, ("GET", "/cluster"): {"partition_c
                 ("GET", "/groups"): {"groups": []}, ("GET", "/session"): {"cluster_operations": []},
                 ("POST", "/session"): {"user": "nobody"}, ("DELETE", "/session"): {"user": None}}
 ARGUMENTS = {"file": "main.js", "node": "2", "page": "status", "page...": "slow", "topic": "orders", "partition": "0", "table": "stock",
-             "key...": "k", "group": "billing", "user": "victim", "token": "ci"}
+             "key...": "k", "group": "billing", "user": "victim", "token": "ci", "operation": "decommission"}
 ACL = {"user": "victim", "operation": "read", "resource": "topic", "name": "orders"}
 # Valid bodies, by the last segment of the path, so that only the permission can be what is missing.
 BODIES = {"topics": {"topic": "new"}, "records": {"value": "v"}, "offsets": {"topic": "orders", "to": "end"}, "{key...}": {"value": "v"},
           "multi-get": {"keys": ["k"]}, "batch": {"changes": [{"key": "k", "value": "v"}]}, "increment": {"key": "n"},
+          "{operation}": {"node": 2},
           "password": {"password": "stolen-password"}, "tokens": {"name": "stolen"}, "quotas": {"requests": 1}, "acls": ACL, "delete": ACL}
 
 Response = collections.namedtuple("Response", "status headers value")

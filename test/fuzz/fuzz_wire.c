@@ -14,6 +14,7 @@
 #include "base/endian.h"
 #include "fuzz/fuzz.h"
 #include "wire/messages.h"
+#include "wire/text.h"
 
 enum { AT_CHECKSUM = 8, AT_SHARD = 12, AT_CORRELATION_LAST = 23, LINE_BYTES = 4096 };
 

@@ -20,13 +20,10 @@ enum pyr_err backup_fetch(struct backup *backup,
                           struct client_call *ret_call,
                           struct pyr_error *reterr)
 {
-    fetch.log = client_partition_log(backup->session->client, partition);
     fetch.level = WIRE_LEVEL_LEADER;
     struct wire_message message = {.kind = WIRE_FETCH, .as.fetch = fetch};
-    *ret_call = (struct client_call){.target = CLIENT_LEADER,
-                                     .partition = partition,
-                                     .is_idempotent = true};
-    return client_call_sync(backup->session->client, ret_call, &message, NULL, reterr);
+    const struct client_route route = {.partition = partition};
+    return client_run(backup->session->client, &route, &message, ret_call, reterr);
 }
 
 bool backup_is_selected(const struct backup *backup, const char *name)

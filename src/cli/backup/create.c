@@ -324,10 +324,10 @@ static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_err
 {
     struct client *client = creation->backup->session->client;
     struct pyr_groups *groups = NULL;
-    enum pyr_err err = client_groups_read(client, &groups, reterr);
+    enum pyr_err err = pyr_groups_read(backup->session->api, &groups, reterr);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
         struct pyr_group *group = NULL;
-        err = client_group_read(client, groups->groups[index].name, &group, reterr);
+        err = pyr_group_read(backup->session->api, groups->groups[index].name, &group, reterr);
         if (err == PYR_OK) {
             add_group_offsets(creation->group_offsets, groups->groups[index].name, group);
         }

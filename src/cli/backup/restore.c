@@ -106,7 +106,6 @@ static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct p
                         .payload = batch,
                         .as.produce = {.log = client_partition_log(client, writer->partition),
                                        .acks = WIRE_ACKS_RESTORE,
-                                       .timeout_ms = client_request_timeout_ms(client),
                                        .token = -1,
                                        .expected_end = header_of(batch).base_offset}}};
     }
@@ -326,8 +325,7 @@ static enum pyr_err create_plain(struct backup *backup,
     struct client *client = backup->session->client;
     struct wire_message message = {
         .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = client_request_id(client),
-                            .name = bytes_of_text(name),
+        .as.topic_create = {.name = bytes_of_text(name),
                             .partition_count = partition_count,
                             .settings = {.replication_factor = final->replication_factor,
                                          .write_quorum = final->write_quorum,
@@ -338,9 +336,8 @@ static enum pyr_err create_plain(struct backup *backup,
                                          .segment_bytes = final->segment_bytes,
                                          .retention_ms = UINT64_MAX,
                                          .retention_bytes = UINT64_MAX,
-                                         .cleanup_policy = PYR_CLEANUP_DELETE},
-                            .timeout_ms = client_request_timeout_ms(client)}};
-    enum pyr_err err = client_call_controller(client, &message, reterr);
+                                         .cleanup_policy = PYR_CLEANUP_DELETE}}};
+    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
     err = err == PYR_ERR_EXISTS && backup->options.may_resume ? PYR_OK : err;
     return err == PYR_OK ? client_topic_await_leaders(client, name, reterr) : err;
 }
@@ -364,13 +361,9 @@ static enum pyr_err apply_settings(struct client *client,
     }
     struct wire_message message = {
         .kind = WIRE_TOPIC_ALTER,
-        .as.topic_alter = {.request = client_request_id(client),
-                           .settings = *settings,
-                           .configs = configs,
-                           .config_count = count,
-                           .timeout_ms = client_request_timeout_ms(client)}};
+        .as.topic_alter = {.settings = *settings, .configs = configs, .config_count = count}};
     memcpy(message.as.topic_alter.topic.value, log.value, LOG_ID_TOPIC_BYTES);
-    return client_call_controller(client, &message, reterr);
+    return client_run(client, NULL, &message, NULL, reterr);
 }
 
 static enum pyr_err restore_topic(struct writer *writer,

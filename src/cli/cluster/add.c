@@ -193,7 +193,7 @@ static enum pyr_err set_address_run(struct cli_session *session, struct pyr_erro
                                                    .address = bytes_of_text(options->address.text),
                                                    .timeout_ms = session->timeout_ms,
                                                    .is_existing = true}};
-    TRY(client_call_controller(session->client, &message, reterr));
+    TRY(client_run(session->client, NULL, &message, NULL, reterr));
     if (session->is_json) {
         (void)printf("{\"node\":%" PRId32 ",\"address\":", options->node.value);
         json_string_to(stdout, message.as.node_add.address);

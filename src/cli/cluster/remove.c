@@ -39,7 +39,7 @@ static enum pyr_err request_decommission(struct cli_session *session,
     struct wire_message message = {
         .kind = WIRE_NODE_LEAVE,
         .as.node_leave = {.node = node, .is_back = is_cancel, .timeout_ms = session->timeout_ms}};
-    return client_call_controller(session->client, &message, reterr);
+    return client_run(session->client, NULL, &message, NULL, reterr);
 }
 
 /* Return whether @partition still has a replica on @node. */

@@ -63,7 +63,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
 {
     struct pyr_groups *groups = NULL;
     TRY(cli_connect(session, reterr));
-    TRY(client_groups_read(session->client, &groups, reterr));
+    TRY(pyr_groups_read(session->api, &groups, reterr));
     groups_print(groups, session->is_json);
     pyr_groups_free(groups);
     return PYR_OK;
@@ -108,7 +108,7 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     const char *name = session->args.operands[0];
     struct pyr_group *group = NULL;
     TRY(cli_connect(session, reterr));
-    TRY(with_hint(session, client_group_read(session->client, name, &group, reterr), reterr));
+    TRY(with_hint(session, pyr_group_read(session->api, name, &group, reterr), reterr));
     if (session->is_json) {
         group_put_json(stdout, name, group);
     } else {
@@ -183,7 +183,7 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
 {
     const char *name = session->args.operands[0];
     TRY(cli_connect(session, reterr));
-    TRY(with_hint(session, client_group_delete(session->client, name, reterr), reterr));
+    TRY(with_hint(session, pyr_group_delete(session->api, name, reterr), reterr));
     if (session->is_json) {
         (void)printf("{");
         json_field(false, "deleted", name);

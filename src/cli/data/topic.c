@@ -203,7 +203,6 @@ static enum pyr_err create_run(struct cli_session *session, struct pyr_error *re
     change.message = (struct wire_message){
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {
-            .request = client_request_id(session->client),
             .name = change_name(&change),
             .partition_count = (uint32_t)options->partitions,
             .settings = {.replication_factor = (uint32_t)options->replicas,
@@ -223,7 +222,7 @@ static enum pyr_err create_run(struct cli_session *session, struct pyr_error *re
             .timeout_ms = session->timeout_ms}};
     cleanup_apply(options, &change.message.as.topic_create.settings);
     table_apply(options, &change.message.as.topic_create.settings);
-    enum pyr_err err = client_call_controller(session->client, &change.message, reterr);
+    enum pyr_err err = client_run(session->client, NULL, &change.message, NULL, reterr);
     if (err == PYR_OK || (err == PYR_ERR_EXISTS && options->if_not_exists)) {
         err = client_topic_await_leaders(session->client, change.name, reterr);
     }
@@ -289,14 +288,13 @@ static enum pyr_err request_alter(struct change *change, struct pyr_error *reter
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         change->message = (struct wire_message){
             .kind = WIRE_TOPIC_ALTER,
-            .as.topic_alter = {.request = client_request_id(change->session->client),
-                               .topic = topic->topic,
+            .as.topic_alter = {.topic = topic->topic,
                                .version = topic->version,
                                .partition_count = (uint32_t)change->options.partitions,
                                .settings = topic->settings,
                                .timeout_ms = change->session->timeout_ms}};
         settings_alter(&change->options, &change->message.as.topic_alter.settings);
-        err = client_call_controller(change->session->client, &change->message, reterr);
+        err = client_run(change->session->client, NULL, &change->message, NULL, reterr);
     }
     client_call_release(change->session->client, &call);
     return err;
@@ -330,12 +328,10 @@ static enum pyr_err delete_or_restore(struct cli_session *session, struct pyr_er
         session->command == &topic_delete_command ? WIRE_TOPIC_DELETE : WIRE_TOPIC_RESTORE;
     struct change change;
     TRY(change_begin(session, &change, reterr));
-    change.message =
-        (struct wire_message){.kind = kind,
-                              .as.topic_selector = {.request = client_request_id(session->client),
-                                                    .name = change_name(&change),
-                                                    .timeout_ms = session->timeout_ms}};
-    enum pyr_err err = client_call_controller(session->client, &change.message, reterr);
+    change.message = (struct wire_message){
+        .kind = kind,
+        .as.topic_selector = {.name = change_name(&change), .timeout_ms = session->timeout_ms}};
+    enum pyr_err err = client_run(session->client, NULL, &change.message, NULL, reterr);
     if (err == PYR_OK && kind == WIRE_TOPIC_RESTORE) {
         err = client_topic_await_leaders(session->client, change.name, reterr);
     }

@@ -38,40 +38,48 @@ static void await_node(struct client *client, struct node_id node, int64_t end, 
     }
 }
 
+/* Make the change, and wait briefly for each node of @cluster to apply it. */
+static enum pyr_err alter_and_await(struct client *client,
+                                    struct access_table changes,
+                                    const struct wire_metadata_response *cluster,
+                                    struct pyr_error *reterr)
+{
+    int64_t end = 0;
+    for (uint32_t first = 0; first < changes.count; first += WIRE_ACCESS_CHANGES_MAX) {
+        uint32_t count = MIN(changes.count - first, WIRE_ACCESS_CHANGES_MAX);
+        struct wire_message message = {
+            .kind = WIRE_ACCESS_ALTER,
+            .as.access_alter = {.changes = changes.entries + first, .change_count = count}};
+        struct client_call call;
+        enum pyr_err err = client_run(client, NULL, &message, &call, reterr);
+        end = call.response.as.access_response.metadata_end;
+        client_call_release(client, &call);
+        TRY(err);
+    }
+    uint64_t until_ns = client_deadline_ns(client, SPREAD_MS_MAX);
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
+        await_node(client, cluster->nodes[index].node, end, until_ns);
+    }
+    return PYR_OK;
+}
+
 enum pyr_err client_access_alter(struct client *client,
                                  const struct wire_access *entries,
                                  uint32_t count,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        err = access_check(&entries[index], reterr);
+    for (uint32_t index = 0; index < count; index++) {
+        TRY(access_check(&entries[index], reterr));
     }
     /* Ask for the nodes first, because the change may revoke this client's own credential. */
     struct wire_topic_name no_topic = {.name = bytes_of_text("-")};
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = &no_topic, .topic_count = 1}};
-    struct client_call nodes = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    err = err ? err : client_call_sync(client, &nodes, &message, NULL, reterr);
-    int64_t end = 0;
-    for (uint32_t first = 0; first < count && err == PYR_OK; first += WIRE_ACCESS_CHANGES_MAX) {
-        uint32_t left = count - first;
-        struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
-        message = (struct wire_message){
-            .kind = WIRE_ACCESS_ALTER,
-            .as.access_alter = {.request = client_request_id(client),
-                                .timeout_ms = client_request_timeout_ms(client),
-                                .changes = entries + first,
-                                .change_count = MIN(left, WIRE_ACCESS_CHANGES_MAX)}};
-        err = client_call_sync(client, &call, &message, NULL, reterr);
-        end = err ? end : call.response.as.access_response.metadata_end;
-        client_call_release(client, &call);
-    }
-    const struct wire_metadata_response *cluster = &nodes.response.as.metadata_response;
-    uint64_t until_ns = client_deadline_ns(client, SPREAD_MS_MAX);
-    for (uint32_t index = 0; err == PYR_OK && index < cluster->node_count; index++) {
-        client_learn_node(client, &cluster->nodes[index]);
-        await_node(client, cluster->nodes[index].node, end, until_ns);
+    struct client_call nodes;
+    enum pyr_err err = client_run(client, NULL, &message, &nodes, reterr);
+    if (err == PYR_OK) {
+        err = alter_and_await(client, (struct access_table){entries, count},
+                              &nodes.response.as.metadata_response, reterr);
     }
     client_call_release(client, &nodes);
     return err;

@@ -11,57 +11,6 @@
 #include "client/result_arena.h"
 #include "record/consumer_protocol.h"
 
-/* Return the group status code in @response, or success (WIRE_VERDICT_DONE) if it has none. */
-static enum wire_verdict group_status_of(const struct wire_message *response)
-{
-    uint8_t verdict = WIRE_VERDICT_DONE;
-    if (response->kind == WIRE_GROUP_DESCRIBE_RESPONSE) {
-        verdict = response->as.group_describe_response.verdict;
-    } else if (response->kind == WIRE_GROUP_DELETE_RESPONSE) {
-        verdict = response->as.group_response.verdict;
-    }
-    ASSERT(verdict <= WIRE_VERDICT_NO_GROUP);
-    return (enum wire_verdict)verdict;
-}
-
-/* Find the coordinator of group @name. The caller must close ret_coordinator->topic.
- * PYR_ERR_NOT_FOUND: the cluster has no groups yet. */
-static enum pyr_err coordinator_find(struct client *client,
-                                     const char *name,
-                                     struct client_coordinator *ret_coordinator,
-                                     struct pyr_error *reterr)
-{
-    enum pyr_err err = client_find_coordinator(client, name, false, 0, ret_coordinator, reterr);
-    return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no group '%s'", name) : err;
-}
-
-/*
- * Send @message to the coordinator of group @name. The caller must release @ret_call, even after an
- * error.
- *
- * PYR_ERR_NOT_FOUND: the group does not exist. PYR_ERR_CONDITION: the group has members.
- */
-static enum pyr_err coordinator_call(struct client *client,
-                                     const struct client_coordinator *coordinator,
-                                     const char *name,
-                                     struct wire_message *message,
-                                     struct client_call *ret_call,
-                                     struct pyr_error *reterr)
-{
-    *ret_call = (struct client_call){.target = CLIENT_LEADER,
-                                     .partition = coordinator->partition,
-                                     .is_idempotent = true};
-
-    enum pyr_err err = client_call_list(client, ret_call, message, reterr);
-    if (err == PYR_ERR_CONDITION && group_status_of(&ret_call->response) == WIRE_VERDICT_NO_GROUP) {
-        return err_set(reterr, PYR_ERR_NOT_FOUND, "there is no group '%s'", name);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "group '%s'", name);
-    }
-    return err;
-}
-
 /* -- List -- */
 
 /* One page of a coordinator's group list. */
@@ -70,44 +19,29 @@ struct page {
     struct page *next;
 };
 
-/* Fetch the groups of @partition that sort after @after, and prepend the page to *@pages. */
-static enum pyr_err page_fetch(struct client *client,
-                               struct client_partition *partition,
-                               struct bytes after,
-                               struct page **pages,
-                               struct pyr_error *reterr)
+/* Fetch the groups that @partition stores, and prepend the pages to *@pages. */
+static enum pyr_err pages_fetch(struct client *client,
+                                struct client_partition *partition,
+                                struct page **pages,
+                                struct pyr_error *reterr)
 {
-    struct page *page = calloc(1, sizeof *page);
-    if (!page) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
-    }
-    struct wire_message message = {
-        .kind = WIRE_GROUP_LIST,
-        .as.group_list = {.log = client_partition_log(client, partition), .after = after}};
-    page->call = (struct client_call){.target = CLIENT_LEADER,
-                                      .partition = partition,
-                                      .is_idempotent = true};
-    page->next = *pages;
-    *pages = page;
-    return client_call_sync(client, &page->call, &message, NULL, reterr);
-}
+    const struct client_route route = {.partition = partition};
+    struct wire_message message = {.kind = WIRE_GROUP_LIST, .as.group_list.after = {0}};
 
-static enum pyr_err pages_fetch_all(struct client *client,
-                                    struct client_partition *partition,
-                                    struct page **pages,
-                                    struct pyr_error *reterr)
-{
-    struct bytes after = {0};
-    bool has_more = true;
-    while (has_more) {
-        TRY(page_fetch(client, partition, after, pages, reterr));
-        ASSERT(*pages);
-        const struct wire_group_list_response *response =
-            &(*pages)->call.response.as.group_list_response;
-        has_more = response->has_more && response->group_count > 0;
-        after = has_more ? response->groups[response->group_count - 1].group : after;
+    for (;;) {
+        struct page *page = calloc(1, sizeof *page);
+        if (!page) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
+        }
+        page->next = *pages;
+        *pages = page;
+        TRY(client_run(client, &route, &message, &page->call, reterr));
+        const struct wire_group_list_response *list = &page->call.response.as.group_list_response;
+        if (!list->has_more || list->group_count == 0) {
+            return PYR_OK;
+        }
+        message.as.group_list.after = list->groups[list->group_count - 1].group;
     }
-    return PYR_OK;
 }
 
 static int entries_compare(const void *left, const void *right)
@@ -152,46 +86,47 @@ static struct pyr_groups *groups_of(const struct page *pages)
     return groups;
 }
 
-enum pyr_err client_groups_read(struct client *client,
-                                struct pyr_groups **ret_groups,
-                                struct pyr_error *reterr)
+/* Open GROUPS_TOPIC. *@ret_topic stays NULL if the cluster has never had a group. */
+static enum pyr_err groups_topic_open(struct pyr_client *client,
+                                      struct client_topic **ret_topic,
+                                      struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
-    struct page *pages = NULL;
-    enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, 0, &topic, reterr);
-    uint32_t count = err == PYR_OK ? client_topic_partitions(client, topic) : 0;
-
-    for (uint32_t number = 0; number < count && err == PYR_OK; number++) {
-        err =
-            pages_fetch_all(client, client_topic_partition(client, topic, number), &pages, reterr);
-    }
-    /* The offsets topic does not exist until the first group is created. */
-    bool has_no_groups = err == PYR_ERR_NOT_FOUND && !topic;
-    if (err == PYR_OK || has_no_groups) {
-        struct pyr_groups *groups = groups_of(pages);
-        err = groups ? PYR_OK
-                     : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
-        if (groups) {
-            *ret_groups = groups;
-        }
-    }
-    while (pages) {
-        struct page *page = pages;
-        pages = page->next;
-        client_call_release(client, &page->call);
-        free(page);
-    }
-    client_topic_close(client, topic);
-    return err;
+    enum pyr_err err = api_topic_open(client, GROUPS_TOPIC, ret_topic, reterr);
+    return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
 }
 
 enum pyr_err pyr_groups_read(struct pyr_client *client,
                              struct pyr_groups **ret_groups,
                              struct pyr_error *reterr)
 {
-    TRY(api_check_fork(client, reterr));
+    struct client *core = client->client;
+    struct client_topic *topic = NULL;
+    struct page *pages = NULL;
+    struct pyr_groups *groups = NULL;
+    enum pyr_err err = PYR_OK;
 
-    return client_groups_read(client->client, ret_groups, reterr);
+    TRY(groups_topic_open(client, &topic, reterr));
+    for (uint32_t number = 0; topic && number < client_topic_partitions(core, topic); number++) {
+        err = pages_fetch(core, client_topic_partition(core, topic, number), &pages, reterr);
+        if (err != PYR_OK) {
+            goto done;
+        }
+    }
+    groups = groups_of(pages);
+    if (groups) {
+        *ret_groups = groups;
+    } else {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
+    }
+done:
+    while (pages) {
+        struct page *page = pages;
+        pages = page->next;
+        client_call_release(core, &page->call);
+        free(page);
+    }
+    client_topic_close(core, topic);
+    return err;
 }
 
 void pyr_groups_free(struct pyr_groups *groups)
@@ -206,8 +141,6 @@ enum pyr_err client_group_reset(struct client *client,
                                 const struct client_group_offsets *targets,
                                 struct pyr_error *reterr)
 {
-    struct client_coordinator coordinator;
-    struct client_call call;
     struct wire_group_offset *rows = calloc(targets->count, sizeof *rows);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
@@ -220,17 +153,11 @@ enum pyr_err client_group_reset(struct client *client,
         rows[index].offset = targets->offsets[index];
         memcpy(rows[index].topic.value, log.value, LOG_ID_TOPIC_BYTES);
     }
-    enum pyr_err err = client_find_coordinator(client, name, true, 0, &coordinator, reterr);
-    if (err == PYR_OK) {
-        struct wire_message message = {.kind = WIRE_OFFSETS_COMMIT,
-                                       .as.offsets = {.log = coordinator.log,
-                                                      .group = bytes_of_text(name),
-                                                      .offsets = rows,
-                                                      .offset_count = targets->count}};
-        err = coordinator_call(client, &coordinator, name, &message, &call, reterr);
-        client_call_release(client, &call);
-        client_topic_close(client, coordinator.topic);
-    }
+    struct wire_message message = {.kind = WIRE_OFFSETS_COMMIT,
+                                   .as.offsets = {.group = bytes_of_text(name),
+                                                  .offsets = rows,
+                                                  .offset_count = targets->count}};
+    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
     free(rows);
     return err;
 }
@@ -258,17 +185,19 @@ static enum pyr_err topic_reset(struct client *client,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
     }
     enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < targets.count && err == PYR_OK; index++) {
+    for (uint32_t index = 0; index < targets.count; index++) {
         uint32_t number = targets.first + index;
         err = position_resolve_offset(client, client_topic_partition(client, topic, number), place,
                                       &offsets[index], reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "%s-%" PRIu32, client_topic_name(topic), number);
+            goto done;
         }
     }
-    ASSERT(err != PYR_OK || offsets[0] >= 0);
+    ASSERT(offsets[0] >= 0);
     targets.offsets = offsets;
-    err = err == PYR_OK ? client_group_reset(client, group, &targets, reterr) : err;
+    err = client_group_reset(client, group, &targets, reterr);
+done:
     free(offsets);
     return err;
 }
@@ -281,12 +210,9 @@ static enum pyr_err group_reset(struct pyr_client *client,
                                 struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    enum pyr_err err = api_topic_open(client, name, &topic, reterr);
-
-    if (err == PYR_OK) {
-        err = topic_reset(client->client, group, topic, partition, place, reterr);
-        client_topic_close(client->client, topic);
-    }
+    TRY(api_topic_open(client, name, &topic, reterr));
+    enum pyr_err err = topic_reset(client->client, group, topic, partition, place, reterr);
+    client_topic_close(client->client, topic);
     return err;
 }
 
@@ -318,27 +244,15 @@ enum pyr_err pyr_group_reset_time(struct pyr_client *client,
 
 /* -- Delete -- */
 
-enum pyr_err client_group_delete(struct client *client, const char *name, struct pyr_error *reterr)
-{
-    struct client_coordinator coordinator;
-    struct client_call call;
-    TRY(coordinator_find(client, name, &coordinator, reterr));
-    struct wire_message message = {
-        .kind = WIRE_GROUP_DELETE,
-        .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
-    enum pyr_err err = coordinator_call(client, &coordinator, name, &message, &call, reterr);
-    client_call_release(client, &call);
-    client_topic_close(client, coordinator.topic);
-    return err;
-}
-
 enum pyr_err pyr_group_delete(struct pyr_client *client,
                               const char *group,
                               struct pyr_error *reterr)
 {
     TRY(api_check_fork(client, reterr));
 
-    return client_group_delete(client->client, group, reterr);
+    struct wire_message message = {.kind = WIRE_GROUP_DELETE,
+                                   .as.group_request.group = bytes_of_text(group)};
+    return client_run(client->client, NULL, &message, NULL, reterr);
 }
 
 /* -- Describing one group -- */
@@ -651,26 +565,6 @@ static enum pyr_err ends_fill(struct client *client,
 
 /* -- Requests -- */
 
-/* Fetch the metadata of all topics from the controller, falling back to any node. */
-static enum pyr_err topics_fetch(struct client *client,
-                                 struct client_call *ret_call,
-                                 struct pyr_error *reterr)
-{
-    struct wire_message message = {.kind = WIRE_METADATA};
-    *ret_call =
-        (struct client_call){.target = CLIENT_CONTROLLER,
-                             .is_idempotent = true,
-                             .deadline_ns = client_deadline_ns(client, CLIENT_DESCRIBE_MS_MAX)};
-    enum pyr_err err = client_call_list(client, ret_call, &message, reterr);
-    if (err == PYR_ERR_BUSY || err == PYR_ERR_TIMEOUT) {
-        ASSERT(ret_call->response.kind != WIRE_METADATA_RESPONSE);
-        client_call_release(client, ret_call);
-        *ret_call = (struct client_call){.target = CLIENT_ANY, .is_idempotent = true};
-        err = client_call_list(client, ret_call, &message, reterr);
-    }
-    return err;
-}
-
 static enum pyr_err description_build_result(struct client *client,
                                              struct description *description,
                                              struct pyr_group **ret_group,
@@ -702,42 +596,25 @@ static enum pyr_err description_build_result(struct client *client,
     return err;
 }
 
-enum pyr_err client_group_read(struct client *client,
-                               const char *name,
+enum { CALL_MEMBERS, CALL_OFFSETS, CALL_TOPICS, CALL_COUNT };
+
+static enum pyr_err group_read(struct pyr_client *client,
+                               struct bytes name,
+                               struct client_call calls[CALL_COUNT],
                                struct pyr_group **ret_group,
                                struct pyr_error *reterr)
 {
-    struct client_coordinator coordinator;
-    struct client_call members = {.target = CLIENT_ANY};
-    struct client_call offsets = {.target = CLIENT_ANY};
-    struct client_call topics = {.target = CLIENT_ANY};
-    TRY(coordinator_find(client, name, &coordinator, reterr));
-    struct wire_message describe_request = {
-        .kind = WIRE_GROUP_DESCRIBE,
-        .as.group_request = {.log = coordinator.log, .group = bytes_of_text(name)}};
-    struct wire_message offsets_request = {
-        .kind = WIRE_OFFSETS_FETCH,
-        .as.offsets = {.log = coordinator.log, .group = bytes_of_text(name)}};
-    enum pyr_err err =
-        coordinator_call(client, &coordinator, name, &describe_request, &members, reterr);
-    if (err == PYR_OK) {
-        err = coordinator_call(client, &coordinator, name, &offsets_request, &offsets, reterr);
-    }
-    if (err == PYR_OK) {
-        err = topics_fetch(client, &topics, reterr);
-    }
-    if (err == PYR_OK) {
-        ASSERT(topics.response.kind == WIRE_METADATA_RESPONSE);
-        struct description description = {.group = &members.response.as.group_describe_response,
-                                          .offsets = &offsets.response.as.offsets_response,
-                                          .cluster = &topics.response.as.metadata_response};
-        err = description_build_result(client, &description, ret_group, reterr);
-    }
-    client_call_release(client, &members);
-    client_call_release(client, &offsets);
-    client_call_release(client, &topics);
-    client_topic_close(client, coordinator.topic);
-    return err;
+    struct wire_message members = {.kind = WIRE_GROUP_DESCRIBE, .as.group_request.group = name};
+    struct wire_message offsets = {.kind = WIRE_OFFSETS_FETCH, .as.offsets.group = name};
+    struct description description = {.group =
+                                          &calls[CALL_MEMBERS].response.as.group_describe_response,
+                                      .offsets = &calls[CALL_OFFSETS].response.as.offsets_response,
+                                      .cluster = &calls[CALL_TOPICS].response.as.metadata_response};
+
+    TRY(client_run(client->client, NULL, &members, &calls[CALL_MEMBERS], reterr));
+    TRY(client_run(client->client, NULL, &offsets, &calls[CALL_OFFSETS], reterr));
+    TRY(api_fetch_metadata(client, NULL, &calls[CALL_TOPICS], reterr));
+    return description_build_result(client->client, &description, ret_group, reterr);
 }
 
 enum pyr_err pyr_group_read(struct pyr_client *client,
@@ -745,9 +622,16 @@ enum pyr_err pyr_group_read(struct pyr_client *client,
                             struct pyr_group **ret_group,
                             struct pyr_error *reterr)
 {
-    TRY(api_check_fork(client, reterr));
+    struct client_call calls[CALL_COUNT] = {0};
+    struct client_topic *topic = NULL; /* Keeps the coordinator cached between the requests. */
 
-    return client_group_read(client->client, group, ret_group, reterr);
+    TRY(groups_topic_open(client, &topic, reterr));
+    enum pyr_err err = group_read(client, bytes_of_text(group), calls, ret_group, reterr);
+    for (size_t index = 0; index < CALL_COUNT; index++) {
+        client_call_release(client->client, &calls[index]);
+    }
+    client_topic_close(client->client, topic);
+    return err;
 }
 
 void pyr_group_free(struct pyr_group *group)

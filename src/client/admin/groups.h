@@ -13,17 +13,6 @@
 
 #include "client/consumer/group_member.h"
 
-/** List the groups, like pyr_groups_read. */
-MUST_CHECK enum pyr_err client_groups_read(struct client *client,
-                                           struct pyr_groups **ret_groups,
-                                           struct pyr_error *reterr);
-
-/** Describe a group, like pyr_group_read. */
-MUST_CHECK enum pyr_err client_group_read(struct client *client,
-                                          const char *name,
-                                          struct pyr_group **ret_group,
-                                          struct pyr_error *reterr);
-
 /* New offsets for @count consecutive partitions of a topic, starting at partition @first. */
 struct client_group_offsets {
     struct client_topic *topic;
@@ -38,10 +27,5 @@ MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const char *name,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
-
-/** Delete a group, like pyr_group_delete. */
-MUST_CHECK enum pyr_err client_group_delete(struct client *client,
-                                            const char *name,
-                                            struct pyr_error *reterr);
 
 #endif /* ADMIN_GROUPS_H */

@@ -130,16 +130,7 @@ enum pyr_err client_trim(struct client *client,
                          int64_t offset,
                          struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_LEADER,
-                               .partition = partition,
-                               .is_idempotent = true};
-    struct wire_message message = {
-        .kind = WIRE_LOG_TRIM,
-        .as.log_trim = {.log = client_partition_log(client, partition),
-                        .offset = offset,
-                        .timeout_ms = client_request_timeout_ms(client)}};
-
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
-    client_call_release(client, &call);
-    return err;
+    struct wire_message message = {.kind = WIRE_LOG_TRIM, .as.log_trim.offset = offset};
+    return client_run(client, &(struct client_route){.partition = partition}, &message, NULL,
+                      reterr);
 }

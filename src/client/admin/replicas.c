@@ -215,17 +215,15 @@ enum pyr_err client_replicas_move(struct client *client,
                                   uint64_t bytes_per_s,
                                   struct pyr_error *reterr)
 {
-    struct wire_message message = {
-        .kind = WIRE_PARTITION_MOVE,
-        .as.partition_move = {.log = row->log,
-                              .moves = row->moves,
-                              .nodes = nodes,
-                              .node_count = count,
-                              .bytes_per_s = bytes_per_s,
-                              .timeout_ms = client_request_timeout_ms(client)}};
+    struct wire_message message = {.kind = WIRE_PARTITION_MOVE,
+                                   .as.partition_move = {.log = row->log,
+                                                         .moves = row->moves,
+                                                         .nodes = nodes,
+                                                         .node_count = count,
+                                                         .bytes_per_s = bytes_per_s}};
     ASSERT(count <= WIRE_REPLICAS_MAX);
 
-    return client_call_controller(client, &message, reterr);
+    return client_run(client, NULL, &message, NULL, reterr);
 }
 
 enum pyr_err pyr_replicas_move(struct pyr_client *client,
@@ -246,12 +244,11 @@ enum pyr_err pyr_replicas_move(struct pyr_client *client,
     for (size_t index = 0; index < node_count; index++) {
         rows[index].node.value = nodes[index];
     }
-    enum pyr_err err = partition_metadata_fetch(client, topic, partition, &call, &row, reterr);
-    if (err == PYR_OK) {
-        ASSERT(row);
-        err = client_replicas_move(client->client, row, rows, (uint32_t)node_count, 0, reterr);
-        client_call_release(client->client, &call);
-    }
+    TRY(partition_metadata_fetch(client, topic, partition, &call, &row, reterr));
+    ASSERT(row);
+    enum pyr_err err =
+        client_replicas_move(client->client, row, rows, (uint32_t)node_count, 0, reterr);
+    client_call_release(client->client, &call);
     return err;
 }
 
@@ -264,14 +261,10 @@ enum pyr_err client_transfer_leadership(struct client *client,
                                         struct node_id node,
                                         struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_NODE, .node = leader};
     struct wire_message message = {.kind = WIRE_LEADER_MOVE,
                                    .shard = shard,
-                                   .as.leader_move = {.log = log, .node = node}};
-
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
-    client_call_release(client, &call);
-    return err;
+                                   .as.leader_move = {log, node}};
+    return client_run(client, &(struct client_route){.node = leader}, &message, NULL, reterr);
 }
 
 /* Choose the next leader: the replica on @node or, if @node is 0, the follower with the least lag.
@@ -307,9 +300,10 @@ static enum pyr_err transfer_step(struct client *client,
     const struct pyr_replica *next = successor_of(replicas, *node);
     bool is_due = *ret_requested_ns == 0 || now_ns >= *ret_requested_ns + CLIENT_TRANSFER_RETRY_NS;
     enum pyr_err err = PYR_OK;
-    if (!next) {
-        err = *node > 0 ? err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " has no replica", *node)
-                        : err_set(reterr, PYR_ERR_CONDITION, "no other replica is responding");
+    if (!next && *node > 0) {
+        err = err_set(reterr, PYR_ERR_INVALID, "node %" PRId32 " has no replica", *node);
+    } else if (!next) {
+        err = err_set(reterr, PYR_ERR_CONDITION, "no other replica is responding");
     } else if (next->offset_end < 0) {
         err = err_set(reterr, PYR_ERR_CONDITION, "node %" PRId32 " is not responding", next->node);
     } else if (next->node != replicas->leader) {
@@ -321,9 +315,9 @@ static enum pyr_err transfer_step(struct client *client,
                                                             (struct node_id){replicas->leader},
                                                             (struct node_id){next->node}, &error);
             *ret_requested_ns = now_ns;
-            err = asked == PYR_OK || err_can_retry(asked)
-                      ? err
-                      : err_set(reterr, asked, "%s", error.message);
+            if (asked != PYR_OK && !err_can_retry(asked)) {
+                err = err_set(reterr, asked, "%s", error.message);
+            }
         }
     }
     pyr_replicas_free(replicas);

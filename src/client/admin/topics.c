@@ -140,23 +140,8 @@ enum pyr_err api_fetch_metadata(struct pyr_client *client,
                                 struct client_call *ret_call,
                                 struct pyr_error *reterr)
 {
-    struct wire_topic_name name = {.name = bytes_of_text(topic ? topic : "")};
-    struct wire_message message = {.kind = WIRE_METADATA,
-                                   .as.metadata = {.topics = &name, .topic_count = topic ? 1 : 0}};
-    /* The controller has the newest metadata. */
-    *ret_call = (struct client_call){.target = CLIENT_CONTROLLER, .is_idempotent = true};
-    TRY(client_call_list(client->client, ret_call, &message, reterr));
-    if (!topic) {
-        return PYR_OK;
-    }
-    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
-    if (topic && response->topic_count > 0 && response->topics[0].error == PYR_ERR_DENIED) {
-        return client_topic_error(PYR_ERR_DENIED, topic, reterr);
-    }
-    bool is_missing = response->topic_count == 0 || response->topics[0].error != PYR_OK;
-    ASSERT(response->topic_count <= 1);
-    return is_missing ? err_set(reterr, PYR_ERR_NOT_FOUND, "there is no topic '%s'", topic)
-                      : PYR_OK;
+    *ret_call = (struct client_call){.target = CLIENT_CONTROLLER};
+    return client_get_metadata(client->client, topic, ret_call, reterr);
 }
 
 enum pyr_err pyr_cluster_read(struct pyr_client *client,
@@ -167,9 +152,6 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
     struct client_call call;
     TRY(api_check_fork(client, reterr));
 
-    if (topic) {
-        TRY(api_check_topic(topic, reterr));
-    }
     enum pyr_err err = api_fetch_metadata(client, topic, &call, reterr);
     if (err == PYR_OK) {
         struct pyr_cluster *cluster = cluster_of(&call.response.as.metadata_response);
@@ -228,7 +210,7 @@ static enum pyr_err change_submit(struct pyr_client *client,
                                   bool adds_partitions,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = client_call_controller(client->client, message, reterr);
+    enum pyr_err err = client_run(client->client, NULL, message, NULL, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", name);
         return err;
@@ -254,13 +236,10 @@ enum pyr_err pyr_topic_create(struct pyr_client *client,
     pyr_topic_options_init(&defaults);
     const struct pyr_topic_options *given = options ? options : &defaults;
     TRY(change_check(client, name, reterr));
-    struct wire_message message = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.request = client_request_id(client->client),
-                            .name = bytes_of_text(name),
-                            .partition_count = given->partitions,
-                            .settings = settings_of(given),
-                            .timeout_ms = client_request_timeout_ms(client->client)}};
+    struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
+                                   .as.topic_create = {.name = bytes_of_text(name),
+                                                       .partition_count = given->partitions,
+                                                       .settings = settings_of(given)}};
     return change_submit(client, name, &message, true, reterr);
 }
 
@@ -279,13 +258,10 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
     if (err == PYR_OK) {
         const struct wire_topic *topic = call.response.as.metadata_response.topics;
         adds_partitions = options->partitions > topic->partition_count;
-        message.as.topic_alter =
-            (struct wire_topic_alter){.request = client_request_id(client->client),
-                                      .topic = topic->topic,
-                                      .version = options->version,
-                                      .partition_count = options->partitions,
-                                      .settings = settings_of(options),
-                                      .timeout_ms = client_request_timeout_ms(client->client)};
+        message.as.topic_alter = (struct wire_topic_alter){.topic = topic->topic,
+                                                           .version = options->version,
+                                                           .partition_count = options->partitions,
+                                                           .settings = settings_of(options)};
     }
     client_call_release(client->client, &call);
     return err == PYR_OK ? change_submit(client, name, &message, adds_partitions, reterr) : err;
@@ -296,17 +272,8 @@ static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
                                             enum wire_kind kind,
                                             struct pyr_error *reterr)
 {
-    enum pyr_err err = change_check(client, name, reterr);
-    ASSERT(kind == WIRE_TOPIC_DELETE || kind == WIRE_TOPIC_RESTORE);
-
-    if (err != PYR_OK) {
-        return err;
-    }
-    struct wire_message message = {
-        .kind = kind,
-        .as.topic_selector = {.request = client_request_id(client->client),
-                              .name = bytes_of_text(name),
-                              .timeout_ms = client_request_timeout_ms(client->client)}};
+    TRY(change_check(client, name, reterr));
+    struct wire_message message = {.kind = kind, .as.topic_selector.name = bytes_of_text(name)};
     return change_submit(client, name, &message, kind == WIRE_TOPIC_RESTORE, reterr);
 }
 
@@ -329,21 +296,21 @@ enum pyr_err pyr_topic_delete_before(struct pyr_client *client,
                                      struct pyr_error *reterr)
 {
     struct client_topic *topic = NULL;
-    TRY(api_topic_open(client, name, &topic, reterr));
-    uint32_t count = client_topic_partitions(client->client, topic);
-    enum pyr_err err = PYR_OK;
-    if (partition >= count || offset < 0) {
-        err = partition >= count
-                  ? err_set(reterr, PYR_ERR_INVALID, "the topic has partitions 0 to %" PRIu32,
-                            count - 1)
-                  : err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
-    } else {
-        struct client_partition *place = client_topic_partition(client->client, topic, partition);
-        err = client_trim(client->client, place, offset, reterr);
+    struct client_partition *log = NULL;
+
+    TRY(api_check_fork(client, reterr));
+    if (offset < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", offset);
     }
-    client_topic_close(client->client, topic);
+    enum pyr_err err = api_partition_open(client, name, partition, &topic, &log, reterr);
+    if (err != PYR_OK) {
+        goto done;
+    }
+    err = client_trim(client->client, log, offset, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s-%" PRIu32, name, partition);
     }
+done:
+    client_topic_close(client->client, topic);
     return err;
 }

@@ -35,15 +35,10 @@ static enum pyr_err groups_topic_create(struct client *client,
                                         uint32_t timeout_ms,
                                         struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .is_idempotent = true,
-                               .deadline_ns = client_deadline_ns(client, timeout_ms)};
+    const struct client_route route = {.timeout_ms = timeout_ms};
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
-                                   .as.topic_create = {.request = client_request_id(client),
-                                                       .name = bytes_of_text(GROUPS_TOPIC),
-                                                       .timeout_ms = CLIENT_RESPONSE_MS_MAX}};
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
-    client_call_release(client, &call);
+                                   .as.topic_create.name = bytes_of_text(GROUPS_TOPIC)};
+    enum pyr_err err = client_run(client, &route, &message, NULL, reterr);
     return err == PYR_ERR_EXISTS ? PYR_OK : err;
 }
 

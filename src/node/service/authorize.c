@@ -9,6 +9,7 @@
 #include "group/offsets.h"
 #include "node/internal.h"
 #include "node/service/group_ops.h"
+#include "wire/text.h"
 
 #define ON_CLUSTER(operation) ((struct acl_action){(operation), ACL_CLUSTER, {0}})
 

@@ -18,6 +18,7 @@
 #include "protocol/protocol_limits.h"
 #include "record/partitioner.h"
 #include "security/credential.h"
+#include "wire/text.h"
 
 enum {
     TIMEOUT_MS = 15000, /* For a call to the cluster. */
@@ -300,7 +301,7 @@ static enum pyr_err topic_change(struct http_request *request,
     struct client_call call = {.target = CLIENT_ANY};
     enum pyr_err err = body_finish(request->state, reterr);
     err = err ? err : api_check_topic(name, reterr);
-    err = err ? err : client_call_controller(client, message, reterr);
+    err = err ? err : client_run(client, NULL, message, NULL, reterr);
     err = err || !adds_partitions ? err : client_topic_await_leaders(client, name, reterr);
     err = err ? err : api_fetch_metadata(request->client, name, &call, reterr);
     if (err == PYR_OK) {
@@ -317,13 +318,10 @@ static enum pyr_err create_topic(struct http_request *request, struct pyr_error 
     struct wire_message message = {.kind = WIRE_TOPIC_CREATE};
     struct wire_topic_create *create = &message.as.topic_create;
     struct wire_settings *settings = &create->settings;
-    *create = (struct wire_topic_create){.request = client_request_id(request->client->client),
-                                         .name = bytes_of_text(name),
+    *create = (struct wire_topic_create){.name = bytes_of_text(name),
                                          .settings = {.sync = PYR_SYNC_DEFAULT,
                                                       .retention_ms = PYR_FOREVER,
-                                                      .retention_bytes = PYR_FOREVER},
-                                         .timeout_ms =
-                                             client_request_timeout_ms(request->client->client)};
+                                                      .retention_bytes = PYR_FOREVER}};
     uint32_t count = settings_take(request->state, settings, reterr);
     create->partition_count = count > 0 ? count : 1;
     /* In the API, a retention of 0 is always unlimited. In this message, it selects the default. */
@@ -347,11 +345,9 @@ static enum pyr_err alter_topic(struct http_request *request, struct pyr_error *
         const struct wire_topic *topic = call.response.as.metadata_response.topics;
         struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
         struct wire_topic_alter *alter = &message.as.topic_alter;
-        *alter = (struct wire_topic_alter){.request = client_request_id(client),
-                                           .topic = topic->topic,
+        *alter = (struct wire_topic_alter){.topic = topic->topic,
                                            .version = topic->version,
-                                           .settings = topic->settings,
-                                           .timeout_ms = client_request_timeout_ms(client)};
+                                           .settings = topic->settings};
         if (cJSON_HasObjectItem(request->state, "replication_factor")) {
             alter->settings.write_quorum = alter->settings.read_quorum = 0; /* Majorities. */
         }
@@ -451,6 +447,43 @@ static enum pyr_err delete_group(struct http_request *request, struct pyr_error 
     return pyr_group_delete(request->client, request->args[0], reterr);
 }
 
+/* -- Any operation of wire/ops.def -- */
+
+static enum pyr_err run_operation(struct http_request *request, struct pyr_error *reterr)
+{
+    const char *arguments[WIRE_ARGUMENTS_MAX];
+    char data[4096];
+    size_t used = 0;
+    size_t count = 0;
+    char *result = NULL;
+
+    for (cJSON *field = ((cJSON *)request->state)->child; field; field = field->next) {
+        struct strbuf text = strbuf_of(data + used, sizeof data - used);
+        if (cJSON_IsString(field)) {
+            strbuf_format(&text, "%s=%s", field->string, field->valuestring);
+        } else if (cJSON_IsNumber(field)) {
+            strbuf_format(&text, "%s=%.15g", field->string, field->valuedouble);
+        } else if (cJSON_IsBool(field)) {
+            strbuf_format(&text, "%s=%s", field->string, cJSON_IsTrue(field) ? "true" : "false");
+        } else {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "field '%.64s': expected a string, a number, true or false",
+                           field->string);
+        }
+        used += text.count + 1;
+        if (text.is_truncated || used >= sizeof data || count == WIRE_ARGUMENTS_MAX) {
+            return err_set(reterr, PYR_ERR_TOO_LARGE,
+                           "an operation takes at most %d arguments and %zu bytes",
+                           WIRE_ARGUMENTS_MAX, sizeof data);
+        }
+        arguments[count++] = text.data;
+    }
+    TRY(pyr_admin_call(request->client, request->args[0], arguments, count, &result, reterr));
+    (void)fputs(result, request->out);
+    free(result);
+    return PYR_OK;
+}
+
 /* test/cluster/test_http_api.py checks that these tables and openapi.json agree. */
 const struct http_route http_node_routes[] = {
     {"GET", "/api/v1/why", HTTP_JSON, get_why, HTTP_ROUTE_NORMAL},
@@ -480,5 +513,6 @@ const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/groups/{group}", HTTP_JSON, get_group, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/groups/{group}", HTTP_JSON, delete_group, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/groups/{group}/offsets", HTTP_JSON, reset_group, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/admin/{operation}", HTTP_JSON, run_operation, HTTP_ROUTE_NORMAL},
     {.pattern = NULL},
 };

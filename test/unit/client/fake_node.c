@@ -48,6 +48,7 @@ static void metadata_response(struct fake *fake,
                                                              .nodes = nodes,
                                                              .node_count = FAKE_NODES,
                                                              .topics = topics}};
+    response.as.metadata_response.cluster.value[0] = (uint8_t)fake->node; /* Shows who answered. */
     for (int32_t node = 0; node < FAKE_NODES; node++) {
         nodes[node] = (struct wire_node){.node = {node + 1},
                                          .address = bytes_of_text(cluster->nodes[node].address)};

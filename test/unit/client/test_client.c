@@ -304,6 +304,29 @@ TEST(client, does_not_report_missing_topic_without_controller)
     fixture_close(&fixture);
 }
 
+/* Node 1 is the controller, and the client knows only node 2. */
+TEST(client, lists_topics_from_the_controller_while_it_is_reachable)
+{
+    struct fixture fixture = fixture_open();
+    const struct client_options options = {.io = fixture.cluster->io,
+                                           .addresses = fixture.cluster->nodes[1].address,
+                                           .timeout_ms = WAIT_MS};
+
+    for (int32_t expected = 1; expected <= 2; expected++) {
+        struct client *client = NULL;
+        struct client_call call = {.target = CLIENT_CONTROLLER};
+        if (expected == 2) {
+            fake_kill(fixture.cluster, 1);
+        }
+        CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
+        CHECK_INT(client_get_metadata(client, NULL, &call, NULL), PYR_OK);
+        CHECK_INT(call.response.as.metadata_response.cluster.value[0], expected);
+        client_call_release(client, &call);
+        client_close(client);
+    }
+    fixture_close(&fixture);
+}
+
 /* Check that a client that bootstraps from @addresses, starting with node 2, can delete a topic. */
 static void check_controller(struct fixture *fixture, const char *addresses)
 {

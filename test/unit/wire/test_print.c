@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests message formatting in wire/print.c.
+ * Tests message formatting in wire/text.c.
  */
 #include "lib/case.h"
 #include "wire/messages.h"
+#include "wire/text.h"
 
 static char line[4096];
 

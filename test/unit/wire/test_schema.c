@@ -5,6 +5,7 @@
  */
 #include "lib/case.h"
 #include "wire/messages.h"
+#include "wire/ops.h"
 #include "wire/schema.h"
 
 enum { KINDS_END = 256 };
@@ -83,4 +84,32 @@ TEST(wire_version_common, is_the_newest_of_both)
     CHECK_INT(wire_version_common(WIRE_VERSION, UINT32_MAX), WIRE_VERSION);
     CHECK_INT(wire_version_common(WIRE_VERSION + 1, 200), 0);
     CHECK_INT(wire_version_common(0, 0), 0);
+}
+
+/* The native front end and client_run rely on these properties of every row. */
+TEST(wire_ops, have_the_fields_that_their_target_needs)
+{
+    for (const struct wire_op *op = wire_ops; op < wire_ops + OP_KIND_COUNT; op++) {
+        struct wire_message request = {.kind = op->request};
+        struct wire_message response = {.kind = op->request + 1};
+        if (op->request == WIRE_NO_KIND) {
+            CHECK(!op->is_called_by_name);
+            continue;
+        }
+        CHECK(wire_op_of(op->request) == op);
+        CHECK(wire_field_find(&response, "error", WIRE_TYPE_ERROR) == &response.as.outcome.error);
+        CHECK(wire_field_find(&response, "message", WIRE_TYPE_TEXT) ==
+              &response.as.outcome.message);
+        if (op->target == WIRE_TO_LEADER || op->target == WIRE_TO_COORDINATOR) {
+            CHECK(wire_field_find(&request, "log", WIRE_TYPE_LOG));
+        }
+        if (op->target != WIRE_TO_ANY && op->target != WIRE_TO_NODE) {
+            CHECK(wire_leader_hint(&response));
+        }
+        if (op->is_called_by_name) {
+            CHECK(op->target != WIRE_TO_NODE);
+            CHECK(op->target != WIRE_TO_COORDINATOR ||
+                  wire_field_find(&request, "group", WIRE_TYPE_TEXT));
+        }
+    }
 }

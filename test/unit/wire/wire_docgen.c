@@ -15,6 +15,7 @@
 
 #include "wire/messages.h"
 #include "wire/schema.h"
+#include "wire/text.h"
 
 enum { KINDS_END = 256, SPACE_BYTES = 1 << 16, LINE_BYTES = 1 << 17, HEX = 16 };
 
