@@ -356,9 +356,10 @@ static void client_open(struct run *run, uint32_t index)
 {
     run->clients[index].fd = connect_to(setting("PYRALOG_NODE"));
     queue_message(&run->clients[index],
-                  &(struct wire_message){.kind = WIRE_CLIENT_HELLO,
-                                         .version = WIRE_VERSION_MIN,
-                                         .as.client_hello = {.version_min = 1, .version_max = 1}});
+                  &(struct wire_message){
+                      .kind = WIRE_CLIENT_HELLO,
+                      .version = WIRE_VERSION_MIN,
+                      .as.client_hello = {.version_min = 1, .version_max = WIRE_VERSION_MIN}});
     send_all(&run->clients[index]);
 }
 

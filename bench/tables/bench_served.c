@@ -114,8 +114,9 @@ static void native_greet(struct connection *connection)
                                   .timeout_ms = TIMEOUT_MS};
     connection->write = (struct wire_table_write){.log = log, .timeout_ms = TIMEOUT_MS};
     native_queue(connection,
-                 &(struct wire_message){.kind = WIRE_CLIENT_HELLO,
-                                        .as.client_hello = {.version_min = 1, .version_max = 1}});
+                 &(struct wire_message){
+                     .kind = WIRE_CLIENT_HELLO,
+                     .as.client_hello = {.version_min = 1, .version_max = WIRE_VERSION_MIN}});
     native_queue(connection,
                  &(struct wire_message){.kind = WIRE_PRODUCER_ID, .as.producer_id.producer = -1});
 }

@@ -170,7 +170,7 @@ static enum pyr_err send_handshake(struct client *client,
                                    struct pyr_error *reterr)
 {
     const struct wire_message hello = {.kind = WIRE_CLIENT_HELLO,
-                                       .version = WIRE_VERSION_MIN,
+                                       .version = WIRE_VERSION_BASE,
                                        .correlation = HANDSHAKE_CORRELATION,
                                        .as.client_hello = {.version_min = WIRE_VERSION_MIN,
                                                            .version_max = WIRE_VERSION,

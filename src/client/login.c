@@ -68,7 +68,7 @@ static enum pyr_err send_message(struct client *client,
 {
     const struct wire_message message = {
         .kind = WIRE_LOGIN,
-        .version = client->caller[0] ? WIRE_VERSION_LOGIN_CALLER : WIRE_VERSION_MIN,
+        .version = WIRE_VERSION_MIN,
         .as.login = {bytes_of_text(credential_names[client->login_type]), bytes_of_text(text),
                      bytes_of_text(client->caller)}};
     return link_send_urgent(client, connection, &message, reterr);

@@ -123,7 +123,7 @@ size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct by
     const struct wire_message message = {
         .kind = WIRE_HELLO,
         .shard = lane,
-        .version = WIRE_VERSION_MIN,
+        .version = WIRE_VERSION_BASE,
         .sender = sender_of(node),
         .as.hello = {.version_min = WIRE_VERSION_MIN,
                      .version_max = WIRE_VERSION,

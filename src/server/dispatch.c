@@ -114,7 +114,7 @@ static struct transport_buffer *encode_rejection(const struct network *network,
 {
     struct wire_message response = {
         .kind = WIRE_HELLO,
-        .version = WIRE_VERSION_MIN,
+        .version = WIRE_VERSION_BASE,
         .sender.node = network->node->self.node,
         .as.hello = {.error = error->code, .message = bytes_of_text(error->message)}};
     struct transport_buffer *frame =

@@ -7,7 +7,7 @@
 #include "base/parse.h"
 #include "wire/schema.h"
 
-enum { PATH_BYTES_MAX = 256, ID_BYTES = sizeof(struct wire_uuid), ID_DIGITS = 2 * ID_BYTES };
+enum { FIELD_PATH_BYTES = 256, ID_BYTES = sizeof(struct wire_uuid), ID_DIGITS = 2 * ID_BYTES };
 
 static void path_put(const struct wire_walk *walk,
                      const struct wire_field *field,
@@ -249,7 +249,7 @@ static enum pyr_err value_parse(const struct wire_field *field,
 /* Return how many consecutive elements of the array @path the @arguments mention. */
 static uint32_t count_elements(struct wire_arguments *arguments, const char *path)
 {
-    char prefix[2 * PATH_BYTES_MAX];
+    char prefix[2 * FIELD_PATH_BYTES];
     for (uint32_t count = 0;; count++) {
         (void)snprintf(prefix, sizeof prefix, "%s[%" PRIu32 "].", path, count);
         if (!find_argument(arguments, prefix)) {
@@ -271,7 +271,7 @@ enum pyr_err wire_parse(struct wire_arguments *arguments,
 
     wire_walk_begin(&walk, row->body, &message->as, WIRE_VERSION);
     while ((field = wire_walk_next(&walk, &value)) != NULL) {
-        char data[PATH_BYTES_MAX];
+        char data[FIELD_PATH_BYTES];
         struct strbuf path = strbuf_of(data, sizeof data);
         path_put(&walk, field, &path);
         if (field->type == WIRE_TYPE_ROWS) {

@@ -35,7 +35,7 @@ static enum pyr_err save(struct backup *backup,
 {
     const struct wire_message message = {
         .kind = WIRE_ACCESS_LIST_RESPONSE,
-        .version = WIRE_VERSION_MIN,
+        .version = WIRE_VERSION_BASE,
         .as.access_response = {.rows = list->rows, .row_count = list->row_count}};
     cJSON *access = manifest_set(backup->manifest, "access", cJSON_CreateObject());
     manifest_set(access, "files", cJSON_CreateArray());

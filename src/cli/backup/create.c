@@ -322,12 +322,12 @@ static void add_group_offsets(cJSON *by_topic, const char *name, const struct py
 /* Group offsets are read before the records, so that they do not point past the backup's end. */
 static enum pyr_err read_group_offsets(struct creation *creation, struct pyr_error *reterr)
 {
-    struct client *client = creation->backup->session->client;
+    struct pyr_client *client = creation->backup->session->api;
     struct pyr_groups *groups = NULL;
-    enum pyr_err err = pyr_groups_read(backup->session->api, &groups, reterr);
+    enum pyr_err err = pyr_groups_read(client, &groups, reterr);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
         struct pyr_group *group = NULL;
-        err = pyr_group_read(backup->session->api, groups->groups[index].name, &group, reterr);
+        err = pyr_group_read(client, groups->groups[index].name, &group, reterr);
         if (err == PYR_OK) {
             add_group_offsets(creation->group_offsets, groups->groups[index].name, group);
         }

@@ -156,7 +156,7 @@ static struct wire_message make_message(const struct metadata_manager *manager)
         }
     }
     return (struct wire_message){.kind = WIRE_ADDED_NODES,
-                                 .version = WIRE_VERSION_MIN,
+                                 .version = WIRE_VERSION_BASE,
                                  .correlation = manager->node_list.version,
                                  .sender.node = manager->broker->node->self.node,
                                  .as.added_nodes = {.nodes = rows, .node_count = count}};

@@ -365,12 +365,10 @@ void heartbeat_remove_partition(struct hosted_partition *hosted)
 
 /* -- Sending and receiving -- */
 
-/* Return whether heartbeat number @sequence of the shard @sender, to or from @peer, measures the
- * round trip. With an older protocol version, every shard measures it. */
-static bool is_timed(const struct peer *peer, uint32_t sender, uint64_t sequence)
+/* Return whether heartbeat number @sequence of the shard @sender measures the round trip. */
+static bool is_timed(uint32_t sender, uint64_t sequence)
 {
-    return (sender == 0 || peer->version < WIRE_VERSION_NODE_HEARTBEAT) &&
-           sequence % RTT_SAMPLE_PERIOD == 0;
+    return sender == 0 && sequence % RTT_SAMPLE_PERIOD == 0;
 }
 
 /* Send @message with the next node heartbeat or, if @is_urgent, at once. */
@@ -410,7 +408,7 @@ static void heartbeat_send(struct broker_shard *broker,
                          .unleds =
                              (const struct wire_leadership_end *)(const void *)heartbeat.unleds,
                          .unled_count = heartbeat.unled_count}};
-    send_to_peer(broker, peer, &message, is_timed(peer, broker->index, heartbeat.sequence));
+    send_to_peer(broker, peer, &message, is_timed(broker->index, heartbeat.sequence));
 }
 
 /* Respond to the last heartbeat from a shard of @peer, if a response is pending in @pair. The
@@ -441,7 +439,7 @@ static void send_response(struct broker_shard *broker,
                                   .sent_ns = response.sent_ns,
                                   .exceptions = exceptions,
                                   .exception_count = response.exception_count}};
-    send_to_peer(broker, peer, &reply, is_timed(peer, pair->shard, heartbeat.sequence));
+    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat.sequence));
 }
 
 static bool sends_heartbeats(const struct heartbeat_pair *pair)
@@ -451,7 +449,6 @@ static bool sends_heartbeats(const struct heartbeat_pair *pair)
 
 /* Return whether the response to @heartbeat can wait for the next outgoing heartbeat. */
 static bool can_defer_response(const struct broker_shard *broker,
-                               const struct peer *peer,
                                const struct heartbeat_pair *pair,
                                const struct heartbeat *heartbeat)
 {
@@ -461,7 +458,7 @@ static bool can_defer_response(const struct broker_shard *broker,
                    heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
     bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
     return !is_news && is_idle && sends_heartbeats(pair) &&
-           !is_timed(peer, pair->shard, heartbeat->sequence) &&
+           !is_timed(pair->shard, heartbeat->sequence) &&
            node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
 }
 
@@ -645,7 +642,7 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     }
     pair->deferred_sequence = heartbeat.sequence;
     pair->deferred_sent_ns = heartbeat.sent_ns;
-    if (!can_defer_response(broker, peer, pair, &heartbeat)) {
+    if (!can_defer_response(broker, pair, &heartbeat)) {
         send_response(broker, peer, pair);
     } else if (broker->node->dir->shards == 1 &&
                broker->heartbeat_ns < broker->now_ns + broker->node->heartbeat_ns / 2) {
@@ -674,7 +671,7 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
         pair_reset_timeout(broker, pair);
     }
-    if (is_timed(peer, broker->index, response.sequence)) {
+    if (is_timed(broker->index, response.sequence)) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
     uint32_t end = next_exceptions(&pair->out_cursor, response.exception_count);

@@ -19,8 +19,7 @@ void node_heartbeat_add(struct broker_shard *broker,
     const struct broker_node *node = broker->node;
     broker_set_sender(broker, peer, message);
     size_t bytes = wire_head_bytes(message);
-    bool can_wait =
-        peer->version >= WIRE_VERSION_NODE_HEARTBEAT && bytes <= WIRE_HEARTBEAT_PART_BYTES_MAX;
+    bool can_wait = bytes <= WIRE_HEARTBEAT_PART_BYTES_MAX;
     struct heartbeat_part *part =
         can_wait ? io_alloc_raw(broker->io, sizeof *part + bytes, _Alignof(struct heartbeat_part))
                  : NULL;
@@ -77,7 +76,7 @@ static void send_parts(struct broker_shard *broker,
     const struct peer *peer = broker_find_peer(broker, to);
 
     /* Another shard may have seen the peer's handshake first. The parts then count as lost. */
-    while (part && peer && peer->version >= WIRE_VERSION_NODE_HEARTBEAT) {
+    while (part && peer) {
         uint32_t count = 0;
         for (; part && count < WIRE_HEARTBEAT_PARTS_MAX; part = part->next) {
             rows[count++].frame = (struct bytes){part->frame, part->bytes};

@@ -58,7 +58,7 @@ static struct wire_message rejection_of(const struct broker_node *node,
 {
     return (struct wire_message){
         .kind = WIRE_CLIENT_HELLO_RESPONSE,
-        .version = WIRE_VERSION_MIN,
+        .version = WIRE_VERSION_BASE,
         .as.client_hello_response = {.error = error->code,
                                      .message = bytes_of_text(error->message),
                                      .node = node->self.node}};

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/endian.h"
 #include "base/time_units.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
@@ -45,6 +46,13 @@ static void peer_send(void *ctx,
     if (space->payload.count > 0) {
         memcpy(space->bytes.data + space->bytes.count - space->payload.count, space->payload.data,
                space->payload.count);
+    }
+    uint16_t kind = get_le16(space->bytes.data + 6); /* See wire/frame.h. */
+    if (kind == WIRE_NODE_HEARTBEAT) {
+        cluster->costs.heartbeats +=
+            get_le32(space->bytes.data + frame_fields_at(FRAME_HAS_SENDER));
+    } else if (kind == WIRE_HEARTBEAT || kind == WIRE_HEARTBEAT_RESPONSE) {
+        cluster->costs.heartbeats++;
     }
     cluster->costs.messages++;
     cluster->costs.message_bytes += space->bytes.count;

@@ -154,7 +154,8 @@ uint64_t cluster_sim_event_count(const struct cluster_sim *cluster);
 struct cluster_sim_costs {
     uint64_t messages; /* Frames sent from one node to another. */
     uint64_t message_bytes;
-    uint64_t handoffs; /* Messages posted from one shard of a node to another. */
+    uint64_t heartbeats; /* Heartbeats and their responses, alone or inside a NODE_HEARTBEAT. */
+    uint64_t handoffs;   /* Messages posted from one shard of a node to another. */
     /* Instants at which a shard had work to do. Virtual time stands still while a shard runs, so
      * each one is a wake-up from sleep. */
     uint64_t wakeups;

@@ -65,14 +65,7 @@ static uint64_t count_idle_messages(uint8_t version)
 TEST(node_heartbeat, is_one_message_per_peer_and_interval)
 {
     /* The margin is for the timed heartbeats and the LEADERS messages. */
-    CHECK(count_idle_messages(WIRE_VERSION) <= NODES * (NODES - 1) * HEARTBEATS_PER_S * 5 / 4);
-}
-
-TEST(node_heartbeat, is_not_sent_to_an_older_node)
-{
-    /* Each shard sends its own heartbeats and responses on the four links of the older node. */
-    CHECK(count_idle_messages(WIRE_VERSION_NODE_HEARTBEAT - 1) >=
-          (uint64_t)4 * 2 * SHARDS * HEARTBEATS_PER_S);
+    CHECK(count_idle_messages(WIRE_VERSION_MIN) <= NODES * (NODES - 1) * HEARTBEATS_PER_S * 5 / 4);
 }
 
 /* The shard stalls while it is the one that should send the outbox. */

@@ -79,7 +79,8 @@ TEST(wire_walk, skips_fields_of_newer_versions)
 
 TEST(wire_version_common, is_the_newest_of_both)
 {
-    CHECK_INT(wire_version_common(1, 1), 1);
+    CHECK_INT(wire_version_common(1, 4), 0);
+    CHECK_INT(wire_version_common(1, 5), 5);
     CHECK_INT(wire_version_common(1, 200), WIRE_VERSION);
     CHECK_INT(wire_version_common(WIRE_VERSION, UINT32_MAX), WIRE_VERSION);
     CHECK_INT(wire_version_common(WIRE_VERSION + 1, 200), 0);
