@@ -60,6 +60,9 @@ dep_math = cc.find_library('m', required: false)
 dep_snappy = cc.find_library('snappy', has_headers: 'snappy-c.h', required: get_option('snappy'))
 
 dep_microhttpd = dependency('libmicrohttpd', version: '>=0.9.75', include_type: 'system')
+# Headers only: transport/http_client.c loads the library on first use.
+dep_curl = [dependency('libcurl', version: '>=7.76', include_type: 'system').partial_dependency(compile_args: true),
+  dependency('dl')]
 
 dep_cmocka = dependency('cmocka', required: get_option('tests'), include_type: 'system')
 

@@ -26,7 +26,7 @@ lock=${PYRALOG_SETUP_ROOT-}/run/pyralog-setup.lock
 packages_run=(
     gcc libc6-dev meson ninja-build pkg-config python3
     liburing-dev liblz4-dev libcjson-dev libnng-dev libisal-dev libxxhash-dev zlib1g-dev libzstd-dev
-    libsnappy-dev libmicrohttpd-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
+    libsnappy-dev libmicrohttpd-dev libcurl4-openssl-dev libjs-dygraphs libsqlite3-dev libssl-dev openssl
 )
 packages_package=(debhelper dpkg-dev)
 packages_test=(

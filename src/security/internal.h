@@ -35,6 +35,9 @@ FILE *secret_open(const char *path, const char *what, struct pyr_error *reterr);
 
 /* -- tls_context.c and tls_session.c -- */
 
+/* How a client matches a host name against the server's certificate. */
+#define TLS_HOST_FLAGS (X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS | X509_CHECK_FLAG_NEVER_CHECK_SUBJECT)
+
 /** Return a new connection with the current files of @context, or NULL if out of memory. */
 SSL *tls_context_new_ssl(struct tls_context *context);
 

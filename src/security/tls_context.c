@@ -188,19 +188,9 @@ static int is_allowed(const SSL *ssl,
            context->is_secure(ssl, ssl_context, operation, bits, nid, other, NULL);
 }
 
-enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr)
+/* Restrict the versions, ciphers and features of @ssl. */
+static bool apply_policy(struct tls_context *context, SSL_CTX *ssl)
 {
-    int64_t expiry_s = 0;
-    ERR_clear_error();
-    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
-    /* Keep the minimum version from the system's OpenSSL configuration if it is higher. */
-    if (!ssl || SSL_CTX_set_cipher_list(ssl, CIPHERS) != 1 ||
-        SSL_CTX_set_ciphersuites(ssl, CIPHER_SUITES) != 1 || SSL_CTX_set_num_tickets(ssl, 0) != 1 ||
-        (SSL_CTX_get_min_proto_version(ssl) < TLS1_2_VERSION &&
-         SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) != 1)) {
-        SSL_CTX_free(ssl);
-        return err_set(reterr, PYR_ERR_FAILED, "cannot initialize OpenSSL: %s", tls_take_error());
-    }
     context->is_secure = SSL_CTX_get_security_callback(ssl);
     SSL_CTX_set0_security_ex_data(ssl, context);
     SSL_CTX_set_security_callback(ssl, is_allowed);
@@ -209,6 +199,23 @@ enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *r
     (void)SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_options(ssl,
                               SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
+    /* Keep the minimum version from the system's OpenSSL configuration if it is higher. */
+    return SSL_CTX_set_cipher_list(ssl, CIPHERS) == 1 &&
+           SSL_CTX_set_ciphersuites(ssl, CIPHER_SUITES) == 1 &&
+           SSL_CTX_set_num_tickets(ssl, 0) == 1 &&
+           (SSL_CTX_get_min_proto_version(ssl) >= TLS1_2_VERSION ||
+            SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1);
+}
+
+enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr)
+{
+    int64_t expiry_s = 0;
+    ERR_clear_error();
+    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
+    if (!ssl || !apply_policy(context, ssl)) {
+        SSL_CTX_free(ssl);
+        return err_set(reterr, PYR_ERR_FAILED, "cannot initialize OpenSSL: %s", tls_take_error());
+    }
     (void)SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
     (void)SSL_CTX_set_read_ahead(ssl, 1);
     /* Receive several records with one system call. */
@@ -268,6 +275,33 @@ SSL *tls_context_new_ssl(struct tls_context *context)
     SSL *ssl = SSL_new(context->current);
     (void)pthread_mutex_unlock(&context->lock);
     return ssl;
+}
+
+bool tls_context_configure_client(struct tls_context *context, struct bytes host, void *ssl_context)
+{
+    SSL_CTX *ssl = ssl_context;
+    STACK_OF(X509) *chain = NULL;
+    X509_VERIFY_PARAM *parameters = SSL_CTX_get0_param(ssl);
+    char *name = OPENSSL_strndup((const char *)host.data, host.count);
+    X509_VERIFY_PARAM_set_hostflags(parameters, TLS_HOST_FLAGS);
+    bool is_set = name && (X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1 ||
+                           X509_VERIFY_PARAM_set1_host(parameters, name, 0) == 1);
+    OPENSSL_free(name);
+    SSL_CTX_set_keylog_callback(ssl, NULL);
+
+    (void)pthread_mutex_lock(&context->lock);
+    SSL_CTX *own = context->current;
+    X509 *cert = SSL_CTX_get0_certificate(own);
+    /* The other library may add certificates and flags to the main store, but not to these two. */
+    is_set = is_set && SSL_CTX_set1_verify_cert_store(ssl, SSL_CTX_get_cert_store(own)) == 1 &&
+             SSL_CTX_set1_chain_cert_store(ssl, SSL_CTX_get_cert_store(own)) == 1 &&
+             SSL_CTX_set_min_proto_version(ssl, SSL_CTX_get_min_proto_version(own)) == 1;
+    if (is_set && cert) {
+        is_set = SSL_CTX_get0_chain_certs(own, &chain) == 1 &&
+                 SSL_CTX_use_cert_and_key(ssl, cert, SSL_CTX_get0_privatekey(own), chain, 1) == 1;
+    }
+    (void)pthread_mutex_unlock(&context->lock);
+    return is_set && apply_policy(context, ssl);
 }
 
 const BIO_METHOD *tls_context_bio_method(const struct tls_context *context)

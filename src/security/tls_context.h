@@ -12,6 +12,7 @@
 
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 
 struct tls_context;
@@ -42,6 +43,12 @@ MUST_CHECK enum pyr_err tls_context_open(const struct tls_options *options,
 
 /** Load the files of the node's @context again. After an error, @context is unchanged. */
 MUST_CHECK enum pyr_err tls_context_reload(struct tls_context *context, struct pyr_error *reterr);
+
+/** Make the SSL_CTX @ssl_context of another library accept only @host, and give it the certificates
+ * and restrictions of @context, which must outlive it. Returns false on failure. */
+bool tls_context_configure_client(struct tls_context *context,
+                                  struct bytes host,
+                                  void *ssl_context);
 
 /** Return when the first certificate in the chain of the node's @context expires, in seconds since
  * 1970. The chain includes the certificate authority. */

@@ -213,8 +213,7 @@ static bool expect_host(struct tls_session *session, struct bytes host)
 {
     X509_VERIFY_PARAM *parameters = SSL_get0_param(session->ssl);
     session->host = OPENSSL_strndup((const char *)host.data, host.count);
-    X509_VERIFY_PARAM_set_hostflags(parameters, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS |
-                                                    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
+    X509_VERIFY_PARAM_set_hostflags(parameters, TLS_HOST_FLAGS);
     return session->host && session->host[0] != '\0' &&
            (X509_VERIFY_PARAM_set1_ip_asc(parameters, session->host) == 1 ||
             (X509_VERIFY_PARAM_set1_host(parameters, session->host, 0) == 1 &&

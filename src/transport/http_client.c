@@ -1,177 +1,209 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * nng_http_client_transact is not used, because it allocates whatever length the server announces.
+ * libcurl is loaded on first use. Linking it would map 17 more libraries into every process, which
+ * costs each command about 4 ms at startup and each node 2 MiB, although few of them send requests.
  */
 #include "transport/http_client.h"
 
-#include <nng/nng.h>
-#include <nng/supplemental/http/http.h>
-#include <nng/supplemental/util/platform.h>
-#include <stdlib.h>
-#include <string.h>
+#define CURL_DISABLE_TYPECHECK
+#include <curl/curl.h>
+#include <dlfcn.h>
+#include <pthread.h>
 
-#include "transport/stream.h"
+#include "security/tls_context.h"
+#include "transport/address.h"
 
-enum { POLL_MS = 100, CHUNK_BYTES = 4096 };
+#define LIBCURL "libcurl.so.4"
 
-/* The nng objects of one call. Functions that return int return an nng error number. */
-struct transfer {
-    struct http_call *call;
-    nng_time deadline_ms;
-    nng_url *url;
-    nng_http_client *client;
-    nng_http_conn *connection;
-    nng_http_req *request;
-    nng_http_res *response;
-    nng_aio *aio;
-    nng_mtx *lock;
-    nng_cv *finished;
-    bool is_finished; /* The operation of @aio has finished. */
-    char chunk[CHUNK_BYTES];
+/* The functions that are used, without their prefix curl_. */
+#define FUNCTIONS(X)                                                                            \
+    X(global_sslset)                                                                            \
+    X(global_init) X(easy_init) X(easy_setopt) X(easy_getinfo) X(easy_strerror) X(easy_cleanup) \
+        X(multi_init) X(multi_add_handle) X(multi_perform) X(multi_poll) X(multi_info_read)     \
+            X(multi_cleanup)
+#define DECLARE(name) __typeof__(curl_##name) *(name);
+#define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
+
+enum { POLL_MS = 100, STATUS_FINAL_MIN = 200 };
+
+struct libcurl {
+    FUNCTIONS(DECLARE)
+    bool is_loaded;
 };
 
-static void on_finished(void *ctx)
+static struct libcurl curl;
+static pthread_once_t curl_once = PTHREAD_ONCE_INIT;
+
+struct transfer {
+    struct http_call *call;
+    CURL *easy;
+    CURLM *multi;
+    struct address address; /* Set only for TLS. */
+    size_t body_bytes;
+    char error[CURL_ERROR_SIZE];
+};
+
+static bool resolve(void *library, const char *name, void *ret_function)
+{
+    void *function = dlsym(library, name);
+    memcpy(ret_function, &function, sizeof function);
+    return function != NULL;
+}
+
+static void load_libcurl(void)
+{
+    void *library = dlopen(LIBCURL, RTLD_NOW);
+    bool is_complete = library != NULL;
+    FUNCTIONS(RESOLVE)
+    curl.is_loaded = is_complete &&
+                     curl.global_sslset(CURLSSLBACKEND_OPENSSL, NULL, NULL) == CURLSSLSET_OK &&
+                     curl.global_init(CURL_GLOBAL_DEFAULT) == CURLE_OK;
+}
+
+static CURLcode on_tls(CURL *easy, void *ssl_context, void *ctx)
+{
+    const struct transfer *transfer = ctx;
+    (void)easy;
+    bool is_set = tls_context_configure_client(transfer->call->tls,
+                                               address_host(&transfer->address), ssl_context);
+    return is_set ? CURLE_OK : CURLE_SSL_CERTPROBLEM;
+}
+
+/* After the last header, store the response's fields. End the transfer if its body is not wanted. */
+static size_t on_header(const char *line, size_t unit, size_t count, void *ctx)
+{
+    const struct transfer *transfer = ctx;
+    struct http_call *call = transfer->call;
+    long status = 0;
+    curl_off_t retry_after_s = 0;
+    const char *type = NULL;
+    (void)curl.easy_getinfo(transfer->easy, CURLINFO_RESPONSE_CODE, &status);
+    if (status < STATUS_FINAL_MIN || (line[0] != '\r' && line[0] != '\n')) {
+        return unit * count;
+    }
+    (void)curl.easy_getinfo(transfer->easy, CURLINFO_RETRY_AFTER, &retry_after_s);
+    (void)curl.easy_getinfo(transfer->easy, CURLINFO_CONTENT_TYPE, &type);
+    call->status = (unsigned)status;
+    call->retry_after_s = (uint32_t)MAX(retry_after_s, 0);
+    (void)snprintf(call->response_type, sizeof call->response_type, "%s", type ? type : "");
+    return call->out ? unit * count : 0;
+}
+
+static size_t on_body(const char *data, size_t unit, size_t count, void *ctx)
 {
     struct transfer *transfer = ctx;
-    nng_mtx_lock(transfer->lock);
-    transfer->is_finished = true;
-    nng_cv_wake(transfer->finished);
-    nng_mtx_unlock(transfer->lock);
+    transfer->body_bytes += unit * count;
+    if (!transfer->call->out || transfer->body_bytes > transfer->call->out_bytes_max) {
+        return 0;
+    }
+    return fwrite(data, unit, count, transfer->call->out);
 }
 
-/* Wait for the operation that was just started. nng's own timeouts can hit a later operation. */
-static int transfer_wait(struct transfer *transfer)
+static bool set_options(struct transfer *transfer, struct curl_slist *headers)
 {
     const struct http_call *call = transfer->call;
-    int error = 0;
-    for (bool is_finished = false; !is_finished && error == 0;) {
-        nng_mtx_lock(transfer->lock);
-        if (!transfer->is_finished) {
-            (void)nng_cv_until(transfer->finished, nng_clock() + POLL_MS);
-        }
-        is_finished = transfer->is_finished;
-        transfer->is_finished = false;
-        nng_mtx_unlock(transfer->lock);
-        if (call->is_canceled && call->is_canceled(call->ctx)) {
-            error = NNG_ECANCELED;
-        } else if (nng_clock() > transfer->deadline_ms) {
-            error = NNG_ETIMEDOUT;
-        }
+#define SET(option, value) (curl.easy_setopt(transfer->easy, CURLOPT_##option, value) == CURLE_OK)
+    if (call->content_type &&
+        !(SET(POSTFIELDSIZE, (long)call->body.count) &&
+          SET(POSTFIELDS, call->body.data ? (const char *)call->body.data : ""))) {
+        return false;
     }
-    if (error != 0) {
-        nng_aio_cancel(transfer->aio);
+    if (call->tls && !(SET(CAINFO, NULL) && SET(CAPATH, NULL) && SET(SSL_CTX_FUNCTION, on_tls) &&
+                       SET(SSL_CTX_DATA, transfer))) {
+        return false;
     }
-    nng_aio_wait(transfer->aio);
-    return error != 0 ? error : nng_aio_result(transfer->aio);
+    return SET(URL, call->url) && SET(PATH_AS_IS, 1L) && SET(PROXY, "") && SET(NOSIGNAL, 1L) &&
+           SET(HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) && SET(HTTPHEADER, headers) &&
+           SET(TIMEOUT_MS, (long)MAX(call->timeout_ms, 1)) && SET(ERRORBUFFER, transfer->error) &&
+           SET(HEADERFUNCTION, on_header) && SET(HEADERDATA, transfer) &&
+           SET(WRITEFUNCTION, on_body) && SET(WRITEDATA, transfer);
+#undef SET
 }
 
-static int transfer_prepare(struct transfer *transfer)
+/* Uses the multi interface, because curl_easy_perform checks for cancellation only once a second. */
+static CURLcode perform(struct transfer *transfer)
 {
     const struct http_call *call = transfer->call;
-    int error = nng_mtx_alloc(&transfer->lock);
-    error = error ? error : nng_cv_alloc(&transfer->finished, transfer->lock);
-    error = error ? error : nng_aio_alloc(&transfer->aio, on_finished, transfer);
-    error = error ? error : nng_http_client_alloc(&transfer->client, transfer->url);
-    error = error ? error : nng_http_res_alloc(&transfer->response);
-    error = error ? error : nng_http_req_alloc(&transfer->request, transfer->url);
-    nng_http_req *request = transfer->request;
-    error = error ? error : nng_http_req_set_header(request, "Connection", "close");
-    if (call->content_type) {
-        error = error ? error : nng_http_req_set_method(request, "POST");
-        error =
-            error ? error : nng_http_req_set_header(request, "Content-Type", call->content_type);
-        error = error ? error : nng_http_req_set_data(request, call->body.data, call->body.count);
+    char type[128];
+    char login[sizeof "Authorization: " + HTTP_AUTHORIZATION_BYTES];
+    /* libcurl omits a header that has no value. */
+    struct curl_slist headers[] = {{type, &headers[1]},
+                                   {login, &headers[2]},
+                                   {bytes_unconst("Expect:"), NULL}};
+    (void)snprintf(type, sizeof type, "Content-Type: %s",
+                   call->content_type ? call->content_type : "");
+    (void)snprintf(login, sizeof login, "Authorization: %s",
+                   call->tls && call->authorization ? call->authorization : "");
+    if (!transfer->easy || !transfer->multi || !set_options(transfer, headers) ||
+        curl.multi_add_handle(transfer->multi, transfer->easy) != CURLM_OK) {
+        return CURLE_FAILED_INIT;
     }
-    return error;
-}
-
-/* Connect, send the request, and read the response headers. */
-static int transfer_send(struct transfer *transfer)
-{
-    nng_http_client_connect(transfer->client, transfer->aio);
-    int error = transfer_wait(transfer);
-    if (nng_aio_result(transfer->aio) == 0) {
-        transfer->connection = nng_aio_get_output(transfer->aio, 0);
-    }
-    if (error == 0) {
-        nng_http_conn_write_req(transfer->connection, transfer->request, transfer->aio);
-        error = transfer_wait(transfer);
-    }
-    if (error == 0) {
-        nng_http_conn_read_res(transfer->connection, transfer->response, transfer->aio);
-        error = transfer_wait(transfer);
-    }
-    return error;
-}
-
-static const char *header_of(const struct transfer *transfer, const char *name)
-{
-    const char *value = nng_http_res_get_header(transfer->response, name);
-    return value ? value : "";
-}
-
-static int transfer_receive(struct transfer *transfer)
-{
-    struct http_call *call = transfer->call;
-    call->status = nng_http_res_get_status(transfer->response);
-    call->retry_after_s = (uint32_t)strtoul(header_of(transfer, "Retry-After"), NULL, 10);
-    (void)snprintf(call->response_type, sizeof call->response_type, "%s",
-                   header_of(transfer, "Content-Type"));
-    size_t left = call->out ? strtoul(header_of(transfer, "Content-Length"), NULL, 10) : 0;
-    int error = left > call->out_bytes_max ? NNG_EMSGSIZE : 0;
-    while (left > 0 && error == 0) {
-        size_t bytes = MIN(left, CHUNK_BYTES);
-        const nng_iov part = {.iov_buf = transfer->chunk, .iov_len = bytes};
-        (void)nng_aio_set_iov(transfer->aio, 1, &part);
-        nng_http_conn_read_all(transfer->connection, transfer->aio);
-        error = transfer_wait(transfer);
-        if (error == 0 && fwrite(transfer->chunk, 1, bytes, call->out) != bytes) {
-            error = NNG_ENOSPC;
+    while (!call->is_canceled || !call->is_canceled(call->ctx)) {
+        int count = 0;
+        if (curl.multi_poll(transfer->multi, NULL, 0, POLL_MS, NULL) != CURLM_OK ||
+            curl.multi_perform(transfer->multi, &count) != CURLM_OK) {
+            return CURLE_OUT_OF_MEMORY;
         }
-        left -= bytes;
+        const CURLMsg *done = curl.multi_info_read(transfer->multi, &count);
+        if (done) {
+            return done->data.result;
+        }
     }
-    return error;
+    return CURLE_ABORTED_BY_CALLBACK;
 }
 
-static void transfer_free(struct transfer *transfer)
+static enum pyr_err check_result(const struct transfer *transfer,
+                                 CURLcode result,
+                                 struct pyr_error *reterr)
 {
-    if (transfer->connection) {
-        nng_http_conn_close(transfer->connection);
+    const struct http_call *call = transfer->call;
+    long errnum = 0;
+    if (call->status != 0 && (result == CURLE_OK || !call->out)) {
+        return PYR_OK;
     }
-    if (transfer->client) {
-        nng_http_client_free(transfer->client);
+    if (transfer->body_bytes > call->out_bytes_max) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "%s: the response exceeds %zu bytes", call->url,
+                       call->out_bytes_max);
     }
-    nng_aio_free(transfer->aio);
-    if (transfer->request) {
-        nng_http_req_free(transfer->request);
+    const char *reason = transfer->error[0] ? transfer->error : curl.easy_strerror(result);
+    (void)curl.easy_getinfo(transfer->easy, CURLINFO_OS_ERRNO, &errnum);
+    if (result == CURLE_COULDNT_CONNECT && errnum != 0) {
+        reason = strerror((int)errnum);
+    } else if (result == CURLE_OK) {
+        reason = "the response headers are incomplete";
     }
-    if (transfer->response) {
-        nng_http_res_free(transfer->response);
-    }
-    nng_cv_free(transfer->finished);
-    nng_mtx_free(transfer->lock);
-    nng_url_free(transfer->url);
+    enum pyr_err err = result == CURLE_OPERATION_TIMEDOUT    ? PYR_ERR_TIMEOUT
+                       : result == CURLE_ABORTED_BY_CALLBACK ? PYR_ERR_CLOSED
+                       : result == CURLE_URL_MALFORMAT       ? PYR_ERR_INVALID
+                                                             : PYR_ERR_IO;
+    return err_set(reterr, err, "%s: %s", call->url, reason);
 }
 
 enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr)
 {
-    if (call->tls) {
-        return http_call_tls(call, reterr);
+    struct transfer transfer = {.call = call};
+    const char *prefix = call->tls ? "https://" : "http://";
+    if (strncmp(call->url, prefix, strlen(prefix)) != 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "invalid URL '%s': expected %shost:port/path",
+                       call->url, prefix);
     }
-    ensure_nng_initialized();
-    struct transfer transfer = {.call = call, .deadline_ms = nng_clock() + call->timeout_ms};
-    if (strncmp(call->url, "http://", strlen("http://")) != 0 ||
-        nng_url_parse(&transfer.url, call->url) != 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "invalid URL '%s': expected http://host:port/path",
+    if (call->tls) {
+        char address[TRANSPORT_ADDRESS_BYTES_MAX];
+        const char *start = call->url + strlen(prefix);
+        (void)snprintf(address, sizeof address, "%.*s", (int)strcspn(start, "/"), start);
+        TRY(address_parse(address, &transfer.address, reterr));
+    }
+    (void)pthread_once(&curl_once, load_libcurl);
+    if (!curl.is_loaded) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "%s: cannot load " LIBCURL "; install libcurl with OpenSSL support",
                        call->url);
     }
-    int error = transfer_prepare(&transfer);
-    error = error ? error : transfer_send(&transfer);
-    error = error ? error : transfer_receive(&transfer);
-    transfer_free(&transfer);
-    enum pyr_err err = error == NNG_ETIMEDOUT   ? PYR_ERR_TIMEOUT
-                       : error == NNG_ECANCELED ? PYR_ERR_CLOSED
-                       : error == NNG_EMSGSIZE  ? PYR_ERR_TOO_LARGE
-                                                : PYR_ERR_IO;
-    return error == 0 ? PYR_OK : err_set(reterr, err, "%s: %s", call->url, nng_strerror(error));
+    call->status = 0;
+    transfer.easy = curl.easy_init();
+    transfer.multi = curl.multi_init();
+    enum pyr_err err = check_result(&transfer, perform(&transfer), reterr);
+    curl.easy_cleanup(transfer.easy); /* This also removes it from the multi handle. */
+    (void)curl.multi_cleanup(transfer.multi);
+    return err;
 }

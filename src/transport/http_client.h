@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One blocking HTTP request, over nng's HTTP client or over TLS. It follows no redirects, and
- * reads a response body only if it has a Content-Length. It is not part of libpyralog.
+ * One blocking HTTP request, sent with libcurl. It follows no redirects, and ignores proxy
+ * variables such as http_proxy. It is not part of libpyralog.
  *
  * Threads: any number of calls may run concurrently.
  */
@@ -19,12 +19,10 @@ struct tls_context;
 enum { HTTP_AUTHORIZATION_BYTES = 1112 };
 
 struct http_call {
-    struct tls_context
-        *tls;        /* If set, the request must be a GET, and @url must start with https. */
-    const char *url; /* "http://host:port/path?query" */
-    const char
-        *authorization; /* The header's value, which is sent only over TLS. May be NULL or empty. */
-    const char *content_type; /* If set, POST @body; otherwise GET. */
+    struct tls_context *tls;   /* If set, @url must start with https. */
+    const char *url;           /* "http://host:port/path?query" */
+    const char *authorization; /* Sent only over TLS. May be NULL or empty. */
+    const char *content_type;  /* If set, POST @body; otherwise GET. */
     struct bytes body;
     uint32_t timeout_ms; /* For the whole call. */
     FILE *out;           /* Receives the response body; NULL to ignore it. */
@@ -35,7 +33,7 @@ struct http_call {
     /* The response. */
     unsigned status;
     char response_type[96]; /* Content-Type; empty if absent. */
-    uint32_t retry_after_s; /* Retry-After; 0 if it is absent or a date. */
+    uint32_t retry_after_s; /* Retry-After; 0 if it is absent. */
 };
 
 /**
@@ -43,11 +41,9 @@ struct http_call {
  *
  * PYR_ERR_INVALID: the URL is malformed. PYR_ERR_IO: the connection failed. PYR_ERR_TIMEOUT: the
  * time ran out. PYR_ERR_CLOSED: the call was canceled. PYR_ERR_TOO_LARGE: the body is too large.
+ * PYR_ERR_UNSUPPORTED: libcurl is not installed. Resolving a host name may exceed the timeout.
  */
 MUST_CHECK enum pyr_err http_call(struct http_call *call, struct pyr_error *reterr);
-
-/** The part of http_call that uses TLS. Resolving the host's name may exceed the timeout. */
-MUST_CHECK enum pyr_err http_call_tls(struct http_call *call, struct pyr_error *reterr);
 
 /** Return the URL scheme for a call with @tls, which may be NULL. */
 static inline const char *http_scheme(const struct tls_context *tls)

@@ -18,9 +18,10 @@ transport_lib = static_library('transport',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep, security_dep, dep_threads], pic: true, gnu_symbol_visibility: 'hidden')
 # A separate library, so that libpyralog can link nng_stub.c instead.
-transport_nng_lib = static_library('transport_nng', 'http_client.c', 'https_client.c', 'nng_stream.c',
+transport_nng_lib = static_library('transport_nng', 'http_client.c', 'nng_stream.c',
   implicit_include_directories: false, include_directories: includes,
-  dependencies: [base_dep, io_dep, security_dep, dep_nng], link_with: transport_lib, pic: true, gnu_symbol_visibility: 'hidden')
+  dependencies: [base_dep, io_dep, security_dep, dep_nng, dep_curl],
+  link_with: transport_lib, pic: true, gnu_symbol_visibility: 'hidden')
 transport_no_nng_lib = static_library('transport_no_nng', 'nng_stub.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, io_dep], pic: true, gnu_symbol_visibility: 'hidden')

@@ -44,7 +44,7 @@ static void initialize_nng(void)
     }
 }
 
-void ensure_nng_initialized(void)
+static void ensure_nng_initialized(void)
 {
     static pthread_once_t nng_once = PTHREAD_ONCE_INIT;
     (void)pthread_once(&nng_once, initialize_nng);

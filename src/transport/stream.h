@@ -123,10 +123,6 @@ struct stream_ops {
 extern const struct stream_ops nng_stream_ops;
 extern const struct stream_ops socket_stream_ops;
 
-/** Call this before creating an nng listener, dialer or HTTP client. nng tests whether it is
- * initialized without a lock, so a second thread could see its state only partly written. */
-void ensure_nng_initialized(void);
-
 /** Initialize @stream, which calls @on_read and @on_write with @ctx. @poller is used only if the
  * stream runs on a plain socket rather than on the nng library. */
 void stream_init(struct stream *stream,

@@ -6,7 +6,7 @@
  * Covers cli/serve.c, cli/dev.c, cli/common/interrupt.c, server/server.c, server/shard_thread.c,
  * server/dispatch.c, server/dev_cluster.c and node/collect_stats.c. cluster/test_tls.py starts
  * nodes with TLS, and covers security/tls_context.c, security/tls_session.c,
- * transport/tls_stream.c, transport/https_client.c and server/tls_relay.c. cluster/test_auth.py
+ * transport/tls_stream.c, transport/http_client.c and server/tls_relay.c. cluster/test_auth.py
  * covers server/access_setup.c.
  */
 #include <arpa/inet.h>

@@ -75,7 +75,7 @@ LIBRARY_MODULES = {
     "lz4.h": ["record"], "lz4frame.h": ["record"], "lz4hc.h": ["record"], "zlib.h": ["record", "profile", "cli"],
     "zstd.h": ["record"], "zstd_errors.h": ["record"], "snappy-c.h": ["record"],
     "cjson/": ["admin", "protocol/http", "cli", "load", "config"], "liburing.h": ["io"], "liburing/": ["io"], "nng/": ["transport"],
-    "sqlite3ext.h": ["sql"], "microhttpd.h": ["server"], "openssl/": ["security"],
+    "sqlite3ext.h": ["sql"], "curl/": ["transport"], "microhttpd.h": ["server"], "openssl/": ["security"],
 }
 
 

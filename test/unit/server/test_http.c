@@ -7,6 +7,7 @@
 #include <cjson/cJSON.h>
 #include <netinet/in.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -347,6 +348,7 @@ TEST(http, client_enforces_its_limits)
     struct http_case c;
     char url[64];
     char body[8] = "";
+    CHECK_INT(setenv("http_proxy", "http://127.0.0.1:1", 1), 0); /* The client must ignore it. */
     begin(&c);
     (void)snprintf(url, sizeof url, "http://%s/health", http_address(c.http));
     struct http_call call = {.url = url,
