@@ -41,9 +41,9 @@ static struct bytes build_batch(size_t value_bytes, bool is_compressed)
     struct bytes_mut out = {packed + BATCH_HEADER_BYTES, sizeof packed - BATCH_HEADER_BYTES};
     size_t bytes = 0;
     bench_must(batch_header_read(batch, &header, &error), &error, "read the header");
-    bench_must(compress_encode(batch_records(batch, &header),
-                               (struct bytes_mut){scratch, sizeof scratch}, out, &bytes, &error),
-               &error, "compress");
+    bytes = compress_records(BATCH_CODEC_LZ4, batch_records(batch, &header),
+                             (struct bytes_mut){scratch, sizeof scratch}, out);
+    ASSERT(bytes > 0);
     header.attributes |= BATCH_CODEC_LZ4;
     batch_seal((struct bytes_mut){packed, BATCH_HEADER_BYTES + bytes}, &header);
     return (struct bytes){packed, BATCH_HEADER_BYTES + bytes};

@@ -34,9 +34,6 @@ uint32_t checksum_crc32c(uint32_t seed_crc, struct bytes data);
 /** Return the 64-bit hash of @data with @seed. */
 uint64_t checksum_hash64(uint64_t seed, struct bytes data);
 
-/** Return the XXH32 hash of @data with seed 0, as used by LZ4 frames. */
-uint32_t checksum_xxh32(struct bytes data);
-
 /** Add @data to the running 64-bit hash @previous (0 at the start), and return the new hash. */
 uint64_t checksum_digest64(uint64_t previous, struct bytes data);
 

@@ -52,12 +52,10 @@ static size_t try_compress(struct compressor *compressor, const struct builder *
         return 0;
     }
     struct bytes_mut out = {compressor->scratch.data + BATCH_HEADER_BYTES, capacity};
-    size_t compressed_bytes = 0;
     uint64_t begin_ns = io_now_mono_ns(compressor->io);
-    enum pyr_err err =
-        compress_encode(records, compressor->workspace, out, &compressed_bytes, NULL);
+    size_t compressed_bytes =
+        compress_records(BATCH_CODEC_LZ4, records, compressor->workspace, out);
     uint64_t duration_ns = io_now_mono_ns(compressor->io) - begin_ns;
-    compressed_bytes = err == PYR_OK ? compressed_bytes : 0;
     bool is_kept = adaptive_record_attempt(&compressor->adaptive, records.count, compressed_bytes,
                                            duration_ns);
     compressor->totals->input_bytes += records.count;

@@ -1,205 +1,109 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The LZ4 frame format, implemented on top of liblz4's block API.
+ * The LZ4 codec, on liblz4's frame API.
  *
- * liblz4's frame API allocates on the heap. A frame is little more than a list of blocks, so this
- * file parses it directly and needs no memory besides the input and output.
+ * liblz4 takes its state from the heap for the duration of a call. The decoder reserves two blocks
+ * of the size that the frame declares: 64 KiB each for Kafka's clients, and at most 4 MiB.
  *
- *   FLG bit   7-6 version 01 | 5 independent | 4 block checksums | 3 content size |
- *             2 content checksum | 1 reserved 0 | 0 dictionary
- *   BD        bits 6-4: 4, 5, 6, 7 for blocks of up to 64 KiB, 256 KiB, 1 MiB, 4 MiB
- *
- * The decoder also accepts linked blocks, which Kafka's Java client rejects. Blocks are
- * decompressed contiguously, so the previous 64 KiB are always available.
+ * The decoder also accepts linked blocks, which Kafka's Java client rejects.
  */
-#include <lz4.h>
+#include <lz4frame.h>
 
-#include "base/assert.h"
-#include "base/checksum.h"
 #include "base/endian.h"
-#include "base/limits.h"
 #include "record/codec_table.h"
 #include "record/compress.h"
-
-#define LZ4_MAGIC UINT32_C(0x184D2204)
 
 /* Flag in a block's length prefix: the block is stored uncompressed. */
 #define LZ4_STORED UINT32_C(0x80000000)
 
 enum {
-    FLG_VERSION_MASK = 0xc0,
-    FLG_VERSION = 0x40,
-    FLG_INDEPENDENT = 0x20,
-    FLG_BLOCK_CHECKSUM = 0x10,
-    FLG_CONTENT_BYTES = 0x08,
-    FLG_CONTENT_CHECKSUM = 0x04,
-    FLG_UNSUPPORTED_MASK = 0x03, /* The reserved bit and the dictionary bit are not supported. */
-
-    BD_RESERVED_MASK = 0x8f,
-    BD_SHIFT = 4,
-    BD_MIN = 4, /* Block size code for 64 KiB; each higher code multiplies the size by four. */
-
-    MAGIC_BYTES = 4,
     FLG_POSITION = 4,
-    BD_POSITION = 5,
-    CONTENT_POSITION = 6,
-    HEADER_BYTES_MIN = 7,
-    HEADER_BYTES_MAX = 15,
-    BLOCK_PREFIX_BYTES = 4,
-    CHECKSUM_BYTES = 4,
-    WINDOW_BYTES = 64 * 1024,
-    COMPRESS_BLOCK_BYTES = 64 * 1024,
-    EXPANSION_MAX = 255, /* Maximum compression ratio of an LZ4 block. */
+    FLG_CONTENT_BYTES = 0x08,
+    FLG_DICTIONARY = 0x01,
+    BLOCK_BYTES_MIN = 64 * 1024, /* Each higher block size code multiplies this by four. */
+    EXPANSION_MAX = 255,         /* Maximum compression ratio of an LZ4 block. */
 };
 
 struct frame {
-    struct bytes compressed;
-    size_t position; /* Position of the next block in the input. */
-    uint8_t flags;
-    size_t block_bytes_max;
-    uint64_t content_bytes; /* Valid only if FLG_CONTENT_BYTES is set. */
+    LZ4F_dctx *decoder;
+    LZ4F_frameInfo_t info;
+    bool is_declared;    /* info.contentSize is valid. liblz4 takes a declared 0 for "unknown". */
+    struct bytes blocks; /* The input after the frame header. */
 };
 
-/* One block of a frame. */
-struct block {
-    struct bytes data;
-    bool is_stored;
-    bool is_end; /* This is the end mark, not a data block. */
-};
-
-static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
+static enum pyr_err check_result(size_t result, struct pyr_error *reterr)
 {
-    return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
-}
-
-/* Return the header checksum byte for the frame descriptor @data. */
-static uint8_t header_checksum(const uint8_t *data, size_t count)
-{
-    ASSERT(count >= HEADER_BYTES_MIN - MAGIC_BYTES - 1);
-    ASSERT(count <= HEADER_BYTES_MAX - MAGIC_BYTES - 1);
-    return (uint8_t)(checksum_xxh32((struct bytes){.data = data, .count = count}) >> 8);
-}
-
-static enum pyr_err frame_open(struct bytes compressed,
-                               struct frame *ret_frame,
-                               struct pyr_error *reterr)
-{
-    if (compressed.count < HEADER_BYTES_MIN || get_le32(compressed.data) != LZ4_MAGIC) {
-        return corrupt(reterr, "not an LZ4 frame");
-    }
-    uint8_t flags = compressed.data[FLG_POSITION];
-    uint8_t descriptor = compressed.data[BD_POSITION];
-    if ((flags & FLG_VERSION_MASK) != FLG_VERSION || (flags & FLG_UNSUPPORTED_MASK) ||
-        (descriptor & BD_RESERVED_MASK) || descriptor >> BD_SHIFT < BD_MIN) {
-        return corrupt(reterr, "unsupported frame version or flags");
-    }
-    size_t header_bytes = flags & FLG_CONTENT_BYTES ? HEADER_BYTES_MAX : HEADER_BYTES_MIN;
-    if (compressed.count < header_bytes) {
-        return corrupt(reterr, "frame header is truncated");
-    }
-    const uint8_t *described = compressed.data + FLG_POSITION;
-    size_t described_bytes = header_bytes - MAGIC_BYTES - 1;
-    if (compressed.data[header_bytes - 1] != header_checksum(described, described_bytes)) {
-        return corrupt(reterr, "frame header checksum mismatch");
-    }
-    ASSERT(header_bytes <= compressed.count);
-    *ret_frame = (struct frame){
-        .compressed = compressed,
-        .position = header_bytes,
-        .flags = flags,
-        .block_bytes_max = (size_t)WINDOW_BYTES << 2 * ((descriptor >> BD_SHIFT) - BD_MIN),
-        .content_bytes =
-            flags & FLG_CONTENT_BYTES ? get_le64(compressed.data + CONTENT_POSITION) : 0,
-    };
-    return PYR_OK;
-}
-
-/* Parse the next block or the end mark. */
-static enum pyr_err frame_next(struct frame *frame,
-                               struct block *ret_block,
-                               struct pyr_error *reterr)
-{
-    ASSERT(frame->position <= frame->compressed.count);
-
-    size_t rest = frame->compressed.count - frame->position;
-    if (rest < BLOCK_PREFIX_BYTES) {
-        return corrupt(reterr, "frame is truncated between blocks");
-    }
-    const uint8_t *at = frame->compressed.data + frame->position;
-    uint32_t prefix = get_le32(at);
-    if (prefix == 0) {
-        frame->position += BLOCK_PREFIX_BYTES;
-        *ret_block = (struct block){.is_end = true};
+    if (!LZ4F_isError(result)) {
         return PYR_OK;
     }
-    size_t count = prefix & ~LZ4_STORED;
-    size_t trailer = frame->flags & FLG_BLOCK_CHECKSUM ? CHECKSUM_BYTES : 0;
-    if (count > frame->block_bytes_max || count + trailer > rest - BLOCK_PREFIX_BYTES) {
-        return corrupt(reterr, "block exceeds the maximum block size or the end of the frame");
+    /* liblz4's stable API identifies errors only by name. */
+    const char *name = LZ4F_getErrorName(result);
+    return err_set(reterr, strstr(name, "allocation") ? PYR_ERR_NO_MEMORY : PYR_ERR_CORRUPT,
+                   "cannot decode the LZ4 frame: %s", name);
+}
+
+/* Read the frame header. The caller must free frame->decoder, even after an error. */
+static enum pyr_err frame_open(struct frame *frame,
+                               struct bytes compressed,
+                               struct pyr_error *reterr)
+{
+    size_t bytes = compressed.count;
+    if (bytes < LZ4F_HEADER_SIZE_MIN || get_le32(compressed.data) != LZ4F_MAGICNUMBER ||
+        (compressed.data[FLG_POSITION] & FLG_DICTIONARY)) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "not an LZ4 frame, or one that needs a dictionary");
     }
-    struct bytes data = {.data = at + BLOCK_PREFIX_BYTES, .count = count};
-    if (trailer > 0 && get_le32(data.data + count) != checksum_xxh32(data)) {
-        return corrupt(reterr, "block checksum mismatch");
-    }
-    frame->position += BLOCK_PREFIX_BYTES + count + trailer;
-    ASSERT(frame->position <= frame->compressed.count);
-    *ret_block = (struct block){.data = data, .is_stored = (prefix & LZ4_STORED) != 0};
+    TRY(check_result(LZ4F_createDecompressionContext(&frame->decoder, LZ4F_VERSION), reterr));
+    TRY(check_result(LZ4F_getFrameInfo(frame->decoder, &frame->info, compressed.data, &bytes),
+                     reterr));
+    frame->is_declared = (compressed.data[FLG_POSITION] & FLG_CONTENT_BYTES) != 0;
+    frame->blocks = (struct bytes){compressed.data + bytes, compressed.count - bytes};
     return PYR_OK;
 }
 
-/* Verify the optional content checksum and size, and that no bytes follow the frame. */
-static enum pyr_err frame_close(const struct frame *frame,
-                                struct bytes content,
-                                struct pyr_error *reterr)
+/* Bound the content size by the lengths of the blocks. liblz4 has no function for this. */
+static uint64_t frame_bound(const struct frame *frame)
 {
-    ASSERT(frame->position <= frame->compressed.count);
-    ASSERT(content.data);
-    size_t rest = frame->compressed.count - frame->position;
-    size_t trailer = frame->flags & FLG_CONTENT_CHECKSUM ? CHECKSUM_BYTES : 0;
-    if (rest < trailer) {
-        return corrupt(reterr, "content checksum is truncated");
-    }
-    if (rest > trailer) {
-        return corrupt(reterr, "trailing bytes after the frame");
-    }
-    const uint8_t *check = frame->compressed.data + frame->position;
-    if (trailer > 0 && get_le32(check) != checksum_xxh32(content)) {
-        return corrupt(reterr, "content checksum mismatch");
-    }
-    if ((frame->flags & FLG_CONTENT_BYTES) && frame->content_bytes != content.count) {
-        return corrupt(reterr, "content is shorter than declared");
-    }
-    return PYR_OK;
-}
-
-/* Decompress @block into @out at position @used. Returns the decompressed size, or -1 on error. */
-static int block_decompress(const struct frame *frame,
-                            const struct block *block,
-                            struct bytes_mut out,
-                            size_t used)
-{
-    ASSERT(used <= out.count);
-    ASSERT(!block->is_end);
-    ASSERT(block->data.count <= frame->block_bytes_max);
-    size_t capacity = out.count - used;
-    if (capacity > frame->block_bytes_max) {
-        capacity = frame->block_bytes_max;
-    }
-    if (block->is_stored) {
-        if (block->data.count > capacity) {
-            return -1;
+    uint64_t block_bytes_max = (uint64_t)BLOCK_BYTES_MIN
+                               << 2 * (frame->info.blockSizeID - LZ4F_max64KB);
+    size_t checksum_bytes = frame->info.blockChecksumFlag ? LZ4F_BLOCK_CHECKSUM_SIZE : 0;
+    uint64_t bound = 0;
+    for (size_t at = 0; at + LZ4F_BLOCK_HEADER_SIZE <= frame->blocks.count;) {
+        uint32_t prefix = get_le32(frame->blocks.data + at);
+        uint64_t bytes = prefix & ~LZ4_STORED;
+        at += LZ4F_BLOCK_HEADER_SIZE + bytes + checksum_bytes;
+        if (prefix == 0 || at > frame->blocks.count) {
+            break;
         }
-        memcpy(out.data + used, block->data.data, block->data.count);
-        return (int)block->data.count;
+        bound += prefix & LZ4_STORED ? bytes : MIN(bytes * EXPANSION_MAX, block_bytes_max);
     }
-    const char *source = (const char *)block->data.data;
-    char *target = (char *)out.data + used;
-    if (frame->flags & FLG_INDEPENDENT) {
-        return LZ4_decompress_safe(source, target, (int)block->data.count, (int)capacity);
+    return bound;
+}
+
+static enum pyr_err frame_decode(const struct frame *frame,
+                                 struct bytes_mut out,
+                                 size_t *ret_bytes,
+                                 struct pyr_error *reterr)
+{
+    const LZ4F_decompressOptions_t options = {.stableDst = 1};
+    size_t taken = frame->blocks.count;
+    size_t bytes = frame->is_declared ? frame->info.contentSize : out.count;
+    if (bytes > out.count) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "declared size exceeds %zu bytes", out.count);
     }
-    size_t window = MIN(used, WINDOW_BYTES);
-    return LZ4_decompress_safe_usingDict(source, target, (int)block->data.count, (int)capacity,
-                                         target - window, (int)window);
+    size_t missing =
+        LZ4F_decompress(frame->decoder, out.data, &bytes, frame->blocks.data, &taken, &options);
+    TRY(check_result(missing, reterr));
+    if (missing > 0 && taken < frame->blocks.count && !frame->is_declared) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "decompressed size exceeds %zu bytes", out.count);
+    }
+    if (missing > 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "the frame is truncated, or longer than declared");
+    }
+    if (taken < frame->blocks.count) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "trailing bytes after the frame");
+    }
+    *ret_bytes = bytes;
+    return PYR_OK;
 }
 
 static size_t lz4_workspace_bytes(void)
@@ -212,27 +116,12 @@ static enum pyr_err lz4_bytes_max(struct bytes compressed,
                                   bool *ret_is_exact,
                                   struct pyr_error *reterr)
 {
-    struct frame frame = {.position = 0};
-    TRY(frame_open(compressed, &frame, reterr));
-    if (frame.flags & FLG_CONTENT_BYTES) {
-        *ret_bytes = frame.content_bytes;
-        *ret_is_exact = true;
-        return PYR_OK;
-    }
-    uint64_t bytes = 0;
-    struct block block = {.is_end = false};
-    enum pyr_err err = PYR_OK;
-    for (err = frame_next(&frame, &block, reterr); err == PYR_OK && !block.is_end;
-         err = frame_next(&frame, &block, reterr)) {
-        uint64_t most = (uint64_t)block.data.count * (block.is_stored ? 1 : EXPANSION_MAX);
-        bytes += MIN(most, frame.block_bytes_max);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    ASSERT(frame.position <= compressed.count);
-    *ret_bytes = bytes;
-    *ret_is_exact = false;
+    struct frame frame = {0};
+    enum pyr_err err = frame_open(&frame, compressed, reterr);
+    (void)LZ4F_freeDecompressionContext(frame.decoder);
+    TRY(err);
+    *ret_bytes = frame.is_declared ? frame.info.contentSize : frame_bound(&frame);
+    *ret_is_exact = frame.is_declared;
     return PYR_OK;
 }
 
@@ -243,46 +132,58 @@ static enum pyr_err lz4_decompress(struct bytes compressed,
                                    struct pyr_error *reterr)
 {
     (void)workspace;
-    ASSERT(out.data);
-    struct frame frame = {.position = 0};
-    TRY(frame_open(compressed, &frame, reterr));
-    bool is_declared = (frame.flags & FLG_CONTENT_BYTES) != 0;
-    if (is_declared) {
-        if (frame.content_bytes > out.count) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "declared size exceeds %zu bytes", out.count);
-        }
-        out.count = (size_t)frame.content_bytes;
+    struct frame frame = {0};
+    enum pyr_err err = frame_open(&frame, compressed, reterr);
+    if (err == PYR_OK) {
+        err = frame_decode(&frame, out, ret_bytes, reterr);
     }
-    size_t used = 0;
-    struct block block = {.is_end = false};
-    /* Terminates because each iteration consumes at least four input bytes. */
-    enum pyr_err err = PYR_OK;
-    for (err = frame_next(&frame, &block, reterr); err == PYR_OK && !block.is_end;
-         err = frame_next(&frame, &block, reterr)) {
-        bool is_output_short = out.count - used < frame.block_bytes_max;
-        int bytes = block_decompress(&frame, &block, out, used);
-        if (bytes < 0 && is_output_short && !is_declared) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "decompressed size exceeds %zu bytes",
-                           out.count);
-        }
-        if (bytes < 0) {
-            return corrupt(reterr, "block is corrupt");
-        }
-        used += (size_t)bytes;
-        ASSERT(used <= out.count); /* REC-6 */
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    TRY(frame_close(&frame, (struct bytes){.data = out.data, .count = used}, reterr));
-    *ret_bytes = used;
-    return PYR_OK;
+    (void)LZ4F_freeDecompressionContext(frame.decoder);
+    return err;
 }
 
+size_t compress_encode_workspace_bytes(void)
+{
+    return align_up(LZ4F_compressFrameBound(BLOCK_BYTES_MIN, NULL), COMPRESS_WORKSPACE_ALIGNMENT);
+}
+
+/* Move the @bytes that liblz4 wrote to @workspace into *@out, and advance *@out. Returns false if
+ * @bytes is an error code or does not fit. */
+static bool copy_output(size_t bytes, struct bytes_mut workspace, struct bytes_mut *out)
+{
+    if (LZ4F_isError(bytes) || bytes > out->count) {
+        return false;
+    }
+    memcpy(out->data, workspace.data, bytes);
+    *out = (struct bytes_mut){out->data + bytes, out->count - bytes};
+    return true;
+}
+
+/* liblz4 insists on space for the worst case, which @out lacks, so each block goes through
+ * @workspace. */
 static size_t lz4_compress(struct bytes records, struct bytes_mut workspace, struct bytes_mut out)
 {
-    size_t bytes = 0;
-    return compress_encode(records, workspace, out, &bytes, NULL) == PYR_OK ? bytes : 0;
+    const LZ4F_preferences_t preferences = {
+        .frameInfo = {.blockMode = LZ4F_blockIndependent, .contentSize = records.count},
+        .autoFlush = 1,
+    };
+    struct bytes_mut left = out;
+    LZ4F_cctx *encoder = NULL;
+    if (LZ4F_isError(LZ4F_createCompressionContext(&encoder, LZ4F_VERSION))) {
+        return 0;
+    }
+    size_t bytes = LZ4F_compressBegin(encoder, workspace.data, workspace.count, &preferences);
+    bool fits = copy_output(bytes, workspace, &left);
+    for (size_t at = 0; fits && at < records.count; at += BLOCK_BYTES_MIN) {
+        bytes = LZ4F_compressUpdate(encoder, workspace.data, workspace.count, records.data + at,
+                                    MIN(records.count - at, BLOCK_BYTES_MIN), NULL);
+        fits = copy_output(bytes, workspace, &left);
+    }
+    if (fits) {
+        bytes = LZ4F_compressEnd(encoder, workspace.data, workspace.count, NULL);
+        fits = copy_output(bytes, workspace, &left);
+    }
+    (void)LZ4F_freeCompressionContext(encoder);
+    return fits ? out.count - left.count : 0;
 }
 
 const struct codec_ops codec_ops_lz4 = {
@@ -292,89 +193,3 @@ const struct codec_ops codec_ops_lz4 = {
     .encode_workspace_bytes = compress_encode_workspace_bytes,
     .compress = lz4_compress,
 };
-
-size_t compress_encode_workspace_bytes(void)
-{
-    int bytes = LZ4_sizeofState();
-    ASSERT(bytes > 0);
-    return (size_t)bytes;
-}
-
-size_t compress_encoded_bytes_max(size_t bytes)
-{
-    /* The worst case is the input size plus headers: incompressible blocks are stored as is. */
-    ASSERT((int64_t)bytes <= BATCH_DECOMPRESSED_BYTES_MAX);
-    size_t blocks = (bytes + COMPRESS_BLOCK_BYTES - 1) / COMPRESS_BLOCK_BYTES;
-    return HEADER_BYTES_MAX + bytes + (blocks + 1) * BLOCK_PREFIX_BYTES;
-}
-
-/* Write @data to @out as one block with its length prefix. Returns the size, or 0 if it does not
- * fit. */
-static size_t block_compress(struct bytes data, struct bytes_mut workspace, struct bytes_mut out)
-{
-    ASSERT(data.count > 0);
-    ASSERT(data.count <= COMPRESS_BLOCK_BYTES);
-
-    if (out.count <= BLOCK_PREFIX_BYTES) {
-        return 0;
-    }
-    size_t capacity = out.count - BLOCK_PREFIX_BYTES;
-    char *target = (char *)out.data + BLOCK_PREFIX_BYTES;
-    int compressed =
-        LZ4_compress_fast_extState(workspace.data, (const char *)data.data, target, (int)data.count,
-                                   (int)(capacity < data.count ? capacity : data.count - 1), 1);
-    ASSERT(compressed < (int)data.count);
-    if (compressed > 0) {
-        put_le32(out.data, (uint32_t)compressed);
-        return BLOCK_PREFIX_BYTES + (size_t)compressed;
-    }
-    if (capacity < data.count) {
-        return 0;
-    }
-    put_le32(out.data, (uint32_t)data.count | LZ4_STORED);
-    memcpy(target, data.data, data.count);
-    return BLOCK_PREFIX_BYTES + data.count;
-}
-
-enum pyr_err compress_encode(struct bytes records,
-                             struct bytes_mut workspace,
-                             struct bytes_mut out,
-                             size_t *ret_bytes,
-                             struct pyr_error *reterr)
-{
-    ASSERT(records.data);
-    ASSERT((int64_t)records.count <= BATCH_DECOMPRESSED_BYTES_MAX);
-    ASSERT(workspace.count >= compress_encode_workspace_bytes());
-    ASSERT((uintptr_t)workspace.data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
-
-    if (out.count < HEADER_BYTES_MAX + BLOCK_PREFIX_BYTES) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "output buffer is too small for an LZ4 frame");
-    }
-    put_le32(out.data, LZ4_MAGIC);
-    out.data[FLG_POSITION] = FLG_VERSION | FLG_INDEPENDENT | FLG_CONTENT_BYTES;
-    out.data[BD_POSITION] = BD_MIN << BD_SHIFT;
-    put_le64(out.data + CONTENT_POSITION, records.count);
-    out.data[HEADER_BYTES_MAX - 1] =
-        header_checksum(out.data + FLG_POSITION, HEADER_BYTES_MAX - MAGIC_BYTES - 1);
-
-    size_t used = HEADER_BYTES_MAX;
-    size_t out_end = out.count - BLOCK_PREFIX_BYTES; /* Reserve space for the end mark. */
-    for (size_t position = 0; position < records.count; position += COMPRESS_BLOCK_BYTES) {
-        size_t rest = records.count - position;
-        struct bytes data = {.data = records.data + position,
-                             .count = MIN(rest, COMPRESS_BLOCK_BYTES)};
-        size_t bytes = block_compress(
-            data, workspace, (struct bytes_mut){.data = out.data + used, .count = out_end - used});
-        if (bytes == 0) {
-            return err_set(reterr, PYR_ERR_TOO_LARGE, "compressed data does not fit in %zu bytes",
-                           out.count);
-        }
-        used += bytes;
-    }
-    put_le32(out.data + used, 0);
-    used += BLOCK_PREFIX_BYTES;
-    ASSERT(used <= out.count);
-    ASSERT(used <= compress_encoded_bytes_max(records.count));
-    *ret_bytes = used;
-    return PYR_OK;
-}

@@ -11,7 +11,7 @@
  *   LZ4 frame   magic 4 | FLG | BD | content size 8 | HC | block | block | ... | 0 0 0 0
  *   block       length 4 (bit 31: stored uncompressed) | data
  *
- * Only snappy compression uses the heap. Otherwise the caller provides the output buffer and a
+ * Only liblz4 and the snappy compressor use the heap, during a call. The caller provides the output buffer and a
  * workspace, which can serve one call at a time. The input must be exactly one frame; trailing
  * bytes are rejected, as in librdkafka. To stop decompression bombs, both the declared and the
  * actual size are checked.
@@ -20,6 +20,7 @@
  *   PYR_ERR_CORRUPT      The input is corrupt or truncated, or has trailing bytes.
  *   PYR_ERR_TOO_LARGE    The output exceeds the buffer or the size limit.
  *   PYR_ERR_UNSUPPORTED  The codec is not built in.
+ *   PYR_ERR_NO_MEMORY    liblz4 could not allocate its state.
  *
  * Invariants:
  *   REC-6  For any input, decompression writes only inside the given buffers, and succeeds only if
@@ -43,26 +44,11 @@
 /** Return whether this build can decompress @codec. */
 bool compress_is_built_in(enum batch_codec codec);
 
-/** Return the workspace size that compress_encode needs. */
+/** Return the workspace size that compress_records needs for LZ4. */
 size_t compress_encode_workspace_bytes(void);
 
 /** Return the workspace size that compress_decode needs for @codec. The size may be 0. */
 size_t compress_decode_workspace_bytes(enum batch_codec codec);
-
-/** Return the worst-case output size of compress_encode for @bytes of input. */
-size_t compress_encoded_bytes_max(size_t bytes);
-
-/**
- * Compress @records with LZ4 into @out. @workspace must hold compress_encode_workspace_bytes().
- *
- * Returns PYR_ERR_TOO_LARGE if the result does not fit in @out. Pass a buffer smaller than
- * compress_encoded_bytes_max() to stop early when compression is not worthwhile.
- */
-MUST_CHECK enum pyr_err compress_encode(struct bytes records,
-                                        struct bytes_mut workspace,
-                                        struct bytes_mut out,
-                                        size_t *ret_bytes,
-                                        struct pyr_error *reterr);
 
 /**
  * Compute an upper bound of the decompressed size of @compressed, without decompressing it.

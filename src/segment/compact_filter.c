@@ -41,35 +41,25 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 
 /* -- Decoding -- */
 
-/* Decompress the batch's records. Clears *@ret_is_readable if they cannot be decoded. */
+/* Decompress the batch's records. Any error but PYR_ERR_NO_MEMORY means that they are unreadable. */
 static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
                                        struct bytes data,
                                        const struct batch_header *header,
-                                       struct bytes *ret_records,
-                                       bool *ret_is_readable)
+                                       struct bytes *ret_records)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-
     enum batch_codec codec = batch_codec(header);
     struct bytes packed = batch_records(data, header);
     size_t count = 0;
-    *ret_is_readable = true;
-    *ret_records = packed;
     if (codec == BATCH_CODEC_NONE || header->record_count == 0) {
+        *ret_records = packed;
         return PYR_OK;
     }
-    *ret_is_readable = compress_is_built_in(codec) &&
-                       compress_decoded_bytes_max(codec, packed, &count, NULL) == PYR_OK;
-    if (!*ret_is_readable) {
-        return PYR_OK;
-    }
+    TRY(compress_decoded_bytes_max(codec, packed, &count, NULL));
     TRY(ensure_scratch(rewrite, &rewrite->decompressed, count));
     TRY(ensure_scratch(rewrite, &rewrite->workspace, compress_decode_workspace_bytes(codec)));
-    size_t got = 0;
     rewrite->work_bytes += count;
-    *ret_is_readable = compress_decode(codec, packed, rewrite->workspace, rewrite->decompressed,
-                                       &got, NULL) == PYR_OK;
-    *ret_records = (struct bytes){.data = rewrite->decompressed.data, .count = got};
+    TRY(compress_decode(codec, packed, rewrite->workspace, rewrite->decompressed, &count, NULL));
+    *ret_records = (struct bytes){rewrite->decompressed.data, count};
     return PYR_OK;
 }
 
@@ -92,7 +82,6 @@ static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
                                  bool *ret_must_keep)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);
-    bool is_readable = false;
     enum pyr_err err = batch_header_read(data, ret_header, NULL);
     ASSERT(err == PYR_OK); /* The batch was already verified. */
     *ret_must_keep = batch_is_control(ret_header);
@@ -100,14 +89,15 @@ static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
     if (*ret_must_keep) {
         return PYR_OK;
     }
-    err = decompress_records(rewrite, data, ret_header, ret_records, &is_readable);
-    if (err != PYR_OK) {
+    err = decompress_records(rewrite, data, ret_header, ret_records);
+    if (err == PYR_ERR_NO_MEMORY) {
         return err;
     }
     /* If the decompressed records exceed the batch size limit, keep the batch unchanged. The
      * records that survive filtering might not fit in one batch, even if compressed. */
-    is_readable = is_readable && ret_records->count <= BATCH_BYTES_MAX - BATCH_HEADER_BYTES &&
-                  records_are_valid(ret_header, *ret_records);
+    bool is_readable = err == PYR_OK &&
+                       ret_records->count <= BATCH_BYTES_MAX - BATCH_HEADER_BYTES &&
+                       records_are_valid(ret_header, *ret_records);
     *ret_must_keep = !is_readable;
     return PYR_OK;
 }

@@ -73,11 +73,8 @@ void client_batch_compress(struct client *client,
         return;
     }
     struct bytes_mut out = {payload.data + BATCH_HEADER_BYTES, space};
-    size_t packed = 0;
     uint64_t begin_ns = io_now_mono_ns(client->io);
-    if (compress_encode(records, workspace, out, &packed, NULL) != PYR_OK) {
-        packed = 0;
-    }
+    size_t packed = compress_records(BATCH_CODEC_LZ4, records, workspace, out);
     uint64_t duration_ns = io_now_mono_ns(client->io) - begin_ns;
     if (!adaptive_record_attempt(adaptive, records.count, packed, duration_ns)) {
         transport_buffer_release(frame);

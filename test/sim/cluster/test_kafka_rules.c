@@ -189,8 +189,8 @@ static int64_t append_batch(struct fixture *fixture, int32_t index)
     if (index % 2 == 1) {
         size_t bytes = compress_encode_workspace_bytes();
         const struct bytes_mut workspace = {malloc(bytes), bytes};
-        CHECK_INT(compress_encode(builder_records(&builder), workspace, batch, &bytes, NULL),
-                  PYR_OK);
+        bytes = compress_records(BATCH_CODEC_LZ4, builder_records(&builder), workspace, batch);
+        CHECK(bytes > 0);
         free(workspace.data);
         batch = (struct bytes_mut){packed, BATCH_HEADER_BYTES + bytes};
         builder_seal_compressed(&builder, &BATCH_IDENTITY_NONE, BATCH_CODEC_LZ4, batch);

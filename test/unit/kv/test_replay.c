@@ -230,11 +230,10 @@ TEST(kv_replay, decompresses_batches)
     size_t bytes = 0;
     uint8_t *workspace = calloc(1, compress_encode_workspace_bytes());
     uint8_t *compressed = tape->data + tape->used;
-    CHECK_INT(compress_encode(builder_records(&builder),
-                              (struct bytes_mut){workspace, compress_encode_workspace_bytes()},
-                              (struct bytes_mut){compressed + BATCH_HEADER_BYTES, 4096}, &bytes,
-                              NULL),
-              PYR_OK);
+    bytes = compress_records(BATCH_CODEC_LZ4, builder_records(&builder),
+                             (struct bytes_mut){workspace, compress_encode_workspace_bytes()},
+                             (struct bytes_mut){compressed + BATCH_HEADER_BYTES, 4096});
+    CHECK(bytes > 0);
     struct bytes_mut batch = {compressed, BATCH_HEADER_BYTES + bytes};
     builder_seal_compressed(&builder, &BATCH_IDENTITY_NONE, BATCH_CODEC_LZ4, batch);
     add_batch(tape, batch, 2);

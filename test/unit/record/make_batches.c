@@ -90,8 +90,8 @@ static struct bytes_mut seal_maybe_compressed(struct builder *builder,
     if (prng_chance(&maker.prng, 1, 2)) {
         return builder_seal(builder, identity);
     }
-    CHECK_INT(compress_encode(builder_records(builder), maker.workspace, space, &bytes, NULL),
-              PYR_OK);
+    bytes = compress_records(BATCH_CODEC_LZ4, builder_records(builder), maker.workspace, space);
+    CHECK(bytes > 0);
     struct bytes_mut batch = {maker.compressed, BATCH_HEADER_BYTES + bytes};
     builder_seal_compressed(builder, identity, BATCH_CODEC_LZ4, batch);
     return batch;

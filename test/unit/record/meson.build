@@ -13,7 +13,7 @@ if has_zstd and dep_snappy.found()
 endif
 test('record', executable('test_record', record_test_sources,
   include_directories: include_directories('..'), implicit_include_directories: false,
-  dependencies: [record_dep, case_dep, dep_lz4, dep_zlib, dep_zstd, dep_snappy]), protocol: 'tap', suite: 'unit')
+  dependencies: [record_dep, case_dep, dep_lz4, dep_xxhash, dep_zlib, dep_zstd, dep_snappy]), protocol: 'tap', suite: 'unit')
 
 # Interoperability with librdkafka, through its mock broker.
 dep_rdkafka = dependency('rdkafka', required: false, include_type: 'system')

@@ -75,13 +75,14 @@ TEST(adaptive, distinguishes_random_data_from_text)
     size_t bytes = 0;
 
     CHECK(adaptive_should_try(&adaptive, sizeof noise));
-    CHECK(compress_encode((struct bytes){noise, sizeof noise}, workspace, space, &bytes, NULL) !=
-          PYR_OK);
+    bytes =
+        compress_records(BATCH_CODEC_LZ4, (struct bytes){noise, sizeof noise}, workspace, space);
+    CHECK(bytes == 0);
     CHECK(!adaptive_record_attempt(&adaptive, sizeof noise, bytes, 0));
     adaptive = (struct adaptive){.backoff = 0};
     CHECK(adaptive_should_try(&adaptive, sizeof text));
-    CHECK(compress_encode((struct bytes){text, sizeof text}, workspace, space, &bytes, NULL) ==
-          PYR_OK);
+    bytes = compress_records(BATCH_CODEC_LZ4, (struct bytes){text, sizeof text}, workspace, space);
+    CHECK(bytes > 0);
     CHECK(adaptive_record_attempt(&adaptive, sizeof text, bytes, 0));
     free(workspace.data);
 }

@@ -5,8 +5,8 @@
  * record/codec_gzip.c, record/codec_snappy.c and record/codec_zstd.c.
  */
 #include <lz4frame.h>
+#include <xxhash.h>
 
-#include "base/checksum.h"
 #include "base/endian.h"
 #include "base/limits.h"
 #include "base/prng.h"
@@ -21,9 +21,6 @@
 /* -- Helpers -- */
 
 enum { GUARD_BYTES = 64, GUARD = 0xa7 };
-
-/* LZ4 needs slightly more output space than it uses. */
-enum { MARGIN_BYTES = 32 };
 
 /* Allocate a buffer followed by guard bytes, to detect overruns even without a sanitizer. */
 static struct bytes_mut guarded(size_t count)
@@ -264,8 +261,7 @@ TEST(compress_decode, rejects_a_wrong_declared_length)
     static const uint64_t declared[] = {0, 1, 2999, 3001, 100000, UINT64_MAX};
     for (size_t index = 0; index < sizeof declared / sizeof declared[0]; index++) {
         put_le64(compressed.data + 6, declared[index]);
-        compressed.data[14] =
-            (uint8_t)(checksum_xxh32((struct bytes){compressed.data + 4, 10}) >> 8);
+        compressed.data[14] = (uint8_t)(XXH32(compressed.data + 4, 10, 0) >> 8);
 
         enum pyr_err err = decompress(BATCH_CODEC_LZ4, view(compressed), 200000, view(text));
 
@@ -292,7 +288,7 @@ TEST(compress_decode, rejects_unsupported_frame_flags)
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
         compressed.data[4] = cases[index].flags;
         compressed.data[5] = cases[index].descriptor;
-        compressed.data[6] = (uint8_t)(checksum_xxh32((struct bytes){compressed.data + 4, 2}) >> 8);
+        compressed.data[6] = (uint8_t)(XXH32(compressed.data + 4, 2, 0) >> 8);
 
         CHECK_INT(decompress(BATCH_CODEC_LZ4, view(compressed), 5000000, view(text)),
                   cases[index].expected);
@@ -311,22 +307,23 @@ TEST(compress_decode, refuses_codecs_that_do_not_exist)
     CHECK(compress_is_built_in(BATCH_CODEC_LZ4));
 }
 
-/* -- compress_encode -- */
+/* -- compress_records -- */
 
 /* Both liblz4 and our decoder must accept the frames. They must use independent 64 KiB blocks (FLG
  * bit 5), which Kafka's Java client requires. */
-TEST(compress_encode, produces_frames_that_liblz4_decodes)
+TEST(compress_records, produces_frames_that_liblz4_decodes)
 {
     for (size_t nth = 0; nth < sizeof sizes / sizeof sizes[0]; nth++) {
         for (unsigned noise_share = 0; noise_share <= 8; noise_share += 4) {
             struct bytes_mut text = text_make(sizes[nth], nth, noise_share);
             struct bytes_mut workspace = guarded(compress_encode_workspace_bytes());
-            struct bytes_mut out = guarded(compress_encoded_bytes_max(text.count));
+            struct bytes_mut out = guarded(LZ4F_compressFrameBound(text.count, NULL));
             size_t bytes = 0;
 
-            CHECK_INT(compress_encode(view(text), workspace, out, &bytes, NULL), PYR_OK);
+            bytes = compress_records(BATCH_CODEC_LZ4, view(text), workspace, out);
+            CHECK(bytes > 0);
 
-            CHECK_INT(out.data[4], 0x68);
+            CHECK_INT(out.data[4], text.count > 0 ? 0x68 : 0x60);
             CHECK_INT(out.data[5], 0x40);
             CHECK_INT(decompress(BATCH_CODEC_LZ4, (struct bytes){out.data, bytes}, text.count + 1,
                                  view(text)),
@@ -354,22 +351,19 @@ static void compress_with_every_capacity(unsigned noise_share)
 {
     struct bytes_mut text = text_make(70000, 3, noise_share);
     struct bytes_mut workspace = guarded(compress_encode_workspace_bytes());
-    struct bytes_mut whole = guarded(compress_encoded_bytes_max(text.count));
+    struct bytes_mut whole = guarded(LZ4F_compressFrameBound(text.count, NULL));
     size_t needed = 0;
-    CHECK_INT(compress_encode(view(text), workspace, whole, &needed, NULL), PYR_OK);
+    needed = compress_records(BATCH_CODEC_LZ4, view(text), workspace, whole);
+    CHECK(needed > 0);
     for (size_t capacity = 0; capacity <= needed + 100;
          capacity += capacity < 100 || capacity > needed - 200 ? 1 : 97) {
         struct bytes_mut out = guarded(capacity);
-        size_t bytes = 0;
-
-        enum pyr_err err = compress_encode(view(text), workspace, out, &bytes, NULL);
-
-        if (err == PYR_OK) {
+        size_t bytes = compress_records(BATCH_CODEC_LZ4, view(text), workspace, out);
+        if (bytes > 0) {
             CHECK(bytes <= capacity);
             CHECK(bytes_equal((struct bytes){out.data, bytes}, (struct bytes){whole.data, needed}));
         } else {
-            CHECK_INT(err, PYR_ERR_TOO_LARGE);
-            CHECK(capacity < needed + MARGIN_BYTES);
+            CHECK(capacity < needed);
         }
         guarded_free(out);
     }
@@ -379,7 +373,7 @@ static void compress_with_every_capacity(unsigned noise_share)
 }
 
 /* Adaptive compression relies on this to stop early. Random data takes the stored-block path. */
-TEST(compress_encode, stops_at_the_output_capacity)
+TEST(compress_records, stops_at_the_output_capacity)
 {
     compress_with_every_capacity(4);
     compress_with_every_capacity(8);

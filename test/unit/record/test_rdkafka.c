@@ -6,6 +6,7 @@
  *   our builder -> raw Produce -> mock broker -> librdkafka consumer (with CRC checks)
  */
 #include <inttypes.h>
+#include <lz4frame.h>
 #include <stdio.h>
 
 #include "base/prng.h"
@@ -273,18 +274,17 @@ static struct bytes_mut seal_lz4(struct builder *builder)
 {
     struct bytes records = builder_records(builder);
     struct bytes_mut out = {.count =
-                                BATCH_HEADER_BYTES + compress_encoded_bytes_max(records.count)};
+                                BATCH_HEADER_BYTES + LZ4F_compressFrameBound(records.count, NULL)};
     out.data = malloc(out.count);
     struct bytes_mut workspace = {malloc(compress_encode_workspace_bytes()),
                                   compress_encode_workspace_bytes()};
     CHECK(out.data);
     CHECK(workspace.data);
     size_t bytes = 0;
-    CHECK_INT(compress_encode(
-                  records, workspace,
-                  (struct bytes_mut){out.data + BATCH_HEADER_BYTES, out.count - BATCH_HEADER_BYTES},
-                  &bytes, NULL),
-              PYR_OK);
+    bytes = compress_records(
+        BATCH_CODEC_LZ4, records, workspace,
+        (struct bytes_mut){out.data + BATCH_HEADER_BYTES, out.count - BATCH_HEADER_BYTES});
+    CHECK(bytes > 0);
     out.count = BATCH_HEADER_BYTES + bytes;
     builder_seal_compressed(builder, &BATCH_IDENTITY_NONE, BATCH_CODEC_LZ4, out);
     free(workspace.data);

@@ -60,15 +60,13 @@ static struct bytes compress_batch(struct builder *builder,
                                    const struct batch_identity *stamp,
                                    struct bytes_mut out)
 {
-    static uint8_t workspace[1 << 16] __attribute__((aligned(16)));
+    static uint8_t workspace[1 << 17] __attribute__((aligned(16)));
     size_t count = 0;
     assert_true(compress_encode_workspace_bytes() <= sizeof workspace);
-    assert_int_equal(compress_encode(builder_records(builder),
-                                     (struct bytes_mut){workspace, sizeof workspace},
-                                     (struct bytes_mut){out.data + BATCH_HEADER_BYTES,
-                                                        out.count - BATCH_HEADER_BYTES},
-                                     &count, NULL),
-                     PYR_OK);
+    count = compress_records(
+        BATCH_CODEC_LZ4, builder_records(builder), (struct bytes_mut){workspace, sizeof workspace},
+        (struct bytes_mut){out.data + BATCH_HEADER_BYTES, out.count - BATCH_HEADER_BYTES});
+    CHECK(count > 0);
     struct bytes_mut packed = {.data = out.data, .count = BATCH_HEADER_BYTES + count};
     builder_seal_compressed(builder, stamp, BATCH_CODEC_LZ4, packed);
     return (struct bytes){.data = packed.data, .count = packed.count};
@@ -212,7 +210,7 @@ static void check_record(const struct fixture *fixture, const struct record_view
 static void check_batch(const struct fixture *fixture, struct bytes data, bool *seen)
 {
     static uint8_t unpacked[BATCH_CAPACITY];
-    static uint8_t workspace[1 << 16] __attribute__((aligned(16)));
+    static uint8_t workspace[1 << 17] __attribute__((aligned(16)));
     struct batch_header header;
     struct record_iter walk;
     struct record_view view;
