@@ -25,7 +25,7 @@ void json_string_to(FILE *out, struct bytes value)
         strbuf_put_json_string(&text, (struct bytes){value.data, count});
         ASSERT(!text.is_truncated);
         (void)fwrite(buffer + 1, 1, text.count - 2, out); /* Without the quotes. */
-        value = (struct bytes){value.data + count, value.count - count};
+        value = bytes_after(value, count);
     }
     (void)fputc('"', out);
 }

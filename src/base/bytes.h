@@ -28,6 +28,12 @@ static inline struct bytes bytes_of_text(const char *text)
     return (struct bytes){.data = (const uint8_t *)text, .count = strlen(text)};
 }
 
+/** Return @slice without its first @count bytes, which it must have. */
+static inline struct bytes bytes_after(struct bytes slice, size_t count)
+{
+    return (struct bytes){slice.data + count, slice.count - count};
+}
+
 /** Return whether @left and @right hold the same bytes. */
 static inline bool bytes_equal(struct bytes left, struct bytes right)
 {

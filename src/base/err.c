@@ -146,3 +146,16 @@ enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *for
     }
     return err;
 }
+
+enum pyr_err err_check_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
+{
+    if (errnum == 0) {
+        return PYR_OK;
+    }
+    char text[PYR_ERROR_MESSAGE_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    return err_set_errno(reterr, errnum, "%s", text);
+}

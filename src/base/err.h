@@ -23,6 +23,11 @@
     for (enum pyr_err try_err = (call); try_err != PYR_OK;)                                    \
     return try_err
 
+/* Like TRY, where @call and the calling function return 0 or an errno value. */
+#define TRY_ERRNO(call) /* NOLINTNEXTLINE(readability-braces-*,bugprone-infinite-loop): as TRY */ \
+    for (int try_errnum = (call); try_errnum != 0;)                                               \
+    return try_errnum
+
 /** Return the name of @err, such as "PYR_ERR_CORRUPT"; "PYR_ERR_UNKNOWN" for a number not in the
  * table. */
 const char *err_name(enum pyr_err err);
@@ -47,14 +52,20 @@ void err_wrap(struct pyr_error *reterr, const char *format, ...) ERR_PRINTF(2, 3
 /** Change the code in @reterr (which may be NULL) to @err, keeping the message. Returns @err. */
 enum pyr_err err_recode(struct pyr_error *reterr, enum pyr_err err);
 
-/** Return the error code for the errno value @number (PYR_OK for 0). */
-enum pyr_err err_from_errno(int number);
+/** Return the error code for the errno value @errnum (PYR_OK for 0). */
+enum pyr_err err_from_errno(int errnum);
 
 /**
- * Fill @reterr (which may be NULL) from the errno value @number: "<formatted text>: <system's
- * text>". Return err_from_errno(@number).
+ * Fill @reterr (which may be NULL) from the errno value @errnum: "<formatted text>: <system's
+ * text>". Return err_from_errno(@errnum).
  */
-enum pyr_err err_set_errno(struct pyr_error *reterr, int number, const char *format, ...)
+enum pyr_err err_set_errno(struct pyr_error *reterr, int errnum, const char *format, ...)
     ERR_PRINTF(3, 4);
+
+/** Return PYR_OK if @errnum is 0, and otherwise act like err_set_errno(). */
+MUST_CHECK enum pyr_err err_check_errno(struct pyr_error *reterr,
+                                        int errnum,
+                                        const char *format,
+                                        ...) ERR_PRINTF(3, 4);
 
 #endif /* BASE_ERR_H */

@@ -43,7 +43,7 @@ static void emit_string(struct json *json, struct bytes value)
             count = strbuf_put_json_character(&escaped, value);
             emit(json, buffer);
         }
-        value = (struct bytes){value.data + count, value.count - count};
+        value = bytes_after(value, count);
     }
     emit(json, "\"");
 }

@@ -24,7 +24,7 @@ struct list_node {
     struct list_node *next;
 };
 
-/* Must be initialized with list_init(). */
+/* A zeroed list is empty. A list must not be moved once it has been used. */
 struct list {
     struct list_node sentinel;
 };
@@ -38,9 +38,7 @@ static inline void list_init(struct list *list)
 /** Return whether @list has no element. */
 static inline bool list_is_empty(const struct list *list)
 {
-    ASSERT(list->sentinel.next);
-
-    return list->sentinel.next == &list->sentinel;
+    return !list->sentinel.next || list->sentinel.next == &list->sentinel;
 }
 
 /** Return whether @node is in a list. */
@@ -64,12 +62,18 @@ static inline void list_insert_after(struct list_node *previous, struct list_nod
 /** Insert @node at the front of @list. */
 static inline void list_push_front(struct list *list, struct list_node *node)
 {
+    if (!list->sentinel.next) {
+        list_init(list);
+    }
     list_insert_after(&list->sentinel, node);
 }
 
 /** Insert @node at the back of @list. */
 static inline void list_push_back(struct list *list, struct list_node *node)
 {
+    if (!list->sentinel.next) {
+        list_init(list);
+    }
     list_insert_after(list->sentinel.previous, node);
 }
 
@@ -107,9 +111,19 @@ static inline struct list_node *list_pop_front(struct list *list)
     return node;
 }
 
+/** Return the node after @node in @list, or NULL if @node is the last one or is NULL. */
+static inline struct list_node *list_next(const struct list *list, const struct list_node *node)
+{
+    return node && node->next != &list->sentinel ? node->next : NULL;
+}
+
+/* The first element of @list, which has @type and is linked by its @member, or NULL. */
+#define LIST_FRONT(list, type, member) \
+    (list_is_empty(list) ? NULL : container_of((list)->sentinel.next, type, member))
+
 /* Iterate from front to back. The body may remove the current node. */
-#define LIST_FOREACH(node, list)                                                         \
-    for (struct list_node * (node) = (list)->sentinel.next, *node##_next = (node)->next; \
-         (node) != &(list)->sentinel; (node) = node##_next, node##_next = (node)->next)
+#define LIST_FOREACH(node, list)                                                                   \
+    for (struct list_node * (node) = list_first(list), *node##_next = list_next(list, node); node; \
+         (node) = node##_next, node##_next = list_next(list, node))
 
 #endif /* BASE_LIST_H */

@@ -116,7 +116,7 @@ void strbuf_put_printable(struct strbuf *text, struct bytes value)
         } else {
             strbuf_put_bytes(text, (struct bytes){value.data, count});
         }
-        value = (struct bytes){value.data + count, value.count - count};
+        value = bytes_after(value, count);
     }
 }
 

@@ -35,6 +35,7 @@
 
 #include <pthread.h>
 
+#include "base/list.h"
 #include "client/client_limits.h"
 #include "pyralog/client.h"
 #include "transport/transport.h"
@@ -234,8 +235,7 @@ struct client_call {
     /* A conditional append failed because the log did not end at the expected offset. Later calls
      * in the same client_stream may still succeed. */
     bool is_condition_failed;
-    struct client_call *next;
-    struct client_call *previous;
+    struct list_node list_node; /* In the client's list of waiting or ended calls. */
     struct client_call *stream_next;
 };
 

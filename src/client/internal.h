@@ -114,8 +114,8 @@ struct client {
     uint32_t free_slots[CLIENT_CALLS_MAX];
     uint32_t free_count;
     uint32_t slots_used; /* Number of elements of `slots` that have ever held a call. */
-    struct client_call *waiting;
-    struct client_call *ended; /* Completed calls whose callback has not run yet. */
+    struct list waiting;
+    struct list ended; /* Completed calls whose callback has not run yet. */
     struct client_timer *timers;
 
     struct client_node *nodes[CLIENT_NODES_MAX];

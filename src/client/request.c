@@ -28,33 +28,6 @@ ASSERT_STATIC(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT,
 
 /* -- Lists -- */
 
-static void list_push(struct client_call **list, struct client_call *call)
-{
-    ASSERT(!call->next && !call->previous);
-
-    call->next = *list;
-    if (*list) {
-        (*list)->previous = call;
-    }
-    *list = call;
-}
-
-static void list_remove(struct client_call **list, struct client_call *call)
-{
-    ASSERT(*list);
-
-    if (call->previous) {
-        call->previous->next = call->next;
-    } else {
-        *list = call->next;
-    }
-    if (call->next) {
-        call->next->previous = call->previous;
-    }
-    call->next = NULL;
-    call->previous = NULL;
-}
-
 static void stream_push(struct client_stream *stream, struct client_call *call)
 {
     ASSERT(!stream->first == !stream->last);
@@ -96,10 +69,10 @@ struct client_call *call_find(struct client *client, uint64_t correlation)
 
 /* -- States -- */
 
-static void call_leave(struct client *client, struct client_call *call)
+static void call_leave(struct client_call *call)
 {
     if (call->state == CALL_WAITING) {
-        list_remove(&client->waiting, call);
+        list_remove(&call->list_node);
     } else if (call->stream) {
         ASSERT(call->stream->sent_count > 0);
         call->stream->sent_count--;
@@ -111,7 +84,7 @@ void call_wait(struct client *client, struct client_call *call, uint64_t due_ns)
     ASSERT(call->state != CALL_WAITING);
 
     if (call->state == CALL_SENT) {
-        call_leave(client, call);
+        call_leave(call);
         call->tries++;
         if (call->stream && call->stream->sent_count > 0) {
             call->stream->is_draining = true;
@@ -120,7 +93,7 @@ void call_wait(struct client *client, struct client_call *call, uint64_t due_ns)
     call->state = CALL_WAITING;
     call->due_ns = due_ns;
     call->is_connecting = false;
-    list_push(&client->waiting, call);
+    list_push_front(&client->waiting, &call->list_node);
     if (due_ns < client->wake_ns) {
         client_wake(client);
     }
@@ -133,7 +106,7 @@ void call_end(struct client *client, struct client_call *call)
     ASSERT(slot->call == call); /* CLI-1 */
     ASSERT(call->state != CALL_ENDED);
 
-    call_leave(client, call);
+    call_leave(call);
     call->state = CALL_ENDED;
     slot->call = NULL;
     client->free_slots[client->free_count++] = (uint32_t)(slot - client->slots);
@@ -156,7 +129,7 @@ void call_end(struct client *client, struct client_call *call)
 void call_end_later(struct client *client, struct client_call *call)
 {
     call_end(client, call);
-    list_push(&client->ended, call);
+    list_push_front(&client->ended, &call->list_node);
     client_wake(client);
 }
 
@@ -170,7 +143,7 @@ static void call_mark_sent(struct client *client,
     ASSERT(link->connection != 0);
 
     if (call->state == CALL_WAITING) {
-        call_leave(client, call);
+        call_leave(call);
     }
     call->state = CALL_SENT;
     call->connection = link->connection;
@@ -348,12 +321,12 @@ uint64_t calls_poll(struct client *client, uint64_t now_ns)
 
 bool calls_run_callback(struct client *client)
 {
-    struct client_call *call = client->ended;
+    struct client_call *call = LIST_FRONT(&client->ended, struct client_call, list_node);
     if (!call) {
         return false;
     }
     ASSERT(call->state == CALL_ENDED);
-    list_remove(&client->ended, call);
+    list_remove(&call->list_node);
     client_unlock(client);
     call->done(call);
     client_lock(client);
@@ -362,7 +335,8 @@ bool calls_run_callback(struct client *client)
 
 void calls_relink(struct client *client)
 {
-    for (struct client_call *call = client->waiting; call; call = call->next) {
+    LIST_FOREACH (node, &client->waiting) {
+        struct client_call *call = container_of(node, struct client_call, list_node);
         ASSERT(call->state == CALL_WAITING);
         if (call->is_connecting) {
             call->is_connecting = false;
@@ -373,9 +347,8 @@ void calls_relink(struct client *client)
 
 void calls_fail_connecting(struct client *client, const struct pyr_error *error)
 {
-    struct client_call *next = NULL;
-    for (struct client_call *call = client->waiting; call; call = next) {
-        next = call->next;
+    LIST_FOREACH (node, &client->waiting) {
+        struct client_call *call = container_of(node, struct client_call, list_node);
         if (call->is_connecting) {
             call->error = *error;
             call_end_later(client, call);
@@ -469,7 +442,7 @@ static struct transport_buffer *call_register(struct client *client,
     if (call->target == CLIENT_LEADER) {
         call->log = call->partition->log;
     }
-    list_push(&client->waiting, call);
+    list_push_front(&client->waiting, &call->list_node);
     if (call->deadline_ns < client->wake_ns) {
         client_wake(client);
     }

@@ -151,18 +151,13 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
 
 /* -- Unresponsive nodes -- */
 
-static uint64_t later_of(uint64_t left_ns, uint64_t right_ns)
-{
-    return MAX(left_ns, right_ns);
-}
-
 /* Ping the node that @call was sent to, once its connection has been silent for CLIENT_PING_NS.
  * Return when to check again, or 0 if the node has not answered the ping in time. */
 static uint64_t ping_poll(struct client *client, const struct client_call *call, uint64_t now_ns)
 {
     struct client_link *link = call->link;
     uint64_t due_ns =
-        later_of(later_of(link->last_response_ns, link->resume_ns), call->sent_ns) + CLIENT_PING_NS;
+        MAX(MAX(link->last_response_ns, link->resume_ns), call->sent_ns) + CLIENT_PING_NS;
 
     if (link->ping_ns == 0 && due_ns > now_ns) {
         return due_ns;
@@ -188,7 +183,7 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
     uint64_t patience_ns = leader || (partition && !has_other_replicas)
                                ? CLIENT_PATIENCE_NS
                                : CLIENT_UNRESPONSIVE_NS << MIN(call->tries, 4);
-    uint64_t lost_ns = later_of(call->link->ping_ns, call->sent_ns) + patience_ns;
+    uint64_t lost_ns = MAX(call->link->ping_ns, call->sent_ns) + patience_ns;
 
     if ((leader && leader != call->link) || (call->is_idempotent && lost_ns <= now_ns)) {
         return 0;
@@ -205,7 +200,7 @@ static uint64_t unresponsive_poll(struct client *client, struct client_call *cal
 uint64_t call_watch(struct client *client, struct client_call *call, uint64_t now_ns)
 {
     uint64_t resend_ns = call->is_idempotent
-                             ? later_of(call->sent_ns, call->link->resume_ns) + CLIENT_RESEND_NS
+                             ? MAX(call->sent_ns, call->link->resume_ns) + CLIENT_RESEND_NS
                              : IO_TIME_NEVER;
     uint64_t next_ns = resend_ns;
     ASSERT(call->state == CALL_SENT);

@@ -38,11 +38,6 @@ static struct bytes last_component(struct bytes path)
     return (struct bytes){.data = path.data + at, .count = path.count - at};
 }
 
-static size_t min_of(size_t first, size_t second)
-{
-    return MIN(first, second);
-}
-
 /* -- The table -- */
 
 const struct config_table *config_table(void)
@@ -115,8 +110,8 @@ bool config_is_rejected(const struct config_target *target, const char *path)
 
 size_t config_edit_distance(struct bytes left, struct bytes right)
 {
-    left.count = min_of(left.count, CONFIG_PATH_BYTES_MAX);
-    right.count = min_of(right.count, CONFIG_PATH_BYTES_MAX);
+    left.count = MIN(left.count, CONFIG_PATH_BYTES_MAX);
+    right.count = MIN(right.count, CONFIG_PATH_BYTES_MAX);
 
     /* Levenshtein distance, computed one row at a time. */
     size_t row[CONFIG_PATH_BYTES_MAX + 1];
@@ -129,7 +124,7 @@ size_t config_edit_distance(struct bytes left, struct bytes right)
         for (size_t at = 1; at <= right.count; at++) {
             size_t changed = diagonal + (left.data[left_index] == right.data[at - 1] ? 0 : 1);
             diagonal = row[at];
-            row[at] = min_of(changed, min_of(row[at], row[at - 1]) + 1);
+            row[at] = MIN(changed, MIN(row[at], row[at - 1]) + 1);
         }
     }
     return row[right.count];

@@ -57,7 +57,7 @@ bool config_next_choice(struct bytes *rest, struct bytes *ret_word)
     size_t count = bar ? (size_t)(bar - rest->data) : rest->count;
     size_t taken = bar ? count + 1 : count;
     *ret_word = (struct bytes){.data = rest->data, .count = count};
-    *rest = (struct bytes){.data = rest->data + taken, .count = rest->count - taken};
+    *rest = bytes_after(*rest, taken);
     return true;
 }
 

@@ -126,7 +126,7 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger tr
     if (!shard_can_flush(log->partition->shard)) {
         return IO_TIME_NEVER;
     }
-    bool is_waited = trigger == SEAL_TRIGGER_WAITER || log->store->waiters_first;
+    bool is_waited = trigger == SEAL_TRIGGER_WAITER || !list_is_empty(&log->store->waiters);
     return is_waited ? 0 : log->batch_opened_ns + SEAL_LINGER_NS;
 }
 

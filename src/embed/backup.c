@@ -127,7 +127,7 @@ static enum pyr_err copy_batches(struct pyr_log *log,
         err = err == PYR_OK ? append_batch(copy, (struct bytes){rest.data, header.bytes}, reterr)
                             : err;
         *end += (int64_t)header.last_offset_delta + 1;
-        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+        rest = bytes_after(rest, header.bytes);
     }
     return err == PYR_OK ? skip_to(copy, end, next, reterr) : err;
 }

@@ -35,17 +35,12 @@ struct source_log {
 
 static void check_for_gaps(struct replay *replay, struct bytes batches)
 {
-    size_t taken = 0;
+    struct batch_iter iter = {.rest = batches};
     int64_t at = replay->offset_end;
-    while (taken < batches.count && at < replay->version) {
-        struct batch_header header;
-        struct bytes rest = {batches.data + taken, batches.count - taken};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* The reader has validated the batch. */
-        replay->is_gapless = replay->is_gapless && header.base_offset == at &&
-                             header.record_count == header.last_offset_delta + 1;
-        taken += header.bytes;
-        at = batch_offset_end(&header);
+    while (at < replay->version && batch_iter_next(&iter)) {
+        replay->is_gapless = replay->is_gapless && iter.header.base_offset == at &&
+                             iter.header.record_count == iter.header.last_offset_delta + 1;
+        at = batch_offset_end(&iter.header);
     }
 }
 

@@ -132,7 +132,7 @@ static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr
             " bytes, and %d times that much must be free",
             space, stat.bytes, SPACE_FACTOR);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "check free disk space");
+    return err_check_errno(reterr, error, "check free disk space");
 }
 
 static enum pyr_err write_blocks(struct pyr_kv *kv,

@@ -195,9 +195,7 @@ static void *housekeeper_main(void *ctx)
 static enum pyr_err housekeeper_start(struct pyr_store *store, struct pyr_error *reterr)
 {
     int error = kernel_thread_start(&store->housekeeper, "pyr-store", housekeeper_main, store);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot start the store's housekeeper thread");
-    }
+    TRY(err_check_errno(reterr, error, "cannot start the store's housekeeper thread"));
     store->has_housekeeper = true;
     return PYR_OK;
 }
@@ -230,9 +228,7 @@ static enum pyr_err store_locks_init(struct pyr_store *store, struct pyr_error *
     if (error == 0) {
         error = pthread_cond_init(&store->housekeeper_wake, &attributes);
     }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "initialize the store's lock");
-    }
+    TRY(err_check_errno(reterr, error, "initialize the store's lock"));
     (void)pthread_condattr_destroy(&attributes);
 
     return fork_guard_create(&store->fork_mark, reterr);
@@ -255,10 +251,7 @@ static enum pyr_err store_io_open(struct pyr_store *store,
     const struct io_loop_options loop_options = {.ops_max = STORE_OPS_MAX,
                                                  .helps_while_waiting = true};
     int error = io_loop_create(store->io, &loop_options, &store->loop);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot create the store's event loop");
-    }
-    return PYR_OK;
+    return err_check_errno(reterr, error, "cannot create the store's event loop");
 }
 
 /* Free @store, which may be only partly opened. */

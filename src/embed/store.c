@@ -48,38 +48,6 @@ bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter)
     return false;
 }
 
-static void waiter_push(struct pyr_store *store, struct waiter *waiter)
-{
-    ASSERT(!waiter->is_listed);
-
-    waiter->is_listed = true;
-    waiter->next = NULL;
-    waiter->prev = store->waiters_last;
-    if (store->waiters_last) {
-        store->waiters_last->next = waiter;
-    } else {
-        store->waiters_first = waiter;
-    }
-    store->waiters_last = waiter;
-}
-
-static void waiter_remove(struct pyr_store *store, struct waiter *waiter)
-{
-    ASSERT(waiter->is_listed);
-
-    waiter->is_listed = false;
-    if (waiter->prev) {
-        waiter->prev->next = waiter->next;
-    } else {
-        store->waiters_first = waiter->next;
-    }
-    if (waiter->next) {
-        waiter->next->prev = waiter->prev;
-    } else {
-        store->waiters_last = waiter->prev;
-    }
-}
-
 /* Return whether the waiting thread @waiter must fail because the disk is full. A full disk can
  * make the log discard its newest, unwritten batch. A thread waiting for an append in that batch
  * fails. A thread waiting for a sync (WAITER_DURABLE) fails only if the log still holds a batch
@@ -102,14 +70,11 @@ static bool waiter_hit_disk_full(struct waiter *waiter)
 /* Complete @waiter with the result @err. If it is asleep, prepend it to the list @to_wake. Returns
  * the new list head. Setting is_done must be the last access, because the waiter can then
  * return. */
-static struct waiter *waiter_complete(struct pyr_store *store,
-                                      struct waiter *waiter,
+static struct waiter *waiter_complete(struct waiter *waiter,
                                       enum pyr_err err,
                                       struct waiter *to_wake)
 {
-    ASSERT(waiter->is_listed);
-
-    waiter_remove(store, waiter);
+    list_remove(&waiter->link);
     waiter->err = err;
     bool must_post = !waiter->is_posted; /* EMB-3 */
     if (must_post) {
@@ -126,17 +91,15 @@ static struct waiter *waiter_complete(struct pyr_store *store,
 static struct waiter *waiters_complete_ready(struct pyr_store *store)
 {
     struct waiter *to_wake = NULL;
-    struct waiter *waiter = store->waiters_first;
-    while (waiter) {
-        struct waiter *next = waiter->next;
+    LIST_FOREACH (node, &store->waiters) {
+        struct waiter *waiter = container_of(node, struct waiter, link);
         enum pyr_err health = shard_health(waiter->shard, NULL);
         bool is_disk_full = waiter_hit_disk_full(waiter);
         bool is_ready = waiter_is_ready(store, waiter);
         if (is_ready || is_disk_full || health != PYR_OK) {
             enum pyr_err reason = health != PYR_OK ? health : PYR_ERR_DISK_FULL;
-            to_wake = waiter_complete(store, waiter, is_ready ? PYR_OK : reason, to_wake);
+            to_wake = waiter_complete(waiter, is_ready ? PYR_OK : reason, to_wake);
         }
-        waiter = next;
     }
     return to_wake;
 }
@@ -147,7 +110,8 @@ static void waiters_request_sync(struct pyr_store *store)
 {
     ASSERT(store->is_driven);
 
-    for (struct waiter *waiter = store->waiters_first; waiter; waiter = waiter->next) {
+    LIST_FOREACH (node, &store->waiters) {
+        struct waiter *waiter = container_of(node, struct waiter, link);
         if (waiter->kind == WAITER_DURABLE && !waiter->is_sync_requested &&
             waiter->log->partition->offset_end >= waiter->offset_end) {
             waiter->is_sync_requested = true;
@@ -179,7 +143,8 @@ void store_ensure_driver(struct pyr_store *store)
     if (store->is_driven) {
         return;
     }
-    for (struct waiter *waiter = store->waiters_first; waiter; waiter = waiter->next) {
+    LIST_FOREACH (node, &store->waiters) {
+        struct waiter *waiter = container_of(node, struct waiter, link);
         if (waiter->is_passive) {
             continue;
         }
@@ -280,9 +245,8 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     atomic_init(&waiter->is_done, false);
     atomic_init(&waiter->is_released, false);
     waiter->is_posted = false;
-    waiter->is_listed = false;
     waiter->err = PYR_OK;
-    waiter_push(store, waiter);
+    list_push_back(&store->waiters, &waiter->link);
 
     if (store->is_driven && !waiter->is_passive) {
         waiter->is_posted = true;
@@ -316,7 +280,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     if (atomic_load_explicit(&waiter->is_done, memory_order_acquire)) {
         err = waiter->err;
     } else {
-        waiter_remove(store, waiter);
+        list_remove(&waiter->link);
     }
     store_ensure_driver(store);
     store_unlock(store);

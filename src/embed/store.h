@@ -38,6 +38,7 @@
 
 #include "pyralog.h"
 
+#include "base/list.h"
 #include "embed/embed_limits.h"
 #include "io/mutex.h"
 #include "partition/lifecycle.h"
@@ -66,15 +67,14 @@ struct waiter {
     uint64_t progress; /* Value of shard_progress() when this thread began to wait. */
     /* For WAITER_DURABLE: a sync that covers all of the waiter's records has started. */
     bool is_sync_requested;
-    bool is_listed; /* The waiter is in the store's list. */
     /* The waiting thread is awake or was already signaled, so do not post its semaphore (EMB-3). */
     bool is_posted;
     atomic_bool is_done;     /* The wait is over, successfully or not. */
     enum pyr_err err;        /* The result of the wait. Written before is_done is set. */
     atomic_bool is_released; /* Set just before the final sem_post that wakes the waiting thread. */
     sem_t wake;
-    struct waiter *prev;
-    struct waiter *next;
+    struct list_node link; /* In the store's list of waiters. */
+    struct waiter *next;   /* The next completed waiter to wake. */
 };
 
 struct pyr_store {
@@ -105,8 +105,7 @@ struct pyr_store {
     /* The event loop's iteration count when the background thread last checked it. */
     uint64_t housekeeper_iterations;
     uint64_t housekeeper_until_ns; /* When the background thread wakes; 0 while it is awake. */
-    struct waiter *waiters_first;
-    struct waiter *waiters_last;
+    struct list waiters;
     struct pyr_log *open_batches; /* List of logs with an open batch. */
     struct io_timer linger_timer;
     uint32_t log_count;

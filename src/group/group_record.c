@@ -167,7 +167,7 @@ static enum pyr_err member_get(struct group *group,
     }
     request.session_ms = get_le32(rest->data);
     request.rebalance_ms = get_le32(rest->data + sizeof(uint32_t));
-    *rest = (struct bytes){rest->data + MEMBER_HEAD_BYTES, rest->count - MEMBER_HEAD_BYTES};
+    *rest = bytes_after(*rest, MEMBER_HEAD_BYTES);
     bool is_read = get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.member) &&
                    get_string(rest, GROUP_ID_BYTES_MAX, &request.caller.instance) &&
                    get_string(rest, GROUP_ID_BYTES_MAX, &request.client) &&

@@ -191,6 +191,13 @@ int io_read_whole(struct io *io,
     return error;
 }
 
+int io_read_exact(struct io *io, struct io_file *file, struct bytes_mut span, int64_t position)
+{
+    size_t count = 0;
+    TRY_ERRNO(io_read_whole(io, file, span, position, &count));
+    return count < span.count ? EIO : 0;
+}
+
 int io_read_or_miss(struct io *io,
                     struct io_file *file,
                     struct bytes_mut span,

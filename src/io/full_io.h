@@ -58,6 +58,12 @@ MUST_CHECK int io_read_whole(struct io *io,
                              int64_t position,
                              size_t *ret_count);
 
+/** Read like io_read_whole(), but return EIO if the file ends before @span is full. */
+MUST_CHECK int io_read_exact(struct io *io,
+                             struct io_file *file,
+                             struct bytes_mut span,
+                             int64_t position);
+
 /* A range of a file that a read did not find in the page cache. */
 struct io_miss {
     struct io_file *file;

@@ -7,11 +7,11 @@
 enum { PAGE_HEADER_BYTES = 64, ENTRY_ALIGNMENT = 16 };
 
 struct kv_page {
-    struct kv_page *next; /* Next newer page. */
-    struct kv_page *prev;
-    size_t bytes;  /* Page size, including this header. */
-    size_t end;    /* Offset in the page of the next allocation. */
-    uint64_t live; /* Size of the entries that have not been freed. */
+    struct kv_page *next;  /* The next spare page. */
+    struct list_node link; /* In the list of full pages. */
+    size_t bytes;          /* Page size, including this header. */
+    size_t end;            /* Offset in the page of the next allocation. */
+    uint64_t live;         /* Size of the entries that have not been freed. */
 };
 
 ASSERT_STATIC(sizeof(struct kv_page) <= PAGE_HEADER_BYTES,
@@ -51,10 +51,8 @@ void kv_pages_deinit(struct kv_pages *pages)
         return;
     }
     kv_pages_trim(pages);
-    while (pages->oldest) {
-        struct kv_page *page = pages->oldest;
-        pages->oldest = page->next;
-        free_page(pages, page);
+    LIST_FOREACH (node, &pages->full) {
+        free_page(pages, container_of(node, struct kv_page, link));
     }
     if (pages->filling) {
         free_page(pages, pages->filling);
@@ -66,33 +64,16 @@ void kv_pages_deinit(struct kv_pages *pages)
 
 static void append(struct kv_pages *pages, struct kv_page *page)
 {
-    ASSERT(page != pages->newest);
-    page->next = NULL;
-    page->prev = pages->newest;
-    if (pages->newest) {
-        pages->newest->next = page;
-    } else {
-        pages->oldest = page;
-        pages->scan_position = 0;
-    }
-    pages->newest = page;
+    list_push_back(&pages->full, &page->link);
     pages->count++;
 }
 
 static void unlink_page(struct kv_pages *pages, struct kv_page *page)
 {
-    ASSERT(pages->count > 0);
-    if (page == pages->oldest) {
-        pages->oldest = page->next;
+    if (&page->link == list_first(&pages->full)) {
         pages->scan_position = 0;
-    } else {
-        page->prev->next = page->next;
     }
-    if (page == pages->newest) {
-        pages->newest = page->prev;
-    } else {
-        page->next->prev = page->prev;
-    }
+    list_remove(&page->link);
     pages->count--;
 }
 
@@ -220,8 +201,8 @@ bool kv_pages_need_eviction(const struct kv_pages *pages)
 
 bool kv_pages_skip_dense(struct kv_pages *pages)
 {
-    struct kv_page *page = pages->oldest;
-    bool is_dense = pages->scan_position == 0 && page->live >= page->end - page->end / 8;
+    struct kv_page *page = LIST_FRONT(&pages->full, struct kv_page, link);
+    bool is_dense = page && pages->scan_position == 0 && page->live >= page->end - page->end / 8;
     if (is_dense) {
         unlink_page(pages, page);
         append(pages, page);
@@ -231,7 +212,7 @@ bool kv_pages_skip_dense(struct kv_pages *pages)
 
 struct kv_entry *kv_pages_scan_next(struct kv_pages *pages)
 {
-    struct kv_page *page = pages->oldest;
+    struct kv_page *page = LIST_FRONT(&pages->full, struct kv_page, link);
     if (!page) {
         return NULL;
     }

@@ -25,6 +25,7 @@
 #ifndef KV_CACHE_PAGES_H
 #define KV_CACHE_PAGES_H
 
+#include "base/list.h"
 #include "kv/entry.h"
 #include "kv/slab.h"
 
@@ -36,8 +37,7 @@ struct kv_pages {
     struct kv_pool *pool;
     size_t page_bytes;       /* A power of two. */
     struct kv_page *filling; /* The page being filled; not in any list. */
-    struct kv_page *oldest;  /* Head of the list of full pages. */
-    struct kv_page *newest;  /* Tail of the list of full pages. */
+    struct list full;        /* Oldest first. */
     struct kv_page *spare;
     uint64_t spare_bytes;
     uint64_t filled_bytes; /* Size of the entries in all pages, including freed entries. */

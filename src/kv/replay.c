@@ -105,8 +105,7 @@ bool kv_replay_open_batch(struct kv_replay *replay)
 {
     while (replay->batches.count > 0 && !replay->is_in_batch) {
         struct batch_header header;
-        if (batch_header_read(replay->batches, &header, &replay->error) != PYR_OK ||
-            batch_verify(replay->batches, &header, &replay->error) != PYR_OK ||
+        if (batch_read_verified(replay->batches, &header, &replay->error) != PYR_OK ||
             consume_batch(replay, &header) != PYR_OK) {
             return false;
         }

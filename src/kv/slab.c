@@ -31,8 +31,7 @@ struct kv_free {
 /* The header of a slab, or of one large object. */
 struct kv_slab {
     /* Link in the size class's list of non-full slabs, or in the list of large objects. */
-    struct kv_slab *next;
-    struct kv_slab *prev;
+    struct list_node link;
     struct kv_free *free; /* Free list of objects. */
     uint64_t bytes;       /* Object size. */
     uint32_t class;
@@ -76,10 +75,8 @@ static void count_used(struct kv_pool *pool, int64_t bytes)
 void kv_pool_deinit(struct kv_pool *pool)
 {
     account(pool, -(int64_t)pool->bytes);
-    while (pool->large) {
-        struct kv_slab *slab = pool->large;
-        pool->large = slab->next;
-        io_free(pool->io, slab);
+    LIST_FOREACH (node, &pool->large) {
+        io_free(pool->io, container_of(node, struct kv_slab, link));
     }
     while (pool->chunks) {
         struct kv_chunk *chunk = pool->chunks;
@@ -232,30 +229,6 @@ static uint32_t class_of(size_t bytes, uint64_t *ret_bytes)
     return SMALL_CLASSES + (shift - SMALL_SHIFT) * STEPS_PER_DOUBLING + steps - STEPS_PER_DOUBLING;
 }
 
-static void push_slab(struct kv_slab **first, struct kv_slab *slab)
-{
-    ASSERT(*first != slab);
-    slab->prev = NULL;
-    slab->next = *first;
-    if (*first) {
-        (*first)->prev = slab;
-    }
-    *first = slab;
-}
-
-static void remove_slab(struct kv_slab **first, struct kv_slab *slab)
-{
-    ASSERT(slab->prev || *first == slab);
-    if (slab->prev) {
-        slab->prev->next = slab->next;
-    } else {
-        *first = slab->next;
-    }
-    if (slab->next) {
-        slab->next->prev = slab->prev;
-    }
-}
-
 static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
 {
     size_t total_bytes = bytes + SLAB_HEADER_BYTES;
@@ -267,7 +240,7 @@ static void *alloc_large(struct kv_pool *pool, size_t bytes, bool use_reserve)
         return NULL;
     }
     *slab = (struct kv_slab){.bytes = total_bytes, .class = CLASS_LARGE};
-    push_slab(&pool->large, slab);
+    list_push_front(&pool->large, &slab->link);
     account(pool, (int64_t)total_bytes);
     count_used(pool, (int64_t)total_bytes);
     return (uint8_t *)slab + SLAB_HEADER_BYTES;
@@ -281,7 +254,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
     uint64_t object_bytes = 0;
     uint32_t class = class_of(bytes, &object_bytes);
     ASSERT(class < KV_POOL_CLASSES);
-    struct kv_slab *slab = pool->slabs[class];
+    struct kv_slab *slab = LIST_FRONT(&pool->slabs[class], struct kv_slab, link);
     if (!slab) {
         slab = alloc_unit(pool, use_reserve);
         if (!slab) {
@@ -290,7 +263,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
         uint64_t capacity = (KV_UNIT_BYTES - SLAB_HEADER_BYTES) / object_bytes;
         *slab =
             (struct kv_slab){.bytes = object_bytes, .class = class, .capacity = (uint32_t)capacity};
-        push_slab(&pool->slabs[class], slab);
+        list_push_front(&pool->slabs[class], &slab->link);
     }
     void *object = slab->free;
     if (slab->free) {
@@ -303,7 +276,7 @@ void *kv_pool_alloc(struct kv_pool *pool, size_t bytes, bool use_reserve)
     count_used(pool, (int64_t)slab->bytes);
     ASSERT(slab->used <= slab->capacity);
     if (slab->used == slab->capacity) {
-        remove_slab(&pool->slabs[class], slab);
+        list_remove(&slab->link);
     }
     return object;
 }
@@ -324,20 +297,20 @@ void kv_pool_free(struct kv_pool *pool, void *object)
     if (slab->class == CLASS_LARGE) {
         ASSERT(pool->bytes >= slab->bytes);
         account(pool, -(int64_t)slab->bytes);
-        remove_slab(&pool->large, slab);
+        list_remove(&slab->link);
         io_free(pool->io, slab);
         return;
     }
     ASSERT(slab->used > 0);
     if (slab->used == slab->capacity) {
-        push_slab(&pool->slabs[slab->class], slab);
+        list_push_front(&pool->slabs[slab->class], &slab->link);
     }
     struct kv_free *free = object;
     free->next = slab->free;
     slab->free = free;
     slab->used--;
     if (slab->used == 0) {
-        remove_slab(&pool->slabs[slab->class], slab);
+        list_remove(&slab->link);
         free_unit(pool, slab);
     }
 }

@@ -27,13 +27,13 @@
 #define KV_SLAB_H
 
 #include "base/limits.h"
+#include "base/list.h"
 #include "io/io.h"
 
 /* Size classes are 16 bytes apart up to 256 bytes; above that there are eight per power of two. */
 #define KV_POOL_CLASSES 56
 
 struct kv_chunk;
-struct kv_slab;
 struct kv_free;
 
 /* All fields except the counters are private. */
@@ -52,8 +52,8 @@ struct kv_pool {
     struct kv_free *units; /* Free list of units. */
     uint8_t *fresh;        /* Start of the never-allocated part of the newest chunk. */
     uint64_t fresh_bytes;
-    struct kv_slab *slabs[KV_POOL_CLASSES]; /* Slabs that are not full, by size class. */
-    struct kv_slab *large;                  /* Objects too large for a slab. */
+    struct list slabs[KV_POOL_CLASSES]; /* Slabs that are not full, by size class. */
+    struct list large;                  /* Objects too large for a slab. */
 };
 
 /** Initialize an empty @pool with a memory limit of @bytes_max. @io must outlive it. Allocates

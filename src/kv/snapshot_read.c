@@ -81,7 +81,7 @@ static bool decode_row(struct bytes *data, int64_t offset, struct row *ret_row)
         ret_row->change.expiry_ms = (int64_t)get_le64(data->data + KV_SNAPSHOT_ENTRY_BYTES);
     }
     size_t whole = key_at + key_bytes + value_bytes;
-    *data = (struct bytes){data->data + whole, data->count - whole};
+    *data = bytes_after(*data, whole);
     return true;
 }
 
@@ -133,9 +133,7 @@ enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
 {
     *reader = (struct kv_snapshot_reader){.io = io};
     int error = io_open(io, path, IO_OPEN_READ, &reader->file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "open '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "open '%s'", path));
     uint8_t data[KV_SNAPSHOT_HEADER_BYTES];
     size_t count = 0;
     int64_t bytes = 0;

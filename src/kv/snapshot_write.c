@@ -2,6 +2,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "kv/internal.h"
 #include "kv/snapshot_format.h"
@@ -65,7 +66,7 @@ static enum pyr_err create_file(struct kv_snapshot_writer *writer, struct pyr_er
     (void)!io_remove(writer->io, writer->temp_path);
     int error =
         io_open(writer->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "create '%s'", writer->temp_path);
+    return err_check_errno(reterr, error, "create '%s'", writer->temp_path);
 }
 
 enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
@@ -93,7 +94,7 @@ enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct 
         writer->bytes_synced = writer->bytes;
         error = io_sync(writer->io, writer->file);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "write '%s'", writer->temp_path);
+    return err_check_errno(reterr, error, "write '%s'", writer->temp_path);
 }
 
 /* Enlarge the block's buffer, if needed, so that @bytes more fit. */
@@ -220,18 +221,6 @@ enum pyr_err kv_snapshot_writer_step(struct kv_snapshot_writer *writer,
 
 /* -- Finishing -- */
 
-/* Sync the directory that contains @path, to make the rename durable. */
-static int sync_parent_dir(struct io *io, const char *path)
-{
-    char dir[PATH_BYTES_MAX];
-    const char *slash = strrchr(path, '/');
-    ASSERT(slash);
-    size_t bytes = (size_t)(slash - path);
-    memcpy(dir, path, bytes);
-    dir[bytes] = '\0';
-    return io_sync_dir(io, dir);
-}
-
 enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
                                        const struct kv_snapshot_position *position,
                                        struct pyr_error *reterr)
@@ -251,15 +240,11 @@ enum pyr_err kv_snapshot_writer_finish(struct kv_snapshot_writer *writer,
     }
     io_close(writer->io, writer->file);
     writer->file = NULL;
-    if (error == 0) {
-        error = io_rename(writer->io, writer->temp_path, writer->path);
-    }
-    if (error == 0) {
-        writer->temp_path[0] = '\0'; /* The temporary file no longer exists. */
-        error = sync_parent_dir(writer->io, writer->path);
-    }
-    return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "write table snapshot '%s'", writer->path);
+    TRY(err_check_errno(reterr, error, "write table snapshot '%s'", writer->path));
+    error = io_rename(writer->io, writer->temp_path, writer->path);
+    TRY(err_check_errno(reterr, error, "rename '%s'", writer->temp_path));
+    writer->temp_path[0] = '\0'; /* The temporary file no longer exists. */
+    return io_dir_sync_parent(writer->io, writer->path, reterr);
 }
 
 void kv_snapshot_writer_close(struct kv_snapshot_writer *writer)

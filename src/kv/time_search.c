@@ -96,7 +96,7 @@ static void scan_batches(struct time_search *search, struct bytes batches, int64
             return;
         }
         search->internal_count += batch_internal_count(batch.data);
-        batches = (struct bytes){batches.data + batch.count, batches.count - batch.count};
+        batches = bytes_after(batches, batch.count);
     }
     /* Always advance, so that the search ends whatever the log contains. */
     skip_to(search, offset_next > search->offset ? offset_next : search->offset + 1);

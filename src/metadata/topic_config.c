@@ -54,7 +54,7 @@ static int quoted_bytes(struct bytes text)
 static struct bytes trim(struct bytes text)
 {
     while (text.count > 0 && isspace(text.data[0])) {
-        text = (struct bytes){text.data + 1, text.count - 1};
+        text = bytes_after(text, 1);
     }
     while (text.count > 0 && isspace(text.data[text.count - 1])) {
         text.count--;
@@ -68,7 +68,7 @@ static struct bytes take_item(struct bytes *list, char separator)
     const uint8_t *end = memchr(list->data, separator, list->count);
     struct bytes item = {list->data, end ? (size_t)(end - list->data) : list->count};
     size_t taken = item.count + (end ? 1 : 0);
-    *list = (struct bytes){list->data + taken, list->count - taken};
+    *list = bytes_after(*list, taken);
     return trim(item);
 }
 

@@ -21,14 +21,9 @@
 #define WARN_AHEAD_NS      (3600 * NS_PER_S)
 #define WARN_INTERVAL_NS   (300 * NS_PER_S)
 
-static int64_t smaller(int64_t a, int64_t b)
-{
-    return MIN(a, b);
-}
-
 int64_t disk_space_default_reserve(uint64_t total_bytes)
 {
-    return smaller((int64_t)(total_bytes / 8), RESERVE_BYTES_MAX);
+    return MIN((int64_t)(total_bytes / 8), RESERVE_BYTES_MAX);
 }
 
 int64_t disk_space_free_bytes(const struct disk_space *space)
@@ -93,7 +88,7 @@ static int64_t ballast_wanted(const struct disk_space *space)
     while (wanted < space->appended_bytes / 4) {
         wanted *= 2;
     }
-    wanted = smaller(wanted, space->reserve_bytes / 2);
+    wanted = MIN(wanted, space->reserve_bytes / 2);
     bool has_space = !is_below(space, 2 * space->reserve_bytes + wanted - bytes);
     return wanted > bytes && has_space ? wanted : bytes;
 }
@@ -385,12 +380,13 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
 
 static bool has_records(struct bytes batches)
 {
-    struct batch_header header;
-    while (batch_header_read(batches, &header, NULL) == PYR_OK && batch_is_control(&header) &&
-           header.bytes <= batches.count) {
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+    struct batch_iter iter = {.rest = batches};
+    while (batch_iter_try_next(&iter)) {
+        if (!batch_is_control(&iter.header)) {
+            return true;
+        }
     }
-    return batches.count > 0;
+    return iter.rest.count > 0;
 }
 
 bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message)

@@ -58,18 +58,10 @@ static uint64_t slot_of(uint64_t due_ns)
 
 static void cancel_timer(struct hosted_partition *hosted)
 {
-    struct broker_shard *broker = hosted->broker;
-    if (hosted->timer_ns == 0) {
-        return;
+    if (hosted->timer_ns != 0) {
+        list_remove(&hosted->timer_link);
+        hosted->timer_ns = 0;
     }
-    struct hosted_partition **first = &broker->timers[slot_of(hosted->timer_ns) % TIMER_SLOTS];
-    ASSERT(*first);
-
-    *(hosted->timer_previous ? &hosted->timer_previous->timer_next : first) = hosted->timer_next;
-    if (hosted->timer_next) {
-        hosted->timer_next->timer_previous = hosted->timer_previous;
-    }
-    hosted->timer_ns = 0;
 }
 
 void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
@@ -82,14 +74,8 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
         return;
     }
     cancel_timer(hosted);
-    struct hosted_partition **first = &broker->timers[slot % TIMER_SLOTS];
     hosted->timer_ns = due_ns;
-    hosted->timer_previous = NULL;
-    hosted->timer_next = *first;
-    if (*first) {
-        (*first)->timer_previous = hosted;
-    }
-    *first = hosted;
+    list_push_front(&broker->timers[slot % TIMER_SLOTS], &hosted->timer_link);
     uint64_t poll_ns = slot * BROKER_POLL_NS;
     broker->next_timer_ns = MIN(poll_ns, broker->next_timer_ns);
 }
@@ -98,15 +84,13 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
  * rotation. */
 static void slot_wake(struct broker_shard *broker, uint64_t slot)
 {
-    struct hosted_partition *hosted = broker->timers[slot % TIMER_SLOTS];
-    while (hosted) {
-        struct hosted_partition *next = hosted->timer_next;
+    LIST_FOREACH (node, &broker->timers[slot % TIMER_SLOTS]) {
+        struct hosted_partition *hosted = container_of(node, struct hosted_partition, timer_link);
         ASSERT(hosted->timer_ns > 0);
         if (hosted->timer_ns <= broker->now_ns) {
             cancel_timer(hosted);
             hosted_wake(hosted);
         }
-        hosted = next;
     }
 }
 
@@ -121,7 +105,7 @@ void hosted_fire_timers(struct broker_shard *broker)
     while (slot < next) {
         slot_wake(broker, slot++);
     }
-    while (slot < next + TIMER_SLOTS && !broker->timers[slot % TIMER_SLOTS]) {
+    while (slot < next + TIMER_SLOTS && list_is_empty(&broker->timers[slot % TIMER_SLOTS])) {
         slot++;
     }
     broker->next_timer_ns = slot < next + TIMER_SLOTS ? slot * BROKER_POLL_NS : UINT64_MAX;

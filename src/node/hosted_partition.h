@@ -61,8 +61,7 @@ struct hosted_partition {
 
     /* Timer wheel entry. */
     uint64_t timer_ns; /* Wake-up time; 0 if no timer is set. */
-    struct hosted_partition *timer_next;
-    struct hosted_partition *timer_previous;
+    struct list_node timer_link;
 
     struct deferred_msg *deferred_first; /* Deferred replication messages, oldest first. */
     struct deferred_msg *deferred_last;

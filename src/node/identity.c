@@ -8,7 +8,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "node/controller/metadata_manager.h"
 #include "node/disk_space.h"
 #include "segment/file_write.h"
@@ -111,17 +111,12 @@ enum pyr_err identity_load(const struct dir *dir,
 {
     char path[PATH_BYTES_MAX];
     uint8_t data[FILE_BYTES_MAX + 1];
-    struct io_file *file = NULL;
     size_t count = 0;
     dir_path(dir, FILE_NAME, path);
-    int error = io_open(dir->io, path, IO_OPEN_READ, &file);
+    int error = io_path_read(dir->io, path, (struct bytes_mut){data, sizeof data}, 0, &count);
     if (error == ENOENT) {
         *ret_identity = (struct identity){0};
         return blank_check(dir, reterr);
-    }
-    if (error == 0) {
-        error = io_read_whole(dir->io, file, (struct bytes_mut){data, sizeof data}, 0, &count);
-        io_close(dir->io, file);
     }
     if (error != 0) {
         (void)err_set_errno(reterr, error, "read '%s'", path);

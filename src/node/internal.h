@@ -72,7 +72,7 @@ struct broker_shard {
     struct hosted_partition *all;
     uint32_t hosted_count;
     struct hosted_partition *active;
-    struct hosted_partition *timers[TIMER_SLOTS];
+    struct list timers[TIMER_SLOTS];
     uint64_t next_timer_ns; /* No partition timer expires before this time. */
 
     struct service service;

@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/parse.h"
+#include "io/by_path.h"
 #include "partition/cleanup/hints.h"
 #include "partition/shard/internal.h"
 
@@ -249,10 +250,7 @@ static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_er
     char path[PATH_BYTES_MAX];
     dir_path(dir, "wal", path);
     struct io_entries entries;
-    int error = io_list(reshard->io, path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", path);
-    }
+    TRY(io_dir_list(reshard->io, path, &entries, reterr));
     uint32_t last = dir->wal_generation;
     for (size_t index = 0; index < entries.count; index++) {
         uint32_t wal_generation = 0;

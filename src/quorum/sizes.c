@@ -5,17 +5,8 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "base/macros.h"
 #include "base/mutant.h"
-
-static int32_t min_of(int32_t left, int32_t right)
-{
-    return MIN(left, right);
-}
-
-static int32_t max_of(int32_t left, int32_t right)
-{
-    return MAX(left, right);
-}
 
 /* Settings from a message or a file must be validated before they are used here. */
 static void assert_valid(const struct quorum_rules *rules)
@@ -90,12 +81,12 @@ int32_t quorum_election(const struct quorum_rules *rules)
 
     int32_t clean = rules->voter_count - rules->write_quorum + 1;
     if (MUTANT(election_quorum_one_short)) {
-        return max_of(1, clean - 1);
+        return MAX(1, clean - 1);
     }
     if (MUTANT(unclean_unasked)) {
-        return min_of(clean, quorum_majority(rules));
+        return MIN(clean, quorum_majority(rules));
     }
-    int32_t election = quorum_is_unclean(rules) ? min_of(clean, quorum_majority(rules)) : clean;
+    int32_t election = quorum_is_unclean(rules) ? MIN(clean, quorum_majority(rules)) : clean;
     ASSERT(election >= 1);
     ASSERT(election <= rules->voter_count);
     if (!quorum_is_unclean(rules)) {
@@ -145,7 +136,7 @@ int32_t quorum_prevote(const struct quorum_rules *rules)
 {
     assert_valid(rules);
 
-    int32_t prevote = max_of(quorum_election(rules), rules->write_quorum);
+    int32_t prevote = MAX(quorum_election(rules), rules->write_quorum);
     ASSERT(prevote <= rules->voter_count);
     return prevote;
 }
@@ -169,7 +160,7 @@ int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules)
     int32_t needed = quorum_lease(rules);
     ASSERT(needed >= rules->write_quorum);
     if (rules->write_quorum == 1 && quorum_is_unclean(rules)) {
-        needed = max_of(needed, quorum_majority(rules));
+        needed = MAX(needed, quorum_majority(rules));
     }
     ASSERT(needed <= rules->voter_count);
     ASSERT(needed + quorum_election(rules) > rules->voter_count); /* QUO-5 */

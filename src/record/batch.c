@@ -258,24 +258,52 @@ void batch_seal(struct bytes_mut data, const struct batch_header *header)
     put_be32(out + BATCH_CRC_POSITION, crc_compute(out, data.count));
 }
 
+enum pyr_err batch_read_verified(struct bytes data,
+                                 struct batch_header *ret_header,
+                                 struct pyr_error *reterr)
+{
+    TRY(batch_header_read(data, ret_header, reterr));
+    return batch_verify(data, ret_header, reterr);
+}
+
+struct batch_header batch_header_of(struct bytes data)
+{
+    struct batch_header header = {0};
+    enum pyr_err err = batch_header_read(data, &header, NULL);
+    ASSERT(err == PYR_OK);
+    return header;
+}
+
+bool batch_iter_try_next(struct batch_iter *iter)
+{
+    iter->position += iter->data.count;
+    iter->data = (struct bytes){iter->rest.data, 0};
+    if (iter->rest.count == 0 || batch_header_read(iter->rest, &iter->header, NULL) != PYR_OK) {
+        return false;
+    }
+    iter->data.count = iter->header.bytes;
+    iter->rest = bytes_after(iter->rest, iter->header.bytes);
+    return true;
+}
+
+bool batch_iter_next(struct batch_iter *iter)
+{
+    bool has_batch = batch_iter_try_next(iter);
+    ASSERT(has_batch || iter->rest.count == 0);
+    return has_batch;
+}
+
 int64_t batches_limit(struct bytes *batches, size_t bytes_max)
 {
     ASSERT(batches->count > 0);
 
-    size_t bytes = 0;
+    struct batch_iter iter = {.rest = *batches};
     int64_t offset_end = -1;
-    while (bytes < batches->count) {
-        struct batch_header header = {0};
-        struct bytes rest = {batches->data + bytes, batches->count - bytes};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK);
-        if (bytes > 0 && bytes + header.bytes > bytes_max) {
-            break;
-        }
-        bytes += header.bytes;
-        offset_end = batch_offset_end(&header);
+    while (batch_iter_next(&iter) &&
+           (iter.position == 0 || iter.position + iter.data.count <= bytes_max)) {
+        offset_end = batch_offset_end(&iter.header);
     }
-    batches->count = bytes;
+    batches->count = iter.position;
     return offset_end;
 }
 

@@ -184,6 +184,28 @@ MUST_CHECK enum pyr_err batch_verify(struct bytes data,
                                      const struct batch_header *header,
                                      struct pyr_error *reterr);
 
+/** Call batch_header_read and then batch_verify. */
+MUST_CHECK enum pyr_err batch_read_verified(struct bytes data,
+                                            struct batch_header *ret_header,
+                                            struct pyr_error *reterr);
+
+/** Return the header of the batch at the start of @data, which must have been validated before. */
+struct batch_header batch_header_of(struct bytes data);
+
+/* Iterates over consecutive batches. To start, set `rest` and zero the other fields. */
+struct batch_iter {
+    struct bytes rest; /* The input after the current batch. */
+    struct bytes data; /* The current batch. */
+    struct batch_header header;
+    size_t position; /* Where the current batch starts in the input, or where iteration ended. */
+};
+
+/** Advance @iter over batches that have been validated before. Returns false at the end. */
+bool batch_iter_next(struct batch_iter *iter);
+
+/** Advance @iter over untrusted input. Returns false unless batch_header_read accepts `rest`. */
+bool batch_iter_try_next(struct batch_iter *iter);
+
 /**
  * Check the additional rules for a batch sent by a producer: no gaps in the offsets, not a control
  * batch, and either complete producer fields or none.

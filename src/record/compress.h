@@ -11,10 +11,10 @@
  *   LZ4 frame   magic 4 | FLG | BD | content size 8 | HC | block | block | ... | 0 0 0 0
  *   block       length 4 (bit 31: stored uncompressed) | data
  *
- * Only liblz4 and the snappy compressor use the heap, during a call. The caller provides the output buffer and a
- * workspace, which can serve one call at a time. The input must be exactly one frame; trailing
- * bytes are rejected, as in librdkafka. To stop decompression bombs, both the declared and the
- * actual size are checked.
+ * Only liblz4 and the snappy compressor use the heap, during a call. The caller provides the output
+ * buffer and a workspace, which can serve one call at a time. The input must be exactly one frame;
+ * trailing bytes are rejected, as in librdkafka. To stop decompression bombs, both the declared and
+ * the actual size are checked.
  *
  * Errors, after which the contents of the output buffer are undefined:
  *   PYR_ERR_CORRUPT      The input is corrupt or truncated, or has trailing bytes.

@@ -18,14 +18,9 @@ void pacer_init(struct pacer *pacer, uint32_t rate, uint64_t burst_ns)
     pacer->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
 }
 
-static uint64_t later_ns(uint64_t left_ns, uint64_t right_ns)
-{
-    return MAX(left_ns, right_ns);
-}
-
 static uint64_t excess_ns(uint64_t value_ns, uint64_t limit_ns)
 {
-    return later_ns(value_ns, limit_ns) - limit_ns;
+    return MAX(value_ns, limit_ns) - limit_ns;
 }
 
 /* Lock @pacer, and return the entry of @address, whose times are at least @now_ns. With 0, an entry
@@ -51,8 +46,8 @@ static struct pacer_host *lock_host(struct pacer *pacer, const char *address, ui
         host = least;
         *host = added;
     }
-    host->updated_ns = later_ns(host->updated_ns, now_ns);
-    host->connections_paid_ns = later_ns(host->connections_paid_ns, host->updated_ns);
+    host->updated_ns = MAX(host->updated_ns, now_ns);
+    host->connections_paid_ns = MAX(host->connections_paid_ns, host->updated_ns);
     return host;
 }
 

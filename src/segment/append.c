@@ -130,15 +130,11 @@ static enum pyr_err create_segment_files(struct segment_append *job)
     use_preallocated_file(job, path);
     bool is_prepared = had_prepared && !job->has_prepared;
     int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (errnum != 0) {
-        return err_set_errno(&job->error, errnum, "open '%s'", path);
-    }
+    TRY(err_check_errno(&job->error, errnum, "open '%s'", path));
     errnum = is_prepared ? io_bytes(job->io, file, &job->info.bytes_allocated)
                          : io_truncate(job->io, file, 0);
     io_close(job->io, file);
-    if (errnum != 0) {
-        return err_set_errno(&job->error, errnum, "truncate '%s'", path);
-    }
+    TRY(err_check_errno(&job->error, errnum, "truncate '%s'", path));
     struct segment_writer index_writer = {0};
     enum pyr_err err = segment_writer_open(&index_writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
                                            &job->info, &job->error);
@@ -212,7 +208,7 @@ static enum pyr_err add_part(struct segment_append *job,
             return err;
         }
         job->bytes_taken += batch.bytes;
-        part = (struct bytes){.data = part.data + batch.bytes, .count = part.count - batch.bytes};
+        part = bytes_after(part, batch.bytes);
     }
     return PYR_OK;
 }

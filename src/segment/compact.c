@@ -131,7 +131,7 @@ static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_bat
     ASSERT(!why);
     ASSERT(ret_batch->bytes <= data->count);
     struct bytes batch = {.data = data->data, .count = ret_batch->bytes};
-    *data = (struct bytes){.data = data->data + batch.count, .count = data->count - batch.count};
+    *data = bytes_after(*data, batch.count);
     return batch;
 }
 
@@ -269,10 +269,8 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
         int errnum = io_read_whole(compact->io, view->handle->digest,
                                    (struct bytes_mut){.data = data, .count = sizeof data},
                                    digest_entry_position(slot), &count);
-        if (errnum != 0) {
-            return err_set_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
-                                 compact->dir);
-        }
+        TRY(err_check_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
+                            compact->dir));
         if (count < sizeof data || !digest_entry_get(data, &view->info.identity, slot, &point)) {
             return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
                            compact->dir);

@@ -41,7 +41,8 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 
 /* -- Decoding -- */
 
-/* Decompress the batch's records. Any error but PYR_ERR_NO_MEMORY means that they are unreadable. */
+/* Decompress the batch's records. Any error but PYR_ERR_NO_MEMORY means that they are
+ * unreadable. */
 static enum pyr_err decompress_records(struct segment_rewrite *rewrite,
                                        struct bytes data,
                                        const struct batch_header *header,
@@ -82,14 +83,13 @@ static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
                                  bool *ret_must_keep)
 {
     ASSERT(data.count >= BATCH_HEADER_BYTES);
-    enum pyr_err err = batch_header_read(data, ret_header, NULL);
-    ASSERT(err == PYR_OK); /* The batch was already verified. */
+    *ret_header = batch_header_of(data);
     *ret_must_keep = batch_is_control(ret_header);
     rewrite->work_bytes += data.count;
     if (*ret_must_keep) {
         return PYR_OK;
     }
-    err = decompress_records(rewrite, data, ret_header, ret_records);
+    enum pyr_err err = decompress_records(rewrite, data, ret_header, ret_records);
     if (err == PYR_ERR_NO_MEMORY) {
         return err;
     }

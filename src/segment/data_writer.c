@@ -10,11 +10,6 @@
 /* A longer copy would hold up the event loop. */
 #define COPY_BYTES_MAX ((size_t)(64 * KIB))
 
-static size_t smaller(size_t left, size_t right)
-{
-    return MIN(left, right);
-}
-
 /* Advance by up to @count bytes that are adjacent in memory, and return them. */
 static struct bytes take(struct data_writer *writer, size_t count)
 {
@@ -25,7 +20,7 @@ static struct bytes take(struct data_writer *writer, size_t count)
         writer->part_bytes_done = 0;
     }
     struct bytes data = {writer->parts->data + writer->part_bytes_done,
-                         smaller(count, writer->parts->count - writer->part_bytes_done)};
+                         MIN(count, writer->parts->count - writer->part_bytes_done)};
     writer->part_bytes_done += data.count;
     writer->position += (int64_t)data.count;
     writer->write_back_bytes += writer->direct ? 0 : (int64_t)data.count;
@@ -40,10 +35,10 @@ static size_t skip_written(struct data_writer *writer)
         const struct write_skip *skip = writer->skips;
         size_t left = (size_t)(writer->end - writer->position);
         if (writer->position < skip->first) {
-            return smaller(left, (size_t)(skip->first - writer->position));
+            return MIN(left, (size_t)(skip->first - writer->position));
         }
         if (writer->position < skip->end) {
-            (void)take(writer, smaller(left, (size_t)(skip->end - writer->position)));
+            (void)take(writer, MIN(left, (size_t)(skip->end - writer->position)));
         } else {
             writer->skips++;
             writer->skip_count--;
@@ -124,14 +119,14 @@ enum segment_step data_writer_step(struct data_writer *writer,
     }
     size_t lead = (size_t)(writer->position % BLOCK_BYTES);
     if (writer->direct && (writer->is_padded || (lead == 0 && count >= BLOCK_BYTES))) {
-        count = smaller(count, writer->buffer.count - lead);
+        count = MIN(count, writer->buffer.count - lead);
         count = writer->is_padded ? count : (size_t)align_down(count, BLOCK_BYTES);
         bool must_block = lead > 0 || count > COPY_BYTES_MAX;
         return must_block && !may_block ? SEGMENT_STEP_BLOCK
                                         : plan_direct_write(writer, count, transfer);
     }
     int64_t position = writer->position;
-    struct bytes data = take(writer, writer->direct ? smaller(count, BLOCK_BYTES - lead) : count);
+    struct bytes data = take(writer, writer->direct ? MIN(count, BLOCK_BYTES - lead) : count);
     *transfer = (struct io_transfer){.kind = IO_OP_WRITE,
                                      .file = writer->file,
                                      .data = bytes_unconst(data.data), /* Never modified. */

@@ -46,10 +46,8 @@ static enum pyr_err read_block(const struct digest_index *points,
         points,
         (struct bytes_mut){.data = block->data, .count = (size_t)count * DIGEST_ENTRY_BYTES},
         digest_entry_position(first), &bytes);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "read %020lld.digest",
-                             (long long)points->info->identity.offset_base);
-    }
+    TRY(err_check_errno(reterr, errnum, "read %020lld.digest",
+                        (long long)points->info->identity.offset_base));
     block->first = first;
     block->count = (uint32_t)(bytes / DIGEST_ENTRY_BYTES);
     return PYR_OK;
@@ -412,10 +410,8 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
 
     int64_t bytes = 0;
     int errnum = io_bytes(points->io, points->digest, &bytes);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "cannot get the size of %020lld.digest",
-                             (long long)points->info->identity.offset_base);
-    }
+    TRY(err_check_errno(reterr, errnum, "cannot get the size of %020lld.digest",
+                        (long long)points->info->identity.offset_base));
     struct segment_restored restored = {.info = *points->info, .is_valid = true};
     restored.slots = digest_entry_slots(bytes);
     struct pass pass = {.info = *points->info, .restored = &restored};

@@ -24,9 +24,7 @@ enum pyr_err direct_reader_open(struct direct_reader *reader,
     if (errnum == EINVAL) {
         errnum = io_open(view->io, path, IO_OPEN_READ, &reader->file);
     }
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "open '%s'", path);
-    }
+    TRY(err_check_errno(reterr, errnum, "open '%s'", path));
     if (reader->serial != view->serial) {
         reader->serial = view->serial;
         reader->count = 0;

@@ -24,9 +24,7 @@ static enum pyr_err open_one(struct io *io,
     if (errnum == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", path);
     }
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "open '%s'", path);
-    }
+    TRY(err_check_errno(reterr, errnum, "open '%s'", path));
     ASSERT(*ret_file);
     return PYR_OK;
 }
@@ -41,9 +39,7 @@ static enum pyr_err map_log(struct segment_handle *handle, struct pyr_error *ret
     if (errnum == 0 && bytes > 0) {
         errnum = io_map(handle->io, handle->log, (size_t)bytes, &handle->log_map);
     }
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "map a segment");
-    }
+    TRY(err_check_errno(reterr, errnum, "map a segment"));
     handle->log_map_bytes = (size_t)bytes;
     ASSERT(handle->log_map || bytes == 0);
     return PYR_OK;
@@ -131,9 +127,8 @@ void file_cache_init(struct file_cache *files, struct io *io, uint32_t handles_m
 
 void file_cache_deinit(struct file_cache *files)
 {
-    ASSERT(!files->lru_last);
     ASSERT(files->handle_count == 0);
-    ASSERT(!files->lru_first);
+    ASSERT(list_is_empty(&files->lru));
 
     file_cache_free_buffers(files);
 }
@@ -173,29 +168,6 @@ void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer)
     io_free(files->io, buffer);
 }
 
-static void list_remove(struct file_cache *files, struct segment *segment)
-{
-    ASSERT(files->lru_first);
-    ASSERT(files->lru_last);
-    ASSERT(files->handle_count > 0);
-    *(segment->lru_prev ? &segment->lru_prev->lru_next : &files->lru_first) = segment->lru_next;
-    *(segment->lru_next ? &segment->lru_next->lru_prev : &files->lru_last) = segment->lru_prev;
-    segment->lru_prev = NULL;
-    segment->lru_next = NULL;
-    files->handle_count--;
-}
-
-static void list_append(struct file_cache *files, struct segment *segment)
-{
-    ASSERT(!segment->lru_prev);
-    ASSERT(files->handle_count < files->handles_max);
-    ASSERT(!segment->lru_next);
-    segment->lru_prev = files->lru_last;
-    *(files->lru_last ? &files->lru_last->lru_next : &files->lru_first) = segment;
-    files->lru_last = segment;
-    files->handle_count++;
-}
-
 struct segment_handle *file_cache_get(struct file_cache *files,
                                       struct segment *segment,
                                       uint32_t map_bytes,
@@ -211,8 +183,8 @@ struct segment_handle *file_cache_get(struct file_cache *files,
         /* The segment has grown past its cached mapping, so treat this as a cache miss. */
         return NULL;
     }
-    list_remove(files, segment);
-    list_append(files, segment);
+    list_remove(&segment->lru_link);
+    list_push_back(&files->lru, &segment->lru_link);
     segment_handle_acquire(handle);
     return handle;
 }
@@ -228,11 +200,12 @@ void file_cache_put(struct file_cache *files,
     }
     file_cache_evict(files, segment);
     if (files->handle_count == files->handles_max) {
-        file_cache_evict(files, files->lru_first);
+        file_cache_evict(files, container_of(list_first(&files->lru), struct segment, lru_link));
     }
     segment_handle_acquire(handle);
     segment->handle = handle;
-    list_append(files, segment);
+    list_push_back(&files->lru, &segment->lru_link);
+    files->handle_count++;
     ASSERT(files->handle_count <= files->handles_max); /* SEG-5 */
 }
 
@@ -244,7 +217,8 @@ void file_cache_evict(struct file_cache *files, struct segment *segment)
     if (!handle) {
         return;
     }
-    list_remove(files, segment);
+    list_remove(&segment->lru_link);
+    files->handle_count--;
     segment->handle = NULL;
     segment_handle_release(handle);
 }

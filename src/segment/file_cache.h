@@ -19,6 +19,7 @@
 #include <stdatomic.h>
 
 #include "base/limits.h"
+#include "base/list.h"
 #include "io/io.h"
 #include "segment/segment.h"
 
@@ -41,8 +42,7 @@ struct file_cache {
     struct io *io;
     uint32_t handles_max; /* Each handle uses up to three file descriptors. */
     uint32_t handle_count;
-    struct segment *lru_first; /* Least recently used. */
-    struct segment *lru_last;
+    struct list lru;              /* Segments with a cached handle, least recently used first. */
     uint32_t direct_batch_bytes;  /* An append whose first batch is this large uses direct I/O. */
     uint32_t direct_buffer_bytes; /* Maximum size of a direct write. */
     int64_t allocate_bytes_max;   /* Maximum space that a segment preallocates at a time. */

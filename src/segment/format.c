@@ -104,7 +104,7 @@ static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_va
     if (index == 0) {
         return false;
     }
-    *text = (struct bytes){.data = text->data + index, .count = text->count - index};
+    *text = bytes_after(*text, index);
     *ret_value = value;
     return true;
 }
@@ -401,7 +401,7 @@ static bool skip_prefix(struct bytes *text, const char *prefix)
     if (text->count < want.count || memcmp(text->data, want.data, want.count) != 0) {
         return false;
     }
-    *text = (struct bytes){.data = text->data + want.count, .count = text->count - want.count};
+    *text = bytes_after(*text, want.count);
     return true;
 }
 

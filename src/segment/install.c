@@ -7,7 +7,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/mutant.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "record/batch.h"
 #include "record/builder.h"
 #include "segment/internal.h"
@@ -309,13 +309,12 @@ static enum pyr_err batch_write(struct segment_install *install,
     struct segment_batch batch;
     struct batch_header header;
     const char *why = segment_batch_peek(batches->data, (int64_t)batches->count, &batch);
-    if (why || batch_header_read(*batches, &header, NULL) != PYR_OK ||
-        batch_verify(*batches, &header, NULL) != PYR_OK ||
+    if (why || batch_read_verified(*batches, &header, NULL) != PYR_OK ||
         batch.offset_end > manifest->end.offset) {
         return PYR_ERR_CORRUPT;
     }
     const struct bytes data = {batches->data, header.bytes};
-    *batches = (struct bytes){batches->data + header.bytes, batches->count - header.bytes};
+    *batches = bytes_after(*batches, header.bytes);
     if (batch_internal_count(data.data) > 0) {
         *internal_count += batch_internal_count(data.data);
         return PYR_OK;
@@ -362,12 +361,6 @@ void segment_install_discard(struct segment_install *install)
 
 /* -- Switching -- */
 
-static enum pyr_err dir_sync(struct io *io, const char *dir, struct pyr_error *reterr)
-{
-    int errnum = io_sync_dir(io, dir);
-    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "cannot sync directory '%s'", dir);
-}
-
 enum pyr_err segment_install_commit(struct segment_install *install)
 {
     const struct segment_manifest *manifest = &install->manifest;
@@ -377,7 +370,7 @@ enum pyr_err segment_install_commit(struct segment_install *install)
     put_le64(install->encoded + 32, (uint64_t)manifest->purged_to);
     put_le64(install->encoded + 40, manifest->entry_number);
     checksum_put(install->encoded, manifest->data.count);
-    TRY(dir_sync(install->io, install->dir, NULL));
+    TRY(io_dir_sync(install->io, install->dir, NULL));
     return segment_file_replace(install->io, install->dir, SEGMENT_INSTALL_FILE_NAME,
                                 manifest->data, NULL);
 }
@@ -461,8 +454,8 @@ static enum pyr_err old_segments_remove(struct io *io,
                                         struct pyr_error *reterr)
 {
     struct io_entries entries = {0};
-    int errnum = io_list(io, dir, &entries);
-    enum pyr_err err = errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "list '%s'", dir);
+    TRY(io_dir_list(io, dir, &entries, reterr));
+    enum pyr_err err = PYR_OK;
     uint32_t next = 0; /* Index into the new segments; only grows, as file names are sorted. */
     for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
         int64_t base = 0;
@@ -483,19 +476,20 @@ static enum pyr_err old_segments_remove(struct io *io,
     return err;
 }
 
-/* Read the file at @path into *@ret_data, which the caller must free. Returns 0 or an errno. */
-static int state_read(struct io *io, const char *path, struct bytes_mut *ret_data)
+static enum pyr_err replace_segments(struct io *io,
+                                     const char *dir,
+                                     struct bytes state,
+                                     struct segment_manifest *ret_manifest,
+                                     struct pyr_error *reterr)
 {
-    struct io_file *file = NULL;
-    int64_t bytes = 0;
-    int errnum = io_open(io, path, IO_OPEN_READ, &file);
-    errnum = errnum == 0 ? io_bytes(io, file, &bytes) : errnum;
-    if (errnum == 0 && bytes > 0) {
-        *ret_data = (struct bytes_mut){io_alloc(io, (size_t)bytes, 1), (size_t)bytes};
-        errnum = ret_data->data ? io_read_whole(io, file, *ret_data, 0, &ret_data->count) : ENOMEM;
+    if (!segment_manifest_decode(state, ret_manifest)) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "'%s/%s' is damaged; cannot finish installing segments from another replica",
+                       dir, SEGMENT_INSTALL_FILE_NAME);
     }
-    io_close(io, file);
-    return errnum;
+    TRY(segment_install_rename(io, dir, ret_manifest, reterr));
+    TRY(old_segments_remove(io, dir, ret_manifest, reterr));
+    return io_dir_sync(io, dir, reterr);
 }
 
 enum pyr_err segment_install_finish(struct io *io,
@@ -505,24 +499,19 @@ enum pyr_err segment_install_finish(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     struct bytes_mut data = {0};
-    int errnum = segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME)
-                     ? state_read(io, path, &data)
-                     : ENOENT;
+    int errnum = ENOENT;
+    if (segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME)) {
+        errnum = io_path_load(io, path, INT64_MAX, &data);
+    }
     if (errnum == ENOENT) {
         return PYR_ERR_NOT_FOUND;
     }
-    enum pyr_err err = errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "read '%s'", path);
-    if (err == PYR_OK &&
-        !segment_manifest_decode((struct bytes){data.data, data.count}, ret_manifest)) {
-        err = err_set(reterr, PYR_ERR_CORRUPT,
-                      "'%s' is damaged; cannot finish installing segments from another replica",
-                      path);
-    }
-    err = err == PYR_OK ? segment_install_rename(io, dir, ret_manifest, reterr) : err;
-    err = err == PYR_OK ? old_segments_remove(io, dir, ret_manifest, reterr) : err;
+    TRY(err_check_errno(reterr, errnum, "read '%s'", path));
+    enum pyr_err err =
+        replace_segments(io, dir, (struct bytes){data.data, data.count}, ret_manifest, reterr);
     io_free(io, data.data);
     ret_manifest->data = (struct bytes){0};
-    return err == PYR_OK ? dir_sync(io, dir, reterr) : err;
+    return err;
 }
 
 enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_error *reterr)
@@ -530,6 +519,6 @@ enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_e
     char path[PATH_BYTES_MAX];
     int errnum =
         segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME) ? io_remove(io, path) : ENOENT;
-    return errnum == 0 || errnum == ENOENT ? dir_sync(io, dir, reterr)
+    return errnum == 0 || errnum == ENOENT ? io_dir_sync(io, dir, reterr)
                                            : err_set_errno(reterr, errnum, "remove '%s'", path);
 }

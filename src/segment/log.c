@@ -275,9 +275,7 @@ enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
         errnum = io_truncate(log->io, file, end);
         io_close(log->io, file);
     }
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "truncate '%s'", path);
-    }
+    TRY(err_check_errno(reterr, errnum, "truncate '%s'", path));
     last->info.bytes_allocated = end;
     return PYR_OK;
 }

@@ -100,12 +100,9 @@ static enum pyr_err read_log(struct reader *reader,
         return PYR_OK;
     }
     int errnum = segment_view_read_raw(view, span, position, ret_count);
-    if (errnum != 0) {
-        return err_set_errno(reader->reterr, errnum,
-                             "read '%s/%020" PRId64 ".log' at position %" PRIu32, view->dir,
-                             view->info.identity.offset_base, position);
-    }
-    return PYR_OK;
+    return err_check_errno(reader->reterr, errnum,
+                           "read '%s/%020" PRId64 ".log' at position %" PRIu32, view->dir,
+                           view->info.identity.offset_base, position);
 }
 
 static struct digest_index digest_index_of(const struct segment_view *view)
@@ -361,8 +358,7 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
     struct batch_header header;
     struct segment_batch batch;
     struct pyr_error why;
-    if (batch_header_read(data, &header, &why) != PYR_OK ||
-        batch_verify(data, &header, &why) != PYR_OK) {
+    if (batch_read_verified(data, &header, &why) != PYR_OK) {
         return report_corruption(reader, why.message); /* SEG-9 */
     }
     TRY(step_over(reader, data.data, &batch));

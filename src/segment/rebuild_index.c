@@ -146,10 +146,7 @@ static enum pyr_err index_finish(struct index_file *index, struct pyr_error *ret
             index->error = io_truncate(index->io, index->file, want);
         }
     }
-    if (index->error != 0) {
-        return err_set_errno(reterr, index->error, "rebuild an index file");
-    }
-    return PYR_OK;
+    return err_check_errno(reterr, index->error, "rebuild an index file");
 }
 
 static enum pyr_err index_open(struct index_file *index,
@@ -310,10 +307,8 @@ static enum pyr_err scan_fill(struct walk *walk,
         TRY(scan_grow(walk, count, reterr));
         int errnum =
             io_read_whole(rebuild->io, walk->log, walk->buffer, position, &walk->buffer_count);
-        if (errnum != 0) {
-            return err_set_errno(reterr, errnum, "scan '%s/%020" PRId64 ".log'", rebuild->dir,
-                                 rebuild->info.identity.offset_base);
-        }
+        TRY(err_check_errno(reterr, errnum, "scan '%s/%020" PRId64 ".log'", rebuild->dir,
+                            rebuild->info.identity.offset_base));
         walk->buffer_position = position;
         skip = 0;
     }
@@ -345,8 +340,7 @@ static enum pyr_err scan_next(struct walk *walk,
     if (!why) {
         TRY(scan_fill(walk, ret_batch->bytes, &data, reterr));
     }
-    if (!why && (batch_header_read(data, &header, &why_error) != PYR_OK ||
-                 batch_verify(data, &header, &why_error) != PYR_OK)) {
+    if (!why && (batch_read_verified(data, &header, &why_error) != PYR_OK)) {
         why = why_error.message;
     }
     struct digest_entry point = rebuild->info.end;
@@ -530,9 +524,7 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
     }
     int errnum = io_read_whole(rebuild->io, digest,
                                (struct bytes_mut){.data = data, .count = sizeof data}, 0, &count);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "cannot read a .digest file in '%s'", rebuild->dir);
-    }
+    TRY(err_check_errno(reterr, errnum, "cannot read a .digest file in '%s'", rebuild->dir));
     if (count < sizeof data ||
         segment_digest_header_get(data, &rebuild->info.identity, &header) != PYR_OK ||
         header.is_cleaned ||
@@ -565,11 +557,7 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
     TRY(segment_writer_flush(writer, reterr));
     int errnum = io_truncate(rebuild->io, writer->files[SEGMENT_KIND_DIGEST],
                              digest_entry_position(rebuild->info.entry_count));
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "cannot truncate a .digest file in '%s'",
-                             rebuild->dir);
-    }
-    return PYR_OK;
+    return err_check_errno(reterr, errnum, "cannot truncate a .digest file in '%s'", rebuild->dir);
 }
 
 static enum pyr_err scan_and_index(struct segment_rebuild *rebuild,

@@ -20,6 +20,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "segment/internal.h"
 #include "segment/read.h"
@@ -62,24 +63,16 @@ enum pyr_err segment_log_identify(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     uint8_t text[SEGMENT_METADATA_BYTES_MAX];
-    struct io_file *file = NULL;
     size_t count = 0;
     if (!segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
         return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
     }
-    int errnum = io_open(io, path, IO_OPEN_READ, &file);
+    int errnum = io_path_read(io, path, (struct bytes_mut){text, sizeof text}, 0, &count);
     if (errnum == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s", dir,
                        SEGMENT_METADATA_FILE_NAME);
     }
-    if (errnum == 0) {
-        errnum = io_read_whole(io, file, (struct bytes_mut){.data = text, .count = sizeof text}, 0,
-                               &count);
-        io_close(io, file);
-    }
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "read '%s'", path);
-    }
+    TRY(err_check_errno(reterr, errnum, "read '%s'", path));
     enum pyr_err err =
         segment_metadata_get((struct bytes){.data = text, .count = count}, ret_metadata);
     if (err != PYR_OK) {
@@ -258,9 +251,8 @@ static enum pyr_err extend_short_log(struct recovery *recovery,
         errnum = io_truncate(io, file, info->end.position);
     }
     io_close(io, file);
-    return errnum == 0 ? PYR_OK
-                       : err_set_errno(recovery->reterr, errnum,
-                                       "cannot lengthen a segment of '%s'", recovery->log->dir);
+    return err_check_errno(recovery->reterr, errnum, "cannot lengthen a segment of '%s'",
+                           recovery->log->dir);
 }
 
 /* Recover a sealed segment that lies entirely below the recovery point. */
@@ -346,10 +338,7 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
         errnum = io_truncate(log->io, file, bytes);
     }
     io_close(log->io, file);
-    if (errnum != 0) {
-        return err_set_errno(recovery->reterr, errnum, "cannot truncate a segment of '%s'",
-                             log->dir);
-    }
+    TRY(err_check_errno(recovery->reterr, errnum, "cannot truncate a segment of '%s'", log->dir));
     rebuild->info.bytes_allocated = bytes;
     report->bytes_truncated += rebuild->bytes_trailing;
     if (rebuild->bytes_trailing > 0 && report->truncate_reason[0] == '\0') {
@@ -774,21 +763,18 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
 static bool is_epoch_file_good(struct segment_log *log)
 {
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
     size_t bytes = (log->epoch_count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;
     uint8_t *text = io_alloc(log->io, 2 * bytes, 1);
     size_t count = 0;
-    int errnum = text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME)
-                     ? io_open(log->io, path, IO_OPEN_READ, &file)
-                     : ENOMEM;
+    int errnum = ENOMEM;
+    if (text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME)) {
+        errnum = io_path_read(log->io, path, (struct bytes_mut){text, bytes}, 0, &count);
+    }
     bool is_good = errnum == ENOENT && log->epoch_count == 0;
     if (errnum == 0) {
-        errnum = io_read_whole(log->io, file, (struct bytes_mut){.data = text, .count = bytes}, 0,
-                               &count);
         size_t want =
             segment_epochs_put((char *)text + bytes, bytes, log->epochs, log->epoch_count);
-        is_good = errnum == 0 && want == count && memcmp(text, text + bytes, count) == 0;
-        io_close(log->io, file);
+        is_good = want == count && memcmp(text, text + bytes, count) == 0;
     }
     io_free(log->io, text);
     return is_good;

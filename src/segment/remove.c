@@ -16,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "segment/internal.h"
 #include "segment/rebuild_index.h"
 
@@ -105,9 +106,7 @@ enum pyr_err segment_files_retire(struct io *io,
 
 static enum pyr_err sync_dir(struct io *io, const char *dir, struct pyr_error *reterr)
 {
-    int errnum = MUTANT(no_dir_sync) ? 0 : io_sync_dir(io, dir);
-    if (errnum != 0) {
-        (void)err_set_errno(reterr, errnum, "cannot sync directory '%s'", dir);
+    if (!MUTANT(no_dir_sync) && io_dir_sync(io, dir, reterr) != PYR_OK) {
         return err_recode(reterr, PYR_ERR_IO);
     }
     return PYR_OK;
@@ -144,7 +143,7 @@ enum pyr_err segment_quarantine(struct io *io,
             continue;
         }
         errnum = io_rename(io, from, path);
-        return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "quarantine '%s'", from);
+        return err_check_errno(reterr, errnum, "quarantine '%s'", from);
     }
     return err_set(reterr, PYR_ERR_EXISTS,
                    "'%s' already holds too many numbered copies of '%s'; remove some",
@@ -163,10 +162,7 @@ static enum pyr_err remove_inputs(struct io *io,
     ASSERT(offset_end >= offset_base);
 
     struct io_entries entries = {0};
-    int errnum = io_list(io, dir, &entries);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "list '%s'", dir);
-    }
+    TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         int64_t base = 0;
@@ -356,9 +352,7 @@ static enum pyr_err recreate_missing_logs(struct io *io,
             return too_long(dir, reterr);
         }
         int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-        if (errnum != 0) {
-            return err_set_errno(reterr, errnum, "recreate '%s'", path);
-        }
+        TRY(err_check_errno(reterr, errnum, "recreate '%s'", path));
         io_close(io, file);
     }
     return PYR_OK;
@@ -406,18 +400,6 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
     return is_kept ? ACTION_KEEP : ACTION_REMOVE;
 }
 
-/* Count the files in quarantine. The count is informational, so errors yield 0. */
-static uint64_t count_quarantined(struct io *io, const char *path)
-{
-    struct io_entries entries = {0};
-    if (io_list(io, path, &entries) != 0) {
-        return 0;
-    }
-    uint64_t count = entries.count;
-    io_entries_free(io, &entries);
-    return count;
-}
-
 static enum pyr_err apply_action(struct io *io,
                                  const char *dir,
                                  const struct io_entry *entry,
@@ -430,7 +412,7 @@ static enum pyr_err apply_action(struct io *io,
     case ACTION_KEEP:
         if (entry->kind == IO_KIND_DIR && segment_path_join(path, dir, entry->name)) {
             /* Also count unknown files that earlier startups moved to quarantine/. */
-            report->quarantine_total = count_quarantined(io, path);
+            report->quarantine_total = io_dir_count(io, path);
         }
         return PYR_OK;
     case ACTION_REMOVE:
@@ -484,10 +466,7 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
     const char *dir = log->dir;
 
     struct io_entries entries = {0};
-    int errnum = io_list(io, dir, &entries);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "list '%s'", dir);
-    }
+    TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = finish_swaps(io, dir, &log->log, &entries, reterr);
     if (err == PYR_OK && recovery_point->may_repair) {
         err = recreate_missing_logs(io, dir, recovery_point, &entries, reterr);
@@ -496,10 +475,7 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
     if (err != PYR_OK) {
         return err;
     }
-    errnum = io_list(io, dir, &entries);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "list '%s'", dir);
-    }
+    TRY(io_dir_list(io, dir, &entries, reterr));
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];
         err = apply_action(io, dir, entry, choose_action(&entries, index), report, reterr);

@@ -79,10 +79,9 @@ static const char *verify_replacement(const struct segment_info *info,
             return why;
         }
         struct bytes whole = {rest.data, batch.bytes};
-        bool is_good = batch_header_read(whole, &header, NULL) == PYR_OK &&
-                       batch_verify(whole, &header, NULL) == PYR_OK;
+        bool is_good = batch_read_verified(whole, &header, NULL) == PYR_OK;
         why = is_good ? NULL : "a batch is damaged";
-        rest = (struct bytes){rest.data + batch.bytes, rest.count - batch.bytes};
+        rest = bytes_after(rest, batch.bytes);
     }
     bool is_match = rest.count == 0 && point.position == repair->after.position &&
                     point.offset == repair->after.offset && point.digest == repair->after.digest;
@@ -118,7 +117,7 @@ enum pyr_err segment_repair_write(struct segment_view *view,
         error = io_write_whole(view->io, file, batches, repair->before.position, true);
         io_close(view->io, file);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "repair '%s'", path);
+    return err_check_errno(reterr, error, "repair '%s'", path);
 }
 
 /* Search a segment's checksum index (.digest file) for the last valid entry that points at or

@@ -11,6 +11,7 @@
  * *.deleted, oldest first, and unlinked.
  */
 #include "base/assert.h"
+#include "io/by_path.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
 
@@ -148,9 +149,7 @@ static enum pyr_err retire(struct segment_removal *job)
     for (uint32_t index = 0; index < job->count; index++) {
         TRY(segment_files_retire(job->io, job->dir, job->bases[index], &job->error));
     }
-    int errnum = io_sync_dir(job->io, job->dir);
-    return errnum == 0 ? PYR_OK
-                       : err_set_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
+    return io_dir_sync(job->io, job->dir, &job->error);
 }
 
 static void remove_files(struct segment_removal *job, int64_t offset_base)

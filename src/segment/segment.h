@@ -22,6 +22,7 @@
 #ifndef SEGMENT_SEGMENT_H
 #define SEGMENT_SEGMENT_H
 
+#include "base/list.h"
 #include "io/io.h"
 #include "segment/format.h"
 #include "segment/segment_limits.h"
@@ -77,8 +78,7 @@ struct segment {
      * renaming them. */
     struct segment_handle *pinned;
     struct segment_handle *handle; /* Cached handle, or NULL. */
-    struct segment *lru_prev;      /* Links in the handle cache's LRU list. */
-    struct segment *lru_next;
+    struct list_node lru_link;     /* In the handle cache's LRU list. */
 };
 
 /** Return whether a segment may go from @from to @to (SEG-2). */

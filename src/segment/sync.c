@@ -13,6 +13,7 @@
  */
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "segment/internal.h"
 #include "segment/tail.h"
 #include "segment/writer.h"
@@ -141,12 +142,8 @@ static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
     if (job->epochs) {
         TRY(segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error));
     }
-    if (!job->syncs_dir || MUTANT(no_dir_sync)) {
-        return PYR_OK;
-    }
-    int errnum = io_sync_dir(job->io, job->dir);
-    if (errnum != 0) {
-        (void)err_set_errno(&job->error, errnum, "cannot sync directory '%s'", job->dir);
+    if (job->syncs_dir && !MUTANT(no_dir_sync) &&
+        io_dir_sync(job->io, job->dir, &job->error) != PYR_OK) {
         return err_recode(&job->error, PYR_ERR_IO);
     }
     return PYR_OK;

@@ -74,9 +74,8 @@ enum pyr_err segment_tail_save(struct io *io,
                                 (struct bytes){.data = header, .count = sizeof header},
                                 slot_position(sequence), false);
     }
-    return errnum == 0 ? PYR_OK
-                       : err_set_errno(reterr, errnum, "cannot back up the end of segment %020lld",
-                                       (long long)info->identity.offset_base);
+    return err_check_errno(reterr, errnum, "cannot back up the end of segment %020lld",
+                           (long long)info->identity.offset_base);
 }
 
 /* A decoded tail block copy. */
@@ -185,11 +184,9 @@ enum pyr_err segment_tail_restore(struct io *io,
     }
     io_close(io, digest);
     io_close(io, log);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum,
-                             "cannot restore the last block of segment %020lld from its backup",
-                             (long long)identity->offset_base);
-    }
+    TRY(err_check_errno(reterr, errnum,
+                        "cannot restore the last block of segment %020lld from its backup",
+                        (long long)identity->offset_base));
     *ret_changed = has_changed;
     return err;
 }
@@ -216,10 +213,8 @@ enum pyr_err segment_tail_last_sequence(struct io *io,
         }
     }
     io_close(io, digest);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum,
-                             "cannot read the torn-write backup of a segment's last disk block");
-    }
+    TRY(err_check_errno(reterr, errnum,
+                        "cannot read the torn-write backup of a segment's last disk block"));
     *ret_sequence = newest;
     return err;
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
 
@@ -85,10 +86,7 @@ static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
     ASSERT(pass->count == 0);
 
     struct io_entries entries = {0};
-    int errnum = io_list(pass->io, pass->dir, &entries);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "list '%s'", pass->dir);
-    }
+    TRY(io_dir_list(pass->io, pass->dir, &entries, reterr));
     pass->bases = io_alloc(pass->io, (entries.count + 1) * sizeof *pass->bases, sizeof(int64_t));
     for (size_t index = 0; index < entries.count && pass->bases; index++) {
         classify_file(pass, entries.rows[index].name);

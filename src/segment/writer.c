@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "record/builder.h"
 
@@ -50,10 +51,7 @@ static enum pyr_err ensure_open(struct segment_writer *writer,
     }
     int errnum =
         io_open(writer->io, path, IO_OPEN_READ | IO_OPEN_WRITE | flags, &writer->files[kind]);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "open '%s'", path);
-    }
-    return PYR_OK;
+    return err_check_errno(reterr, errnum, "open '%s'", path);
 }
 
 static enum pyr_err write_at(struct segment_writer *writer,
@@ -446,28 +444,6 @@ void segment_writer_close(struct segment_writer *writer)
 
 /* -- Writing small files in one piece -- */
 
-static enum pyr_err write_new(struct io *io,
-                              const char *path,
-                              struct bytes data,
-                              bool syncs,
-                              struct pyr_error *reterr)
-{
-    struct io_file *file = NULL;
-    int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (errnum != 0) {
-        return err_set_errno(reterr, errnum, "open '%s'", path);
-    }
-    errnum = io_truncate(io, file, 0);
-    if (errnum == 0) {
-        errnum = io_write_whole(io, file, data, 0, false);
-    }
-    if (errnum == 0 && syncs) {
-        errnum = io_sync(io, file);
-    }
-    io_close(io, file);
-    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "write '%s'", path);
-}
-
 /* Replace the file by a rename, without syncing the directory. Unless @syncs is set, a power
  * failure can leave the file with any contents. */
 static enum pyr_err replace(struct io *io,
@@ -485,9 +461,7 @@ static enum pyr_err replace(struct io *io,
     }
     memcpy(path_new, path, count + 1);
     memcpy(path_new + count, SEGMENT_NEW_SUFFIX, sizeof SEGMENT_NEW_SUFFIX);
-    TRY(write_new(io, path_new, data, syncs, reterr));
-    int errnum = io_rename(io, path_new, path);
-    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "rename '%s'", path_new);
+    return io_path_replace(io, path, path_new, data, syncs, reterr);
 }
 
 enum pyr_err segment_file_replace(struct io *io,
@@ -500,8 +474,7 @@ enum pyr_err segment_file_replace(struct io *io,
     if (MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    int errnum = io_sync_dir(io, dir);
-    return errnum == 0 ? PYR_OK : err_set_errno(reterr, errnum, "cannot sync directory '%s'", dir);
+    return io_dir_sync(io, dir, reterr);
 }
 
 enum pyr_err segment_epochs_write(struct io *io,

@@ -531,7 +531,7 @@ static void take(struct bytes *input, uint8_t *to, uint32_t *filled, uint32_t ca
     size_t count = MIN(input->count, capacity - *filled);
     memcpy(to + *filled, input->data, count);
     *filled += (uint32_t)count;
-    *input = (struct bytes){input->data + count, input->count - count};
+    *input = bytes_after(*input, count);
 }
 
 static void take_prefix(struct channel *channel, struct bytes *input)

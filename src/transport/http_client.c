@@ -16,11 +16,13 @@
 #define LIBCURL "libcurl.so.4"
 
 /* The functions that are used, without their prefix curl_. */
-#define FUNCTIONS(X)                                                                            \
-    X(global_sslset)                                                                            \
-    X(global_init) X(easy_init) X(easy_setopt) X(easy_getinfo) X(easy_strerror) X(easy_cleanup) \
-        X(multi_init) X(multi_add_handle) X(multi_perform) X(multi_poll) X(multi_info_read)     \
-            X(multi_cleanup)
+#define FUNCTIONS(X)                                                                   \
+    X(global_sslset)                                                                   \
+    X(global_init)                                                                     \
+    X(easy_init)                                                                       \
+    X(easy_setopt)                                                                     \
+    X(easy_getinfo) X(easy_strerror) X(easy_cleanup) X(multi_init) X(multi_add_handle) \
+        X(multi_perform) X(multi_poll) X(multi_info_read) X(multi_cleanup)
 #define DECLARE(name) __typeof__(curl_##name) *(name);
 #define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
 
@@ -69,7 +71,8 @@ static CURLcode on_tls(CURL *easy, void *ssl_context, void *ctx)
     return is_set ? CURLE_OK : CURLE_SSL_CERTPROBLEM;
 }
 
-/* After the last header, store the response's fields. End the transfer if its body is not wanted. */
+/* After the last header, store the response's fields. End the transfer if its body is not
+ * wanted. */
 static size_t on_header(const char *line, size_t unit, size_t count, void *ctx)
 {
     const struct transfer *transfer = ctx;
@@ -120,7 +123,8 @@ static bool set_options(struct transfer *transfer, struct curl_slist *headers)
 #undef SET
 }
 
-/* Uses the multi interface, because curl_easy_perform checks for cancellation only once a second. */
+/* Uses the multi interface, because curl_easy_perform checks for cancellation only once a
+ * second. */
 static CURLcode perform(struct transfer *transfer)
 {
     const struct http_call *call = transfer->call;

@@ -39,7 +39,7 @@ static int receive_ciphertext(void *ctx, struct bytes_mut space, size_t *ret_byt
     struct tls_stream *tls = ctx;
     size_t bytes = MIN(space.count, tls->unread.count);
     memcpy(space.data, tls->unread.data, bytes);
-    tls->unread = (struct bytes){tls->unread.data + bytes, tls->unread.count - bytes};
+    tls->unread = bytes_after(tls->unread, bytes);
     *ret_bytes = bytes;
     return bytes > 0 || tls->input_error == 0 ? 0 : ECONNRESET;
 }

@@ -8,8 +8,9 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
+#include "io/full_io.h"
 #include "io/io.h"
-#include "wal/read_exact.h"
 
 enum {
     DUAL_FILE_MAGIC = 0x544c5750, /* "PWLT" */
@@ -144,21 +145,15 @@ enum pyr_err wal_dual_file_write(struct io *io,
     (void)snprintf(path_new, sizeof path_new, "%s/%s.new", name->dir, name->file);
 
     int error = write_new_file(io, path_new, image);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "write '%s'", path_new);
-    }
+    TRY(err_check_errno(reterr, error, "write '%s'", path_new));
     error = io_rename(io, path_new, path);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "rename '%s'", path_new);
-    }
+    TRY(err_check_errno(reterr, error, "rename '%s'", path_new));
     if (MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    error = io_sync_dir(io, name->dir); /* TWIN-1 */
-    if (error != 0) {
+    if (io_dir_sync(io, name->dir, reterr) != PYR_OK) { /* TWIN-1 */
         /* The rename may or may not be durable, so a retry is unsafe. Always return PYR_ERR_IO,
          * because callers retry after errors such as a full disk. */
-        (void)err_set_errno(reterr, error, "cannot sync directory '%s'", name->dir);
         return err_recode(reterr, PYR_ERR_IO);
     }
     reserve_next_file(io, path_new, (int64_t)(COPIES * image.count));
@@ -251,9 +246,7 @@ static enum pyr_err load_file(struct io *io,
 
     int64_t bytes = 0;
     int error = io_bytes(io, file, &bytes);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot get the length of '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "cannot get the length of '%s'", path));
     if (bytes <= 0 || bytes > DUAL_FILE_BYTES_MAX ||
         bytes % (INT64_C(1) * COPIES * BLOCK_BYTES) != 0) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is corrupt: invalid length of %lld bytes",
@@ -263,10 +256,8 @@ static enum pyr_err load_file(struct io *io,
     if (!loaded->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", path);
     }
-    error = wal_read_exact(io, file, (struct bytes_mut){loaded->memory, (size_t)bytes}, 0);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "read '%s'", path);
-    }
+    error = io_read_exact(io, file, (struct bytes_mut){loaded->memory, (size_t)bytes}, 0);
+    TRY(err_check_errno(reterr, error, "read '%s'", path));
     *ret_bytes = (size_t)bytes;
     return PYR_OK;
 }
@@ -281,9 +272,7 @@ enum pyr_err wal_dual_file_read(struct io *io,
     (void)snprintf(path, sizeof path, "%s/%s", name->dir, name->file);
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_READ, &file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "open '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "open '%s'", path));
     struct wal_dual_file loaded = {0};
     size_t bytes = 0;
     enum pyr_err err = load_file(io, file, path, &loaded, &bytes, reterr);

@@ -10,7 +10,8 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "wal/read_exact.h"
+#include "io/by_path.h"
+#include "io/full_io.h"
 
 enum { SLOT_DIGITS = 8 };
 
@@ -167,24 +168,18 @@ static enum pyr_err file_examine(struct wal_files *files,
     ASSERT(file->file);
 
     int error = files->is_read_only ? 0 : io_sync(files->io, file->file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "sync '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "sync '%s'", path));
     int64_t bytes = 0;
     error = io_bytes(files->io, file->file, &bytes);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot get the length of '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "cannot get the length of '%s'", path));
     if (bytes < WAL_FILE_DATA_POSITION) {
         file->state = WAL_FILE_DAMAGED;
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s' is truncated to %lld bytes", path,
                        (long long)bytes);
     }
-    error = wal_read_exact(files->io, file->file,
-                           (struct bytes_mut){blocks, WAL_FILE_DATA_POSITION}, 0);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot read the headers of '%s'", path);
-    }
+    error =
+        io_read_exact(files->io, file->file, (struct bytes_mut){blocks, WAL_FILE_DATA_POSITION}, 0);
+    TRY(err_check_errno(reterr, error, "cannot read the headers of '%s'", path));
     TRY(validate_headers(files, file, blocks, path, reterr));
     return length_check(files, file, (uint64_t)bytes, path, reterr);
 }
@@ -202,9 +197,7 @@ static enum pyr_err file_add(struct wal_files *files,
     *file = (struct wal_file){.slot = slot, .state = WAL_FILE_USED};
     uint32_t flags = files->is_read_only ? IO_OPEN_READ : IO_OPEN_READ | IO_OPEN_WRITE;
     int error = file_open(files->io, path, flags, &files->is_direct, &file->file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "open '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "open '%s'", path));
     files->count++;
     enum pyr_err err = file_examine(files, file, blocks, path, reterr);
     if (err == PYR_ERR_CORRUPT && files->is_read_only) {
@@ -248,9 +241,7 @@ static enum pyr_err remove_partial_files(struct wal_files *files,
         char path[PATH_BYTES_MAX];
         (void)snprintf(path, sizeof path, "%s/%s", files->dir, name);
         int error = io_remove(files->io, path);
-        if (error != 0) {
-            return err_set_errno(reterr, error, "remove '%s'", path);
-        }
+        TRY(err_check_errno(reterr, error, "remove '%s'", path));
     }
     *ret_count = count;
     return PYR_OK;
@@ -294,10 +285,7 @@ enum pyr_err wal_files_open(struct wal_files *files,
         files->has_identity = true;
     }
     struct io_entries entries = {0};
-    int error = io_list(files->io, files->dir, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", files->dir);
-    }
+    TRY(io_dir_list(files->io, files->dir, &entries, reterr));
     uint32_t count = 0;
     enum pyr_err err = remove_partial_files(files, &entries, &count, reterr);
     if (err == PYR_OK) {
@@ -630,10 +618,8 @@ enum pyr_err wal_files_repair_headers(struct wal_files *files,
     };
     int error = headers_write(&prepare, true);
     io_free(files->io, block);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot repair the header of '%s/%08u.wal'", files->dir,
-                             file->slot);
-    }
+    TRY(err_check_errno(reterr, error, "cannot repair the header of '%s/%08u.wal'", files->dir,
+                        file->slot));
     file->headers_bad = 0;
     file->has_stale_header = false;
     return PYR_OK;

@@ -26,11 +26,6 @@
  * appends for the device. */
 #define STEP_BYTES_MAX (8 * MIB)
 
-static uint64_t smaller(uint64_t a, uint64_t b)
-{
-    return MIN(a, b);
-}
-
 void wal_limit_files(struct wal *wal, uint64_t bytes)
 {
     uint64_t initial = wal->options.file_bytes_initial;
@@ -43,7 +38,7 @@ uint64_t wal_new_file_bytes(const struct wal *wal)
     uint64_t full =
         wal->growth.limit_bytes > 0 ? wal->growth.limit_bytes : wal->identity.file_bytes;
     bool is_in_first_file = !wal->active || wal->active->generation == 1;
-    return is_in_first_file ? smaller(wal->options.file_bytes_initial, full) : full;
+    return is_in_first_file ? MIN(wal->options.file_bytes_initial, full) : full;
 }
 
 /* Preallocate twice the size of the largest waiting WAL entry. If the entry does not fit in the
@@ -60,7 +55,7 @@ uint64_t wal_growth_bytes_max(const struct wal *wal)
         return wal->identity.file_bytes;
     }
     uint64_t needed = align_up(needed_bytes(wal), WAL_GROWTH_UNIT_BYTES);
-    return smaller(MAX(limit, needed), wal->identity.file_bytes);
+    return MIN(MAX(limit, needed), wal->identity.file_bytes);
 }
 
 /* Return the file to extend now and set the length that it needs, or return NULL. */
@@ -68,7 +63,7 @@ static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
 {
     uint64_t most = wal_growth_bytes_max(wal);
     /* WAL positions start at one file's size, so the difference is the total written so far. */
-    uint64_t ahead = smaller(wal->link.position - wal->identity.file_bytes, most / 2);
+    uint64_t ahead = MIN(wal->link.position - wal->identity.file_bytes, most / 2);
     uint64_t needed = needed_bytes(wal);
     uint64_t end =
         (uint64_t)wal_file_position_of(&wal->identity, wal->link.position) + MAX(ahead, needed);
@@ -78,7 +73,7 @@ static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
         end -= file->bytes;
         file = wal_files_after(&wal->files, file->generation);
     }
-    *ret_bytes = smaller(end, most);
+    *ret_bytes = MIN(end, most);
     return file && file->bytes < *ret_bytes ? file : NULL;
 }
 
@@ -123,12 +118,12 @@ void wal_growth_start(struct wal *wal)
         return;
     }
     uint64_t unit = wal->options.file_bytes_initial;
-    uint64_t step = (smaller(bytes - file->bytes, STEP_BYTES_MAX) + unit - 1) / unit * unit;
+    uint64_t step = (MIN(bytes - file->bytes, STEP_BYTES_MAX) + unit - 1) / unit * unit;
     growth->file = file;
     growth->step = (struct wal_prepare){
         .io = wal->io,
         .header = {wal->identity, file->slot, file->generation,
-                   smaller(file->bytes + step, wal_growth_bytes_max(wal))},
+                   MIN(file->bytes + step, wal_growth_bytes_max(wal))},
         .is_direct = wal->files.is_direct,
         .dir = wal->dir,
         .zeros = wal->zeros,

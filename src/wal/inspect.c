@@ -4,8 +4,9 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
+#include "io/full_io.h"
 #include "wal/checkpoint.h"
-#include "wal/read_exact.h"
 #include "wal/replay.h"
 
 struct wal_inspect {
@@ -334,13 +335,9 @@ static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr
         wal_files_path(&inspect->files, file->slot, from);
         (void)snprintf(to, sizeof to, "%s/%08u.damaged", inspect->dir, file->slot);
         int error = io_rename(inspect->io, from, to);
-        if (error != 0) {
-            return err_set_errno(reterr, error, "rename '%s'", from);
-        }
+        TRY(err_check_errno(reterr, error, "rename '%s'", from));
     }
-    int error = io_sync_dir(inspect->io, inspect->dir);
-    return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "cannot sync directory '%s'", inspect->dir);
+    return io_dir_sync(inspect->io, inspect->dir, reterr);
 }
 
 /* Return the file and position at which a WAL repair writes: after the last valid WAL write, or at
@@ -430,8 +427,7 @@ static enum pyr_err write_repair_flush(struct wal_inspect *inspect,
         io_close(inspect->io, file);
     }
     io_free(inspect->io, block);
-    return error == 0 ? PYR_OK
-                      : err_set_errno(reterr, error, "cannot mark the WAL's new end in '%s'", path);
+    return err_check_errno(reterr, error, "cannot mark the WAL's new end in '%s'", path);
 }
 
 enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr)

@@ -17,9 +17,10 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/by_path.h"
+#include "io/full_io.h"
 #include "io/memory.h"
 #include "wal/internal.h"
-#include "wal/read_exact.h"
 
 /* Maximum positions per WAL file at which replay can start: one for each 1/64 of the file, plus one
  * at its start and one for rounding. */
@@ -210,8 +211,8 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
     enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < wal->files.count && err == PYR_OK; index++) {
         struct wal_file *file = &wal->files.rows[index];
-        int error = wal_read_exact(wal->io, file->file, (struct bytes_mut){block, BLOCK_BYTES},
-                                   WAL_FILE_DATA_POSITION);
+        int error = io_read_exact(wal->io, file->file, (struct bytes_mut){block, BLOCK_BYTES},
+                                  WAL_FILE_DATA_POSITION);
         struct wal_flush_header header;
         uint64_t place = file->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION;
         if (error != 0) {
@@ -257,15 +258,7 @@ static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
     if (error != 0 && error != EEXIST) {
         return err_set_errno(reterr, error, "create directory '%s'", wal->dir);
     }
-    char parent[PATH_BYTES_MAX];
-    (void)snprintf(parent, sizeof parent, "%s", wal->dir);
-    char *slash = strrchr(parent, '/');
-    if (slash) {
-        *slash = '\0';
-    }
-    const char *name = !slash ? "." : (slash == parent ? "/" : parent);
-    error = io_sync_dir(wal->io, name);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "cannot sync directory '%s'", name);
+    return io_dir_sync_parent(wal->io, wal->dir, reterr);
 }
 
 /* Create the WAL. Leaves wal->files closed. */
@@ -322,9 +315,7 @@ static enum pyr_err dir_check(struct wal *wal, struct pyr_error *reterr)
     if (error == ENOENT) {
         return err_set(reterr, PYR_ERR_CORRUPT, "the WAL directory '%s' is missing", wal->dir);
     }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot open the WAL directory '%s'", wal->dir);
-    }
+    TRY(err_check_errno(reterr, error, "cannot open the WAL directory '%s'", wal->dir));
     if (stat.kind != IO_KIND_DIR) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", wal->dir);
     }

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/mutant.h"
-#include "wal/read_exact.h"
+#include "io/full_io.h"
 
 /* What replay found where it expected the next WAL flush (one group-commit write). */
 enum flush_status {

@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "wal/read_exact.h"
+#include "io/full_io.h"
 
 /* To guess whether data is in the page cache, one page is checked per this many bytes. A wrong
  * guess only costs time, and checking every page costs as much as copying it. */
@@ -88,9 +88,9 @@ static void piece_read(struct wal_piece *piece)
 
     piece->error = 0;
     piece->is_cached = piece->view && piece_is_resident(piece) &&
-                       wal_read_exact(piece->io, piece->view, piece->span, piece->position) == 0;
+                       io_read_exact(piece->io, piece->view, piece->span, piece->position) == 0;
     if (!piece->is_cached) {
-        piece->error = wal_read_exact(piece->io, piece->device, piece->span, piece->position);
+        piece->error = io_read_exact(piece->io, piece->device, piece->span, piece->position);
     }
 }
 

@@ -168,6 +168,15 @@ class Mutual(Case):
         done = execute(*self.cluster.command("slow"), *self.alice.options())
         self.assertEqual((done.returncode, done.stderr), (0, ""))
 
+    def test_http_client_verifies(self):
+        """tls: the CLI's HTTP calls check the server's CA and host name"""
+        other = certificates.Authority(self.authority.directory, "untrusted")
+        for options, host, reason in [([f"--tls-ca={other.cert}"], harness.HOST, "certificate problem"),
+                                      (self.alice.options(), "localhost", "hostname mismatch")]:
+            done = execute(harness.program(), "doctor", f"--http={host}:{self.node.http.number}", *options)
+            self.assertNotEqual(done.returncode, 0)
+            self.assertIn(reason, " ".join((done.stdout + done.stderr).split()))
+
     def test_versions(self):
         """tls: every listener accepts TLS 1.2 and 1.3, and refuses 1.1"""
         for port in self.node.client, self.node.kafka, self.node.http, self.node.peer:

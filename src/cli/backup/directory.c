@@ -257,8 +257,7 @@ enum pyr_err backup_check_batches(struct backup *backup,
 {
     while (batches.count > 0) {
         struct batch_header header;
-        if (batch_header_read(batches, &header, reterr) != PYR_OK ||
-            batch_verify(batches, &header, reterr) != PYR_OK) {
+        if (batch_read_verified(batches, &header, reterr) != PYR_OK) {
             return err_recode(reterr, PYR_ERR_CORRUPT);
         }
         if (header.base_offset < *offset) {
@@ -271,7 +270,7 @@ enum pyr_err backup_check_batches(struct backup *backup,
         *ret_last = header;
         backup->records += (uint64_t)header.record_count;
         backup->bytes += header.bytes;
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        batches = bytes_after(batches, header.bytes);
     }
     return PYR_OK;
 }

@@ -47,14 +47,6 @@ struct writer {
 
 /* -- Appending -- */
 
-static struct batch_header header_of(struct bytes batch)
-{
-    struct batch_header header;
-    enum pyr_err err = batch_header_read(batch, &header, NULL);
-    ASSERT(err == PYR_OK); /* backup_verify() has checked a file with the same checksum. */
-    return header;
-}
-
 static enum pyr_err fail_foreign(int64_t end, struct pyr_error *reterr)
 {
     return err_set(reterr, PYR_ERR_FOREIGN,
@@ -69,7 +61,7 @@ static enum pyr_err compare_batch(struct writer *writer,
                                   struct bytes batch,
                                   struct pyr_error *reterr)
 {
-    const struct batch_header own = header_of(batch);
+    const struct batch_header own = batch_header_of(batch);
     const struct wire_fetch fetch = {.offset = batch_offset_last(&own),
                                      .bytes_max = 1,
                                      .cleaned_to = INT64_MAX};
@@ -107,7 +99,7 @@ static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct p
                         .as.produce = {.log = client_partition_log(client, writer->partition),
                                        .acks = WIRE_ACKS_RESTORE,
                                        .token = -1,
-                                       .expected_end = header_of(batch).base_offset}}};
+                                       .expected_end = batch_header_of(batch).base_offset}}};
     }
     client_call_sync_all(client, writer->requests, count);
     for (uint32_t index = 0; index < count; index++) {
@@ -132,7 +124,7 @@ static enum pyr_err window_skip_committed(struct writer *writer,
     enum pyr_err err = client_find_offset(writer->backup->session->client, writer->partition,
                                           CLIENT_POSITION_END, 0, &end, reterr);
     while (err == PYR_OK && *first < writer->count &&
-           header_of(writer->batches[*first]).base_offset < end) {
+           batch_header_of(writer->batches[*first]).base_offset < end) {
         ++*first;
     }
     return *first > before ? compare_batch(writer, writer->batches[*first - 1], reterr) : err;
@@ -164,7 +156,7 @@ static enum pyr_err window_flush(struct writer *writer, struct pyr_error *reterr
 /* Add @batch, which starts at writer->offset and must stay valid until the window is flushed. */
 static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct pyr_error *reterr)
 {
-    const struct batch_header header = header_of(batch);
+    const struct batch_header header = batch_header_of(batch);
     ASSERT(header.base_offset == writer->offset);
 
     writer->offset = batch_offset_end(&header);
@@ -200,7 +192,8 @@ static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struc
     enum pyr_err err = backup_file_read(writer->backup, file, &data, reterr);
 
     for (size_t at = 0; err == PYR_OK && at < data.count && !writer->has_reached_time;) {
-        struct batch_header header = header_of((struct bytes){data.data + at, data.count - at});
+        struct batch_header header =
+            batch_header_of((struct bytes){data.data + at, data.count - at});
         struct bytes_mut batch = {data.data + at, header.bytes};
         at += header.bytes;
         if (header.record_count == 0 || batch_offset_end(&header) <= writer->start) {

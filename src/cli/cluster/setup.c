@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "config/validate.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "security/certificate.h"
 #include "security/credential.h"
@@ -133,14 +134,10 @@ static void file_write(struct writer *writer,
 
 static void pem_read(struct writer *writer, const char *name, char pem[PEM_BYTES])
 {
-    struct io_file *file = NULL;
     size_t bytes = 0;
     (void)file_begin(writer, name);
-    int error = io_open(writer->io, writer->path, IO_OPEN_READ, &file);
-    error = error ? error
-                  : io_read_whole(writer->io, file,
-                                  (struct bytes_mut){(uint8_t *)pem, PEM_BYTES - 1}, 0, &bytes);
-    io_close(writer->io, file);
+    int error = io_path_read(writer->io, writer->path,
+                             (struct bytes_mut){(uint8_t *)pem, PEM_BYTES - 1}, 0, &bytes);
     pem[bytes] = '\0';
     if (error != 0 && writer->error.code == PYR_OK) {
         (void)err_set_errno(&writer->error, error, "cannot read '%s'", writer->path);

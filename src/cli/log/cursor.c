@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "io/by_path.h"
 #include "io/io.h"
 #include "segment/chain.h"
 
@@ -37,9 +38,7 @@ static enum pyr_err file_map(struct io *io,
         error = io_map(io, handle, (size_t)bytes, &file->data.data);
     }
     io_close(io, handle);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "read '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "read '%s'", path));
     file->data.count = (size_t)bytes;
     (void)snprintf(file->path, sizeof file->path, "%s", path);
     return PYR_OK;
@@ -280,10 +279,7 @@ enum pyr_err cursor_open(const struct offline *offline,
               SEGMENT_METADATA_FILE_NAME);
         return PYR_OK;
     }
-    int error = io_list(offline->io, cursor->directory, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", cursor->directory);
-    }
+    TRY(io_dir_list(offline->io, cursor->directory, &entries, reterr));
     cursor->bases = calloc(entries.count + 1, sizeof *cursor->bases);
     for (size_t index = 0; index < entries.count && cursor->bases; index++) {
         enum segment_kind kind;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
 #include "partition/cleanup/trash.h"
 #include "partition/shard/inline_log.h"
 #include "segment/log.h"
@@ -63,10 +64,7 @@ static enum pyr_err log_count_segments(struct offline *offline,
                                        struct pyr_error *reterr)
 {
     struct io_entries entries;
-    int error = io_list(offline->io, path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", path);
-    }
+    TRY(io_dir_list(offline->io, path, &entries, reterr));
     for (size_t index = 0; index < entries.count; index++) {
         int64_t base;
         enum segment_kind kind;
@@ -145,10 +143,7 @@ static enum pyr_err add_log_dir(struct offline *offline, const char *name, struc
 static enum pyr_err scan_log_dirs(struct offline *offline, struct pyr_error *reterr)
 {
     struct io_entries entries;
-    int error = io_list(offline->io, offline->dir.path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", offline->dir.path);
-    }
+    TRY(io_dir_list(offline->io, offline->dir.path, &entries, reterr));
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];

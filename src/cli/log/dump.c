@@ -18,6 +18,7 @@
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "cli/log/cursor.h"
+#include "io/by_path.h"
 #include "segment/rebuild_index.h"
 
 /* -- Segments -- */
@@ -44,9 +45,7 @@ static enum pyr_err bytes_read(struct dump *dump,
     while (done < count && moved > 0) {
         struct bytes_mut rest = {dump->batch + done, count - done};
         int error = io_read_at(dump->offline->io, file, rest, position + (int64_t)done, &moved);
-        if (error != 0) {
-            return err_set_errno(reterr, error, "read at position %" PRId64, position);
-        }
+        TRY(err_check_errno(reterr, error, "read at position %" PRId64, position));
         done += moved;
     }
     ASSERT(done <= count);
@@ -133,9 +132,7 @@ static enum pyr_err segment_dump(struct dump *dump,
         return err_set(reterr, PYR_ERR_INVALID, "path of '%s' is too long", name);
     }
     int error = io_open(dump->offline->io, path, IO_OPEN_READ, &file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "open '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "open '%s'", path));
     dump_heading(dump, log->name, name);
     int64_t position = 0;
     int64_t offset_next = -1;
@@ -179,10 +176,7 @@ static enum pyr_err log_dump(struct dump *dump,
     char dir[PATH_BYTES_MAX];
     struct io_entries entries;
     dir_path(&dump->offline->dir, log->name, dir);
-    int error = io_list(dump->offline->io, dir, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list '%s'", dir);
-    }
+    TRY(io_dir_list(dump->offline->io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;
     dump->internal_count = 0;
     for (size_t index = 0; index < entries.count && err == PYR_OK && !dump_is_full(dump); index++) {

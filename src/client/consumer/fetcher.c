@@ -227,7 +227,7 @@ static enum pyr_err batches_validate(struct bytes batches,
         }
         epoch_history_record(history, header.epoch, header.base_offset);
         next = batch_offset_end(&header);
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        batches = bytes_after(batches, header.bytes);
     }
     if (offset_next > next) {
         epoch_history_record(history, 0, next); /* The epoch of the removed records is unknown. */
@@ -369,12 +369,8 @@ static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *r
 {
     struct batch_header header;
     struct bytes batch = reader->rest;
-    enum pyr_err err = batch_header_read(batch, &header, reterr);
+    enum pyr_err err = batch_read_verified(batch, &header, reterr);
     ASSERT(!reader->is_walking);
-
-    if (err == PYR_OK) {
-        err = batch_verify(batch, &header, reterr);
-    }
     if (err != PYR_OK) {
         err_wrap(reterr, "offset %" PRId64, reader->offset);
         return err;
@@ -382,10 +378,7 @@ static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *r
     bool is_read = !batch_is_control(&header) && batch_offset_end(&header) > reader->offset;
     struct bytes records = is_read ? batch_records(batch, &header) : (struct bytes){0};
     if (is_read && batch_codec(&header) != BATCH_CODEC_NONE) {
-        err = records_decompress(reader, &header, records, &records, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(records_decompress(reader, &header, records, &records, reterr));
     }
     reader->rest = (struct bytes){batch.data + header.bytes, batch.count - header.bytes};
     if (is_read) {

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 
 #include "base/time_units.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "node/controller/metadata_manager.h"
 #include "segment/file_write.h"
 
@@ -69,7 +69,6 @@ enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *
     struct broker_shard *broker = manager->broker;
     const struct broker_node *self = broker->node;
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
     size_t count = 0;
 
     for (uint32_t seed = 0; seed < self->seed_count; seed++) {
@@ -79,12 +78,8 @@ enum pyr_err node_list_open(struct metadata_manager *manager, struct pyr_error *
     }
     count_nodes(manager);
     dir_path(self->dir, FILE_NAME, path);
-    int error = io_open(broker->io, path, IO_OPEN_READ, &file);
-    if (error == 0) {
-        error = io_read_whole(broker->io, file, (struct bytes_mut){broker->rows, BROKER_ROWS_BYTES},
-                              0, &count);
-        io_close(broker->io, file);
-    }
+    int error = io_path_read(broker->io, path, (struct bytes_mut){broker->rows, BROKER_ROWS_BYTES},
+                             0, &count);
     if (error != 0) {
         return error == ENOENT ? PYR_OK : err_set_errno(reterr, error, "read '%s'", path);
     }

@@ -25,11 +25,6 @@ enum fetch_progress {
     FETCH_RETRIES, /* Try again in every step. */
 };
 
-static size_t smaller(size_t left, size_t right)
-{
-    return MIN(left, right);
-}
-
 /* -- Completing -- */
 
 void read_check_end(struct hosted_partition *hosted, struct read_check *check)
@@ -168,7 +163,7 @@ static void budget_take(struct fetch_op *fetch, size_t wanted)
     if (budget) {
         int64_t left = atomic_load(&budget->bytes_left);
         do {
-            granted = left > 0 ? (int64_t)smaller((size_t)left, wanted) : 0;
+            granted = left > 0 ? (int64_t)MIN((size_t)left, wanted) : 0;
         } while (!atomic_compare_exchange_weak(&budget->bytes_left, &left, left - granted));
     }
     fetch->bytes_granted = (size_t)granted;
@@ -239,7 +234,7 @@ static void fetch_segment(struct hosted_partition *hosted,
 {
     struct pyr_error error;
 
-    budget_take(fetch, smaller(bytes_max, view->segment.info.end.position));
+    budget_take(fetch, MIN(bytes_max, view->segment.info.end.position));
     if (fetch->bytes_granted == 0 && !fetch->may_exceed) {
         partition_view_release(hosted->partition, view);
         fetch_complete(hosted, fetch, STATUS_OK);
@@ -327,8 +322,8 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
     struct broker_shard *broker = hosted->broker;
     bool is_cached = view->kind == PARTITION_VIEW_CACHE;
     size_t space = fetch_memory_available(broker, &fetch->op);
-    size_t bytes_min = smaller(fetch->bytes_min, FETCH_BYTES_MAX);
-    size_t bytes_max = smaller(smaller(fetch->bytes_max, FETCH_BYTES_MAX), space);
+    size_t bytes_min = MIN(fetch->bytes_min, FETCH_BYTES_MAX);
+    size_t bytes_max = MIN(MIN(fetch->bytes_max, FETCH_BYTES_MAX), space);
     size_t cached = is_cached ? fetch_cached_bytes(view, MAX(bytes_min, bytes_max)) : 0;
     enum fetch_progress progress = FETCH_DONE;
 
@@ -338,7 +333,7 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
         broker->fetch_memory.has_waiting = true;
         progress = FETCH_RETRIES;
     } else if (is_cached) {
-        budget_take(fetch, smaller(bytes_max, cached));
+        budget_take(fetch, MIN(bytes_max, cached));
         bool has_result = fetch_result_from_cache(broker, fetch, view, raw - fetch->offset);
         budget_settle(fetch);
         fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);

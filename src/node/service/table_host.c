@@ -211,7 +211,7 @@ static enum pyr_err batch_begin(struct table_host *table, struct pyr_error *rete
     TRY(batch_header_read(run->rest, &header, reterr));
 
     run->batch = (struct bytes){run->rest.data, header.bytes};
-    run->rest = (struct bytes){run->rest.data + header.bytes, run->rest.count - header.bytes};
+    run->rest = bytes_after(run->rest, header.bytes);
     table->work_left--;
     kv_replay_begin(&run->replay, table->engine.io, run->batch,
                     run->is_produced ? 0 : table->applied.raw);

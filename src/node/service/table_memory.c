@@ -1,16 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/service/table_memory.h"
 
-static uint64_t smaller(uint64_t left, uint64_t right)
-{
-    return MIN(left, right);
-}
-
-static uint64_t larger(uint64_t left, uint64_t right)
-{
-    return MAX(left, right);
-}
-
 /* Change a replica's part *@own of *@total to @bytes, and return the part of the other replicas. */
 static uint64_t report(_Atomic uint64_t *total, uint64_t *own, uint64_t bytes)
 {
@@ -23,9 +13,9 @@ static uint64_t report(_Atomic uint64_t *total, uint64_t *own, uint64_t bytes)
 
 static uint64_t share(uint64_t pool_bytes, uint64_t other_bytes)
 {
-    uint64_t left = pool_bytes - smaller(pool_bytes, other_bytes);
+    uint64_t left = pool_bytes - MIN(pool_bytes, other_bytes);
 
-    return larger(left - (left / 8), TABLE_MEMORY_BYTES_MIN);
+    return MAX(left - (left / 8), TABLE_MEMORY_BYTES_MIN);
 }
 
 void table_memory_update(struct table_memory *memory, struct kv_table *keys)
@@ -37,19 +27,19 @@ void table_memory_update(struct table_memory *memory, struct kv_table *keys)
         kv_table_stat(keys, &stat);
     }
     uint64_t key_bytes = stat.bytes - stat.cache_bytes;
-    uint64_t uncounted = smaller(key_bytes, memory->empty_bytes);
+    uint64_t uncounted = MIN(key_bytes, memory->empty_bytes);
     uint64_t others = report(&pool->bytes, &memory->bytes, stat.bytes - uncounted);
     uint64_t other_keys = report(&pool->key_bytes, &memory->key_bytes, key_bytes - uncounted);
 
     memory->bytes_max = share(pool->bytes_max, other_keys);
     if (memory->topic_bytes_max > 0) {
         memory->bytes_max =
-            smaller(memory->bytes_max, larger(memory->topic_bytes_max, TABLE_MEMORY_BYTES_MIN));
+            MIN(memory->bytes_max, MAX(memory->topic_bytes_max, TABLE_MEMORY_BYTES_MIN));
     }
-    memory->cache_bytes_max = smaller(memory->bytes_max, share(pool->bytes_max, others));
-    memory->accepted_bytes = larger(memory->bytes_max, smaller(memory->accepted_bytes, key_bytes));
-    memory->machine_bytes_max = larger(share(pool->machine_bytes_max, other_keys),
-                                       memory->bytes_max + (memory->bytes_max / 4));
+    memory->cache_bytes_max = MIN(memory->bytes_max, share(pool->bytes_max, others));
+    memory->accepted_bytes = MAX(memory->bytes_max, MIN(memory->accepted_bytes, key_bytes));
+    memory->machine_bytes_max = MAX(share(pool->machine_bytes_max, other_keys),
+                                    memory->bytes_max + (memory->bytes_max / 4));
     if (keys) {
         table_memory_lift_limit(memory, keys);
     }

@@ -83,13 +83,7 @@ static void free_push(struct arenas *arenas, struct arena_block *block)
 {
     ASSERT(!block->is_free);
 
-    struct arena_block **first = &arenas->free_first[block_list(block)];
-    block->prev = NULL;
-    block->next = *first;
-    if (*first) {
-        (*first)->prev = block;
-    }
-    *first = block;
+    list_push_front(&arenas->free_lists[block_list(block)], &block->link);
     block->is_free = true;
     arenas->bytes_cold += block_cold_bytes(block);
 }
@@ -99,17 +93,7 @@ static void free_remove(struct arenas *arenas, struct arena_block *block)
     ASSERT(block->is_free);
     ASSERT(arenas->bytes_cold >= block_cold_bytes(block));
 
-    if (block->prev) {
-        block->prev->next = block->next;
-    } else {
-        ASSERT(arenas->free_first[block_list(block)] == block);
-        arenas->free_first[block_list(block)] = block->next;
-    }
-    if (block->next) {
-        block->next->prev = block->prev;
-    }
-    block->prev = NULL;
-    block->next = NULL;
+    list_remove(&block->link);
     block->is_free = false;
     arenas->bytes_cold -= block_cold_bytes(block);
 }
@@ -201,9 +185,11 @@ static struct unit_range find_touched(const struct arenas *arenas, uint32_t unit
 {
     struct unit_range unit_range = {0};
     for (uint32_t list = units_list(units); !unit_range.block && list < LIST_UNSPLITTABLE; list++) {
-        struct arena_block *block = arenas->free_first[list];
-        while (block && !block_find_touched(block, units, &unit_range)) {
-            block = block->next;
+        LIST_FOREACH (node, &arenas->free_lists[list]) {
+            struct arena_block *block = container_of(node, struct arena_block, link);
+            if (block_find_touched(block, units, &unit_range)) {
+                break;
+            }
         }
     }
     return unit_range;
@@ -214,7 +200,7 @@ static struct unit_range find_touched(const struct arenas *arenas, uint32_t unit
 static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
 {
     for (uint32_t list = units_list(units); list < LIST_UNSPLITTABLE; list++) {
-        struct arena_block *block = arenas->free_first[list];
+        struct arena_block *block = LIST_FRONT(&arenas->free_lists[list], struct arena_block, link);
         if (block) {
             return (struct unit_range){block, block_index(block), units};
         }
@@ -231,8 +217,8 @@ static struct unit_range find_unsplittable(const struct arenas *arenas,
     ASSERT(bytes_min <= bytes_max);
 
     struct arena_block *found = NULL;
-    for (struct arena_block *block = arenas->free_first[LIST_UNSPLITTABLE]; block;
-         block = block->next) {
+    LIST_FOREACH (node, &arenas->free_lists[LIST_UNSPLITTABLE]) {
+        struct arena_block *block = container_of(node, struct arena_block, link);
         bool fits = block->bytes >= bytes_min && block->bytes <= bytes_max;
         if (fits && (!found || block->bytes < found->bytes)) {
             found = block;
@@ -332,16 +318,12 @@ static void arena_drop(struct arenas *arenas, struct arena_block *block)
  * size go first, then the one that has been unused longest. */
 static struct arena_block *next_to_release(const struct arenas *arenas)
 {
-    struct arena_block *last = arenas->free_first[LIST_UNSPLITTABLE];
+    struct list_node *last = list_last(&arenas->free_lists[LIST_UNSPLITTABLE]);
     if (!last && arenas->arena_bytes > 0) {
         uint32_t units = (uint32_t)(arenas->arena_bytes / ARENA_UNIT_BYTES);
-        last = arenas->free_first[units_list(units)];
+        last = list_last(&arenas->free_lists[units_list(units)]);
     }
-    while (last && last->next) {
-        last = last->next;
-    }
-    ASSERT(!last || last->is_free);
-    return last;
+    return last ? container_of(last, struct arena_block, link) : NULL;
 }
 
 void arena_trim(struct arenas *arenas, uint64_t bytes_kept)
@@ -368,14 +350,15 @@ void arena_deinit(struct arenas *arenas)
 /* Return the largest free block with pages that are not yet faulted in. */
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
-    struct arena_block *block = NULL;
-    for (uint32_t list = LIST_UNSPLITTABLE; !block && list-- > 0;) {
-        block = arenas->free_first[list];
-        while (block && block_cold_bytes(block) == 0) {
-            block = block->next;
+    for (uint32_t list = LIST_UNSPLITTABLE; list-- > 0;) {
+        LIST_FOREACH (node, &arenas->free_lists[list]) {
+            struct arena_block *block = container_of(node, struct arena_block, link);
+            if (block_cold_bytes(block) > 0) {
+                return block;
+            }
         }
     }
-    return block;
+    return NULL;
 }
 
 struct arena_block *arena_prefault_start(struct arenas *arenas)

@@ -32,6 +32,7 @@
 #ifndef CACHE_ARENA_H
 #define CACHE_ARENA_H
 
+#include "base/list.h"
 #include "io/io.h"
 #include "partition/partition_limits.h"
 
@@ -47,8 +48,7 @@ struct arena;
 
 struct arena_block {
     struct arena *arena;
-    struct arena_block *prev; /* Free list links, most recently freed first. */
-    struct arena_block *next;
+    struct list_node link; /* Free list links, most recently freed first. */
     uint8_t *data;
     size_t bytes; /* Size of the block; 0 if no block starts at this position in the arena. */
     bool is_free;
@@ -70,7 +70,7 @@ struct arenas {
     uint64_t bytes;      /* Total size of all arenas. */
     uint64_t bytes_used; /* Total size of allocated blocks. */
     uint64_t bytes_cold; /* Free bytes whose pages were never faulted in. */
-    struct arena_block *free_first[ARENA_LISTS];
+    struct list free_lists[ARENA_LISTS];
 };
 
 /** Initialize the buddy allocator @arenas. @arena_bytes, the size of each memory region that it

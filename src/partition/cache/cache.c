@@ -100,7 +100,7 @@ static bool cache_may_grow(struct cache *cache, size_t growth, uint64_t free_max
 /* Return whether one batch may exceed the memory limit because nothing can be evicted (CCH-6). */
 static bool cache_may_grow_once(const struct cache *cache)
 {
-    ASSERT(!cache->evictable_first);
+    ASSERT(list_is_empty(&cache->evictable));
 
     return cache_footprint(cache) <= cache->bytes_max + CACHE_FREE_BYTES_MAX;
 }
@@ -336,6 +336,12 @@ void cache_chunk_release(struct cache_chunk *chunk)
     }
 }
 
+static struct cache_chunk *oldest_evictable(const struct cache *cache)
+{
+    ASSERT(!list_is_empty(&cache->evictable));
+    return container_of(list_first(&cache->evictable), struct cache_chunk, evict_link);
+}
+
 /* Add the cache buffer @chunk to the eviction list if all its data has been flushed and no batch is
  * being built in it; otherwise remove it from the list (CCH-2). */
 static void evictable_update(struct cache_chunk *chunk)
@@ -347,36 +353,15 @@ static void evictable_update(struct cache_chunk *chunk)
     /* An empty chunk, left by a rejected append, becomes evictable only after the log's earlier
      * chunks are evicted. */
     should_be = should_be && (chunk->bytes_used > 0 || chunk->log->first == chunk);
-    if (should_be == chunk->is_evictable) {
+    if (should_be == list_is_linked(&chunk->evict_link)) {
         return;
     }
-    chunk->is_evictable = should_be;
     if (should_be) {
         chunk->evictable_since = cache->age;
-        chunk->evict_prev = cache->evictable_last;
-        chunk->evict_next = NULL;
-        if (cache->evictable_last) {
-            cache->evictable_last->evict_next = chunk;
-        } else {
-            cache->evictable_first = chunk;
-        }
-        cache->evictable_last = chunk;
-        return;
-    }
-    if (chunk->evict_prev) {
-        chunk->evict_prev->evict_next = chunk->evict_next;
+        list_push_back(&cache->evictable, &chunk->evict_link);
     } else {
-        ASSERT(cache->evictable_first == chunk);
-        cache->evictable_first = chunk->evict_next;
+        list_remove(&chunk->evict_link);
     }
-    if (chunk->evict_next) {
-        chunk->evict_next->evict_prev = chunk->evict_prev;
-    } else {
-        ASSERT(cache->evictable_last == chunk);
-        cache->evictable_last = chunk->evict_prev;
-    }
-    chunk->evict_prev = NULL;
-    chunk->evict_next = NULL;
 }
 
 /* Release the log's reference to @chunk, which is already unlinked. */
@@ -426,7 +411,7 @@ static void log_shrink_chunk_bytes(struct cache_log *log)
  * oldest of its partition. */
 static void drop_oldest(struct cache *cache)
 {
-    struct cache_chunk *chunk = cache->evictable_first;
+    struct cache_chunk *chunk = oldest_evictable(cache);
     struct cache_log *log = chunk->log;
     ASSERT(log->first == chunk);
     ASSERT(chunk->bytes_written == chunk->bytes_used); /* CCH-2 */
@@ -441,7 +426,7 @@ static void drop_oldest(struct cache *cache)
 
 bool cache_evict_one(struct cache *cache)
 {
-    if (!cache->evictable_first) {
+    if (list_is_empty(&cache->evictable)) {
         return false;
     }
     drop_oldest(cache);
@@ -455,8 +440,8 @@ void cache_age(struct cache *cache)
     struct arenas *arenas = &cache->arenas;
     cache->age++;
     /* These are not counted as evictions, which suggest that the cache is too small. */
-    while (cache->bytes >= CACHE_CHUNK_BYTES_MAX && cache->evictable_first &&
-           cache->age - cache->evictable_first->evictable_since > CACHE_AGE_MAX) {
+    while (cache->bytes >= CACHE_CHUNK_BYTES_MAX && !list_is_empty(&cache->evictable) &&
+           cache->age - oldest_evictable(cache)->evictable_since > CACHE_AGE_MAX) {
         drop_oldest(cache);
     }
     cache->is_halved |= cache->bytes < cache->bytes_max / 4;
@@ -470,7 +455,8 @@ void cache_age(struct cache *cache)
 
 void cache_evict_below(struct cache_log *log, int64_t offset)
 {
-    while (log->first && log->first->is_evictable && log->first->offset_first < offset) {
+    while (log->first && list_is_linked(&log->first->evict_link) &&
+           log->first->offset_first < offset) {
         log_drop_first(log);
     }
 }
@@ -570,7 +556,7 @@ void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max)
 void cache_deinit(struct cache *cache)
 {
     ASSERT(cache->bytes == 0);
-    ASSERT(!cache->evictable_first);
+    ASSERT(list_is_empty(&cache->evictable));
 
     chunk_pool_deinit(cache);
 }
@@ -739,16 +725,11 @@ static void cursor_advance(const struct cache_chunk *chunk,
     ASSERT(cursor->position <= chunk->bytes_used);
 
     cursor_seek_index(chunk, offset, cursor);
-    while (cursor->position < chunk->bytes_used) {
-        struct bytes rest = {chunk->data + cursor->position, chunk->bytes_used - cursor->position};
-        struct batch_header header;
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK);
-        if (batch_offset_end(&header) > offset) {
-            break;
-        }
-        cursor->position += header.bytes;
-        cursor->offset = batch_offset_end(&header);
+    struct batch_iter iter = {
+        .rest = {chunk->data + cursor->position, chunk->bytes_used - cursor->position}};
+    while (batch_iter_next(&iter) && batch_offset_end(&iter.header) <= offset) {
+        cursor->position += iter.header.bytes;
+        cursor->offset = batch_offset_end(&iter.header);
     }
 }
 

@@ -47,6 +47,7 @@
 
 #include <stdatomic.h>
 
+#include "base/list.h"
 #include "io/io.h"
 #include "partition/cache/arena.h"
 #include "partition/partition_limits.h"
@@ -73,11 +74,9 @@ struct cache_chunk {
     atomic_uint references; /* The log's chunk list holds one reference while the chunk is in it. */
     struct cache_chunk *next; /* Next chunk of the same log, or in the cache's free list. */
     struct cache_chunk *prev;
-    struct arena_block *block;      /* The memory that holds `data`; NULL if on the heap. */
-    struct cache_chunk *evict_prev; /* Links in the eviction list. */
-    struct cache_chunk *evict_next;
-    uint64_t evictable_since; /* The cache's age when the chunk entered the eviction list. */
-    bool is_evictable;        /* The chunk is in the eviction list. */
+    struct arena_block *block;   /* The memory that holds `data`; NULL if on the heap. */
+    struct list_node evict_link; /* In the eviction list. */
+    uint64_t evictable_since;    /* The cache's age when the chunk entered the eviction list. */
     /* Space at the end of this chunk is reserved for a batch that is being built. */
     bool is_reserved;
     uint8_t *data;
@@ -131,10 +130,9 @@ struct cache {
     uint64_t bytes_appended;  /* The total since the cache was created. */
     uint64_t evictions;
     uint64_t serial_last;
-    uint64_t age;                        /* Number of calls of cache_age(). */
-    bool is_halved;                      /* Flushed chunks are evicted at half of the limit. */
-    struct cache_chunk *evictable_first; /* Flushed chunks, oldest first. */
-    struct cache_chunk *evictable_last;
+    uint64_t age;                    /* Number of calls of cache_age(). */
+    bool is_halved;                  /* Flushed chunks are evicted at half of the limit. */
+    struct list evictable;           /* Flushed chunks, oldest first. */
     struct cache_chunk *spare_first; /* Spare descriptors for large chunks. */
     struct arenas arenas;
     /* Expected size of the next allocation of 1 MiB or more, for prefaulting; 0 if none. */

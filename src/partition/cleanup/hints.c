@@ -16,7 +16,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 #include "segment/writer.h"
@@ -87,35 +87,21 @@ void hints_load(struct shard *shard)
     struct io *io = shard->io;
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
-    int64_t bytes = 0;
+    struct bytes_mut body = {0};
     hints_dir(shard, dir);
     if (!segment_path_join(path, dir, HINTS_FILE_NAME)) {
         return;
     }
-    int error = io_open(io, path, IO_OPEN_READ, &file);
+    int error = io_path_load(io, path, FILE_BYTES_MIN + (int64_t)HINTS_ROWS_MAX * ROW_BYTES, &body);
     shard->hints.may_exist = error != ENOENT;
     /* The hints file records how long ago each deleted log was deleted. Until it is read, assume
      * that it lists a log that has since been restored. Such an entry must be removed before that
      * log is deleted again, or the log's files would be removed too early. */
     shard->hints.may_list_live_logs = shard->hints.may_exist;
-    if (error != 0) {
-        return;
+    if (body.count >= FILE_BYTES_MIN && body_is_valid((struct bytes){body.data, body.count})) {
+        hints_decode(shard, (struct bytes){body.data, body.count - CRC_BYTES});
     }
-    error = io_bytes(io, file, &bytes);
-    bool is_ours = error == 0 && bytes >= FILE_BYTES_MIN &&
-                   bytes <= FILE_BYTES_MIN + (int64_t)HINTS_ROWS_MAX * ROW_BYTES;
-    uint8_t *data = is_ours ? io_alloc(io, (size_t)bytes, 1) : NULL;
-    if (data) {
-        size_t count = 0;
-        error = io_read_whole(io, file, (struct bytes_mut){data, (size_t)bytes}, 0, &count);
-        struct bytes body = {data, count};
-        if (error == 0 && body_is_valid(body)) {
-            hints_decode(shard, (struct bytes){body.data, body.count - CRC_BYTES});
-        }
-        io_free(io, data);
-    }
-    io_close(io, file);
+    io_free(io, body.data);
 }
 
 /* -- Writing -- */

@@ -15,7 +15,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "config/config_limits.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "partition/shard/internal.h"
 #include "segment/writer.h"
 
@@ -133,34 +133,6 @@ struct bytes_mut deleted_state_encode(const struct partition *partition)
     return (struct bytes_mut){data, bytes + CRC_BYTES};
 }
 
-/* Read a whole file. The caller must free the result with io_free(). */
-static int load(struct io *io, const char *path, struct bytes_mut *ret_body)
-{
-    struct io_file *file = NULL;
-    int64_t bytes = 0;
-    int error = io_open(io, path, IO_OPEN_READ, &file);
-    if (error != 0) {
-        return error;
-    }
-    error = io_bytes(io, file, &bytes);
-    bytes = MIN(bytes, STATE_FILE_BYTES_MAX);
-    struct bytes_mut body = {NULL, (size_t)bytes};
-    if (error == 0) {
-        body.data = io_alloc(io, body.count + 1, 1);
-        error = body.data ? 0 : ENOMEM;
-    }
-    if (error == 0) {
-        error = io_read_whole(io, file, body, 0, &body.count);
-    }
-    io_close(io, file);
-    if (error != 0) {
-        io_free(io, body.data);
-        return error;
-    }
-    *ret_body = body;
-    return 0;
-}
-
 enum pyr_err deleted_state_read(struct io *io,
                                 const char *path,
                                 const struct log_id *id,
@@ -173,11 +145,11 @@ enum pyr_err deleted_state_read(struct io *io,
     if (!segment_path_join(file, path, DELETED_STATE_FILE_NAME)) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s': the path is too long", path);
     }
-    int error = load(io, file, &body);
+    int error = io_path_load(io, file, STATE_FILE_BYTES_MAX, &body);
     if (error == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", file);
     }
-    if (error != 0) {
+    if (error != 0 && error != EFBIG) { /* An oversized file is reported as corrupt below. */
         return err_set_errno(reterr, error, "read '%s'", file);
     }
     struct bytes rows = {body.data, body.count >= CRC_BYTES ? body.count - CRC_BYTES : 0};
@@ -334,10 +306,7 @@ static enum pyr_err deleted_register(struct shard *shard,
     enum pyr_err err = segment_log_identify(shard->io, path, &metadata, reterr);
     bool is_match = err == PYR_OK && log_id_equal(&metadata.log, id);
     if (err == PYR_ERR_NOT_FOUND) {
-        int error = io_list(shard->io, path, &entries);
-        if (error != 0) {
-            return err_set_errno(reterr, error, "list directory '%s'", path);
-        }
+        TRY(io_dir_list(shard->io, path, &entries, reterr));
         is_match = entries.count == 0;
         io_entries_free(shard->io, &entries);
     }
@@ -371,10 +340,7 @@ enum pyr_err deleted_find(struct shard *shard,
     ASSERT(!shard->deleted);
 
     struct io_entries entries;
-    int error = io_list(shard->io, shard->dir->path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", shard->dir->path);
-    }
+    TRY(io_dir_list(shard->io, shard->dir->path, &entries, reterr));
     enum pyr_err err = PYR_OK;
     for (size_t index = 0; err == PYR_OK && index < entries.count; index++) {
         const struct io_entry *entry = &entries.rows[index];

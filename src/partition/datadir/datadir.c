@@ -16,6 +16,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "io/by_path.h"
 
 #define MARKER_NEW_NAME  "pyralog.store.new"
 #define FORMAT_VERSION   2
@@ -82,10 +83,7 @@ static enum pyr_err content_read(struct dir *dir,
                                  struct pyr_error *reterr)
 {
     struct io_entries entries;
-    int error = io_list(dir->io, dir->path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", dir->path);
-    }
+    TRY(io_dir_list(dir->io, dir->path, &entries, reterr));
 
     enum dir_content content = CONTENT_EMPTY;
     for (size_t index = 0; index < entries.count; index++) {
@@ -107,27 +105,9 @@ static enum pyr_err content_read(struct dir *dir,
  * store. */
 static enum pyr_err dir_create(struct dir *dir, struct pyr_error *reterr)
 {
-    char parent[PATH_BYTES_MAX];
-    memcpy(parent, dir->path, strlen(dir->path) + 1);
-    char *end = parent + strlen(parent);
-    while (end > parent + 1 && end[-1] == '/') {
-        *--end = '\0';
-    }
-    char *slash = strrchr(parent, '/');
-    if (!slash) {
-        memcpy(parent, ".", 2);
-    } else {
-        slash[slash == parent ? 1 : 0] = '\0';
-    }
-
     int error = io_create_dir(dir->io, dir->path);
-    if (error == 0) {
-        error = io_sync_dir(dir->io, parent);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "create directory '%s'", dir->path);
-    }
-    return PYR_OK;
+    TRY(err_check_errno(reterr, error, "create directory '%s'", dir->path));
+    return io_dir_sync_parent(dir->io, dir->path, reterr);
 }
 
 /* Check that the directory is usable, creating it unless @must_exist is set. */
@@ -206,33 +186,9 @@ static enum pyr_err marker_write(struct dir *dir, struct pyr_error *reterr)
     dir_path(dir, MARKER_NEW_NAME, path_new);
     size_t bytes = (size_t)marker_print(dir, text);
 
-    struct io_file *file = NULL;
-    size_t written = 0;
-    int error = io_open(dir->io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "create '%s'", path_new);
-    }
-    error = io_truncate(dir->io, file, 0);
-    while (error == 0 && written < bytes) {
-        size_t count = 0;
-        struct bytes span = {(const uint8_t *)text + written, bytes - written};
-        error = io_write_at(dir->io, file, span, (int64_t)written, false, &count);
-        written += count;
-    }
-    if (error == 0) {
-        error = io_sync(dir->io, file);
-    }
-    io_close(dir->io, file);
-    if (error == 0) {
-        error = io_rename(dir->io, path_new, path);
-    }
-    if (error == 0) {
-        error = io_sync_dir(dir->io, dir->path);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "write '%s'", path);
-    }
-    return PYR_OK;
+    TRY(io_path_replace(dir->io, path, path_new, (struct bytes){(const uint8_t *)text, bytes}, true,
+                        reterr));
+    return io_dir_sync(dir->io, dir->path, reterr);
 }
 
 /* If the line at *@cursor starts with "@key ", return the rest of it and advance *@cursor to the
@@ -356,29 +312,14 @@ static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
     dir_path(dir, DIR_MARKER_NAME, path);
-    struct io_file *file = NULL;
-    int error = io_open(dir->io, path, IO_OPEN_READ, &file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "open '%s'", path);
-    }
     char text[MARKER_BYTES_MAX] = {0};
     size_t bytes = 0;
-    size_t count = 1;
-    while (error == 0 && count > 0 && bytes < sizeof text - 1) {
-        struct bytes_mut span = {(uint8_t *)text + bytes, sizeof text - 1 - bytes};
-        count = 0;
-        error = io_read_at(dir->io, file, span, (int64_t)bytes, &count);
-        bytes += count;
-    }
-    io_close(dir->io, file);
-    if (error == 0) {
-        /* The process that wrote the file just read may have been killed before it synced the
-         * directory, so sync the directory now (FLD-4). */
-        error = io_sync_dir(dir->io, dir->path);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "read '%s'", path);
-    }
+    int error = io_path_read(dir->io, path, (struct bytes_mut){(uint8_t *)text, sizeof text - 1}, 0,
+                             &bytes);
+    TRY(err_check_errno(reterr, error, "read '%s'", path));
+    /* The process that wrote the file just read may have been killed before it synced the
+ * directory, so sync the directory now (FLD-4). */
+    TRY(io_dir_sync(dir->io, dir->path, reterr));
     return marker_parse(dir, text, bytes, reterr);
 }
 
@@ -402,16 +343,10 @@ static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
     char path[PATH_BYTES_MAX];
     dir_path(dir, "wal", path);
     int error = io_create_dir(dir->io, path);
-    if (error == EEXIST) {
-        error = 0;
-    }
-    if (error == 0) {
-        error = io_sync_dir(dir->io, dir->path);
-    }
-    if (error != 0) {
+    if (error != 0 && error != EEXIST) {
         return err_set_errno(reterr, error, "create directory '%s'", path);
     }
-    return PYR_OK;
+    return io_dir_sync(dir->io, dir->path, reterr);
 }
 
 enum pyr_err dir_open(struct io_loop *loop,
@@ -458,12 +393,8 @@ enum pyr_err dir_open(struct io_loop *loop,
         return err;
     }
     char path[PATH_BYTES_MAX];
-    struct io_entries entries;
     dir_path(&dir, DIR_QUARANTINE_NAME, path);
-    if (io_list(dir.io, path, &entries) == 0) {
-        dir.quarantined_before = entries.count;
-        io_entries_free(dir.io, &entries);
-    }
+    dir.quarantined_before = io_dir_count(dir.io, path);
     *ret_dir = dir;
     return PYR_OK;
 }

@@ -162,9 +162,7 @@ enum pyr_err partition_append(struct partition *partition,
                        SHARD_PENDING_MAX);
     }
     struct bytes_mut batch = {chunk->data + chunk->bytes_used, bytes};
-    struct batch_header header;
-    enum pyr_err err = batch_header_read((struct bytes){batch.data, bytes}, &header, reterr);
-    ASSERT(err == PYR_OK);
+    struct batch_header header = batch_header_of((struct bytes){batch.data, bytes});
     ASSERT(header.bytes == bytes);
 
     int64_t offset = partition->offset_end;
@@ -172,11 +170,8 @@ enum pyr_err partition_append(struct partition *partition,
     batch_set_offset_and_epoch(batch, offset, partition->epoch);
     header.base_offset = offset;
     header.epoch = partition->epoch;
-    err = append_to_wal(partition, (struct bytes){batch.data, bytes}, &header, offset_end, since_ns,
-                        reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(append_to_wal(partition, (struct bytes){batch.data, bytes}, &header, offset_end, since_ns,
+                      reterr));
     partition->epoch_last = partition->epoch;
     cache_commit(&shard->cache, &partition->cached, bytes, offset, offset_end);
     shard_pending_push(shard, partition, partition->position_end, offset_end);

@@ -62,11 +62,7 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
     int64_t offset = range->offset;
     while (offset < range->offset_end && batches.count > 0) {
         struct batch_header header;
-        enum pyr_err err = batch_header_read(batches, &header, reterr);
-        if (err == PYR_OK && header.bytes <= batches.count) {
-            err = batch_verify((struct bytes){batches.data, header.bytes}, &header, reterr);
-        }
-        if (err != PYR_OK || header.bytes > batches.count) {
+        if (batch_read_verified(batches, &header, NULL) != PYR_OK) {
             return err_set(reterr, PYR_ERR_CORRUPT,
                            "log '%s': a leader's batch at offset %" PRId64 " is damaged",
                            partition->name, offset);
@@ -78,7 +74,7 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
                            partition->name, header.epoch, header.base_offset, range->epoch, offset);
         }
         offset = batch_offset_end(&header);
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        batches = bytes_after(batches, header.bytes);
     }
     if (offset != range->offset_end || batches.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -98,21 +94,18 @@ static size_t run_bytes(const struct partition *partition,
                         const struct batch_header *first,
                         int64_t *ret_offset_end)
 {
-    size_t bytes = 0;
-    struct batch_header header;
+    struct batch_iter iter = {.rest = batches};
+    const struct batch_header *header = &iter.header;
     *ret_offset_end = first->base_offset;
-    while (bytes < batches.count) {
-        struct bytes rest = {batches.data + bytes, batches.count - bytes};
-        if (batch_header_read(rest, &header, NULL) != PYR_OK || header.bytes > rest.count ||
-            header.base_offset != *ret_offset_end || header.epoch != first->epoch ||
-            batch_is_control(&header) || batch_offset_end(&header) > partition->offset_awaited ||
-            bytes + header.bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT) {
+    while (batch_iter_try_next(&iter)) {
+        if (header->base_offset != *ret_offset_end || header->epoch != first->epoch ||
+            batch_is_control(header) || batch_offset_end(header) > partition->offset_awaited ||
+            iter.position + header->bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT) {
             break;
         }
-        bytes += header.bytes;
-        *ret_offset_end = batch_offset_end(&header);
+        *ret_offset_end = batch_offset_end(header);
     }
-    return bytes;
+    return iter.position;
 }
 
 /* Add the batch at the start of the reserved cache space @space to the log. Returns its size. */

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/mutant.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "segment/bypass.h"
 
@@ -112,15 +112,11 @@ static enum pyr_err assemble(struct io *io,
     memcpy(data + head + blocks, entry->parts[0].data + head, ref->count - head - blocks);
 
     char path[PATH_BYTES_MAX] = "";
-    struct io_file *file = NULL;
     size_t count = 0;
-    int errnum = segment_path(path, dir, ref->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)
-                     ? io_open(io, path, IO_OPEN_READ, &file)
-                     : ENAMETOOLONG;
-    if (errnum == 0) {
-        errnum = io_read_whole(io, file, (struct bytes_mut){data + head, blocks},
-                               ref->position + (int64_t)head, &count);
-        io_close(io, file);
+    int errnum = ENAMETOOLONG;
+    if (segment_path(path, dir, ref->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
+        errnum = io_path_read(io, path, (struct bytes_mut){data + head, blocks},
+                              ref->position + (int64_t)head, &count);
     }
     return errnum == 0 || errnum == ENOENT ? PYR_OK
                                            : err_set_errno(reterr, errnum, "read '%s'", path);
@@ -156,26 +152,21 @@ enum pyr_err bypass_read(struct io *io,
     ret_read->memory = data;
     enum pyr_err err = assemble(io, dir, entry, data, reterr);
     size_t first = 0;
-    size_t end = 0;
+    struct batch_iter iter = {.rest = {data, ref->count}};
     int64_t next = entry->offset;
-    while (err == PYR_OK && end < ref->count) {
-        /* A batch's checksum covers neither its offset nor its epoch. */
-        struct bytes rest = {data + end, ref->count - end};
-        struct batch_header header;
-        if (batch_header_read(rest, &header, NULL) != PYR_OK || header.bytes > rest.count ||
-            header.base_offset != next || header.epoch != entry->epoch) {
+    /* A batch's checksum covers neither its offset nor its epoch. */
+    while (err == PYR_OK && batch_iter_try_next(&iter) && iter.header.base_offset == next &&
+           iter.header.epoch == entry->epoch) {
+        if (next < offset) {
+            first += iter.data.count;
+        } else if (!MUTANT(bypass_unverified) &&
+                   batch_verify(iter.data, &iter.header, NULL) != PYR_OK) {
             break;
         }
-        if (next >= offset && !MUTANT(bypass_unverified) &&
-            batch_verify((struct bytes){rest.data, header.bytes}, &header, NULL) != PYR_OK) {
-            break;
-        }
-        end += header.bytes;
-        first = next < offset ? end : first;
-        next = batch_offset_end(&header);
+        next = batch_offset_end(&iter.header);
     }
-    ret_read->batches = (struct bytes){data + first, end - first};
+    ret_read->batches = (struct bytes){data + first, iter.position - first};
     ret_read->position += (int64_t)first;
-    ret_read->is_complete = end == ref->count;
+    ret_read->is_complete = iter.position == ref->count;
     return err;
 }

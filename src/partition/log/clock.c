@@ -40,9 +40,8 @@ static bool is_single_clock_record(const struct partition *partition, const stru
     int64_t clock_ms = 0;
     return end->offset - end->segment == 1 && end->bytes <= CONTROL_BATCH_BYTES_MAX &&
            end->offset == partition->offset_synced && end->bytes == batch.count &&
-           batch_header_read(batch, &header, NULL) == PYR_OK && header.bytes == batch.count &&
-           batch_verify(batch, &header, NULL) == PYR_OK && header.base_offset == end->segment &&
-           clock_read(batch, &header, &clock_ms);
+           batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count &&
+           header.base_offset == end->segment && clock_read(batch, &header, &clock_ms);
 }
 
 /* Initialize the log's own clock, which retention uses, to the newest time recorded in the log. Use

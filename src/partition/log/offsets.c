@@ -31,17 +31,14 @@ static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct targ
         }
     }
     int64_t count = chunk->internal_first + from.internal_count;
-    for (size_t position = from.position; position < chunk->bytes_used;) {
-        struct batch_header header;
-        struct bytes rest = {chunk->data + position, chunk->bytes_used - position};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* The batch was validated before it entered the cache. */
-        int64_t count_after = count + batch_internal_count(rest.data);
-        if (!is_reached(target, batch_offset_end(&header), count_after)) {
+    struct batch_iter iter = {
+        .rest = {chunk->data + from.position, chunk->bytes_used - from.position}};
+    while (batch_iter_next(&iter)) {
+        int64_t count_after = count + batch_internal_count(iter.data.data);
+        if (!is_reached(target, batch_offset_end(&iter.header), count_after)) {
             break;
         }
         count = count_after;
-        position += header.bytes;
     }
     return count;
 }

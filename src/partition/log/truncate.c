@@ -34,14 +34,9 @@ static int32_t epoch_before_end(const struct partition *partition)
         return epoch;
     }
     ASSERT(chunk->offset_end == partition->offset_end);
-    size_t position = 0;
-    while (position < chunk->bytes_used) {
-        struct batch_header header;
-        struct bytes rest = {chunk->data + position, chunk->bytes_used - position};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK);
-        epoch = header.epoch;
-        position += header.bytes;
+    for (struct batch_iter iter = {.rest = {chunk->data, chunk->bytes_used}};
+         batch_iter_next(&iter);) {
+        epoch = iter.header.epoch;
     }
     return epoch;
 }
@@ -57,10 +52,8 @@ static bool is_batch_boundary(struct partition *partition, int64_t offset)
     struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
     ASSERT(chunk);
     struct cache_cursor cursor = {0};
-    struct batch_header header;
     struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &cursor);
-    enum pyr_err err = batch_header_read(part, &header, NULL);
-    ASSERT(err == PYR_OK);
+    struct batch_header header = batch_header_of(part);
     cache_chunk_release(chunk);
     return header.base_offset == offset;
 }

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
@@ -191,7 +192,6 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     struct segment_end end = segment_log_synced(partition->segments);
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
     size_t count = 0;
 
     partition->tail_bytes = end.bytes % BLOCK_BYTES;
@@ -202,12 +202,8 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     if (!segment_path(path, dir, end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
     }
-    int error = io_open(io, path, IO_OPEN_READ, &file);
-    if (error == 0) {
-        struct bytes_mut tail = {partition->tail, partition->tail_bytes};
-        error = io_read_whole(io, file, tail, (int64_t)end.bytes - partition->tail_bytes, &count);
-        io_close(io, file);
-    }
+    struct bytes_mut tail = {partition->tail, partition->tail_bytes};
+    int error = io_path_read(io, path, tail, (int64_t)end.bytes - partition->tail_bytes, &count);
     if (error != 0 || count != partition->tail_bytes) {
         return err_set_errno(reterr, error != 0 ? error : EIO, "cannot read the end of '%s'", path);
     }

@@ -13,6 +13,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
 #include "partition/cleanup/trash.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
@@ -34,10 +35,7 @@ enum pyr_err dir_has_segments(struct io *io,
                               struct pyr_error *reterr)
 {
     struct io_entries entries;
-    int error = io_list(io, path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", path);
-    }
+    TRY(io_dir_list(io, path, &entries, reterr));
     bool has = false;
     for (size_t index = 0; index < entries.count; index++) {
         int64_t base = 0;
@@ -200,10 +198,7 @@ enum pyr_err orphans_find(struct shard *shard,
     ASSERT(!shard->orphans.rows);
 
     struct io_entries entries;
-    int error = io_list(shard->io, shard->dir->path, &entries);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "list directory '%s'", shard->dir->path);
-    }
+    TRY(io_dir_list(shard->io, shard->dir->path, &entries, reterr));
     enum pyr_err err = PYR_OK;
     size_t bytes = (entries.count + 1) * sizeof *shard->orphans.rows;
     shard->orphans.rows = io_alloc(shard->io, bytes, _Alignof(struct shard_orphan));

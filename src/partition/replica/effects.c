@@ -74,14 +74,11 @@ static enum pyr_err run_append(struct replica *replica,
     ASSERT(offset <= replica->partition->offset_end);
     ASSERT(batches->count > 0);
 
-    struct batch_header header;
-    enum pyr_err err = batch_header_read(*batches, &header, NULL);
-    while (err == PYR_OK && header.base_offset < replica->partition->offset_end &&
-           header.bytes < batches->count) {
-        *batches = (struct bytes){batches->data + header.bytes, batches->count - header.bytes};
-        err = batch_header_read(*batches, &header, NULL);
+    struct batch_header header = batch_header_of(*batches); /* MEM-3 */
+    while (header.base_offset < replica->partition->offset_end && header.bytes < batches->count) {
+        *batches = bytes_after(*batches, header.bytes);
+        header = batch_header_of(*batches);
     }
-    ASSERT(err == PYR_OK); /* MEM-3 */
     if (header.base_offset != replica->partition->offset_end) {
         return err_set(reterr, PYR_ERR_FAILED,
                        "log '%s': the leader's batches of epoch %" PRId32
@@ -89,8 +86,8 @@ static enum pyr_err run_append(struct replica *replica,
                        replica->partition->name, header.epoch, replica->partition->offset_end);
     }
     size_t taken = 0;
-    err = partition_append_follower(replica->partition, *batches, 0, &taken, reterr);
-    *batches = (struct bytes){batches->data + taken, batches->count - taken};
+    enum pyr_err err = partition_append_follower(replica->partition, *batches, 0, &taken, reterr);
+    *batches = bytes_after(*batches, taken);
     return err;
 }
 
@@ -278,9 +275,7 @@ static bool force_cache_space(struct replica *replica, enum pyr_err err)
     if (kind != CONSENSUS_EFFECT_APPEND) {
         return false;
     }
-    struct batch_header header;
-    enum pyr_err read_err = batch_header_read(replica->deferred_batches, &header, NULL);
-    ASSERT(read_err == PYR_OK); /* MEM-3 */
+    struct batch_header header = batch_header_of(replica->deferred_batches); /* MEM-3 */
     bool is_open = partition->epoch_last == partition->epoch;
     return !is_open && uncommitted_grow_cache(partition, header.bytes);
 }

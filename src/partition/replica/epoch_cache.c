@@ -65,33 +65,14 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count)
            table_resize(replica, count + ROWS_FIRST);
 }
 
-/* Read the batch header at *@position and advance past the batch. Returns false at the end of
- * @chunk. */
-static bool chunk_next(const struct cache_chunk *chunk,
-                       size_t *position,
-                       struct batch_header *ret_header)
-{
-    ASSERT(*position <= chunk->bytes_used);
-
-    if (*position == chunk->bytes_used) {
-        return false;
-    }
-    struct bytes rest = {chunk->data + *position, chunk->bytes_used - *position};
-    enum pyr_err err = batch_header_read(rest, ret_header, NULL);
-    ASSERT(err == PYR_OK);
-    *position += ret_header->bytes;
-    return true;
-}
-
 /* Add to @table the epochs of those batches in @chunk that are not yet in a segment. */
 static void table_add_chunk(struct epoch_table *table, const struct cache_chunk *chunk)
 {
     ASSERT(table->count <= table->count_max);
-    size_t position = 0;
-    struct batch_header header;
-    while (chunk_next(chunk, &position, &header)) {
-        if (header.base_offset >= table->offset_end) {
-            epochs_append(table, header.epoch, batch_offset_end(&header));
+    struct batch_iter iter = {.rest = {chunk->data, chunk->bytes_used}};
+    while (batch_iter_next(&iter)) {
+        if (iter.header.base_offset >= table->offset_end) {
+            epochs_append(table, iter.header.epoch, batch_offset_end(&iter.header));
         }
     }
 }
@@ -102,12 +83,11 @@ static uint32_t chunk_epochs(const struct cache_chunk *chunk)
     ASSERT(chunk->bytes_used <= chunk->bytes_max);
 
     uint32_t count = 0;
-    size_t position = 0;
     int32_t epoch = -1;
-    struct batch_header header;
-    while (chunk_next(chunk, &position, &header)) {
-        count += header.epoch != epoch;
-        epoch = header.epoch;
+    struct batch_iter iter = {.rest = {chunk->data, chunk->bytes_used}};
+    while (batch_iter_next(&iter)) {
+        count += iter.header.epoch != epoch;
+        epoch = iter.header.epoch;
     }
     return count;
 }

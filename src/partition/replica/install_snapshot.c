@@ -75,7 +75,7 @@ static bool manifest_take(struct bytes *payload, struct segment_manifest *ret_ma
         return false;
     }
     size_t bytes = ret_manifest->data.count;
-    *payload = (struct bytes){payload->data + bytes, payload->count - bytes};
+    *payload = bytes_after(*payload, bytes);
     return true;
 }
 

@@ -23,13 +23,8 @@
 static uint64_t count_data_records(struct bytes batches)
 {
     uint64_t records = 0;
-    while (batches.count > 0) {
-        struct batch_header header;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
-        ASSERT(err == PYR_OK);
-        ASSERT(header.bytes <= batches.count);
-        records += batch_is_control(&header) ? 0 : (uint64_t)header.record_count;
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        records += batch_is_control(&iter.header) ? 0 : (uint64_t)iter.header.record_count;
     }
     return records;
 }

@@ -88,7 +88,7 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
             rows++;
             err = peers_reserve(replica, peer_count_of(&row));
         }
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        batches = bytes_after(batches, header.bytes);
     }
     if (err == PYR_OK && rows > 0) {
         err = membership_reserve(&replica->membership, rows);

@@ -17,7 +17,7 @@
  * snapshot is the only record of the removed batches and cannot be ignored. The replica then waits
  * for replication to extend the log to the snapshot's offset, which is known to be committed.
  */
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "partition/log/internal.h"
 #include "partition/log/reader.h"
 #include "partition/replica/internal.h"
@@ -58,28 +58,6 @@ int64_t replica_replay_start(const struct replica *replica)
     return MAX(cleaned_end, partition->offset_start);
 }
 
-/* Read a whole file, or return NULL. The caller must free the result with io_free(). */
-static uint8_t *file_read(struct io *io, const char *path, size_t *ret_count)
-{
-    struct io_file *file = NULL;
-    int64_t bytes = 0;
-    if (io_open(io, path, IO_OPEN_READ, &file) != 0) {
-        return NULL;
-    }
-    int error = io_bytes(io, file, &bytes);
-    bool is_ours = error == 0 && bytes > 0 && bytes <= (int64_t)partition_state_encoded_bytes_max();
-    uint8_t *data = is_ours ? io_alloc(io, (size_t)bytes, 1) : NULL;
-    if (data) {
-        error = io_read_whole(io, file, (struct bytes_mut){data, (size_t)bytes}, 0, ret_count);
-    }
-    io_close(io, file);
-    if (data && error != 0) {
-        io_free(io, data);
-        return NULL;
-    }
-    return data;
-}
-
 static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr)
 {
     struct state_build *build = task->job.ctx;
@@ -90,7 +68,9 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
 
     dir_path(partition->shard->dir, partition->name, dir);
     if (segment_path_join(path, dir, SNAPSHOT_FILE_NAME)) {
-        build->snapshot.data = file_read(partition->shard->io, path, &build->snapshot.count);
+        /* An unreadable snapshot counts as a missing one. */
+        (void)!io_path_load(partition->shard->io, path,
+                            (int64_t)partition_state_encoded_bytes_max(), &build->snapshot);
     }
     return PYR_OK;
 }
@@ -175,14 +155,10 @@ static enum pyr_err apply_batches(struct partition_state *state, struct bytes ru
     ASSERT(state->is_known);
     ASSERT(run.count > 0);
 
-    while (run.count > 0 && state->is_known) {
-        struct batch_header header;
-        enum pyr_err err = batch_header_read(run, &header, NULL);
-        ASSERT(err == PYR_OK); /* The reader has verified the batch. */
-        if (header.base_offset >= state->conditions.offset_end) {
-            partition_state_append(state, (struct bytes){run.data, header.bytes}, &header);
+    for (struct batch_iter iter = {.rest = run}; state->is_known && batch_iter_next(&iter);) {
+        if (iter.header.base_offset >= state->conditions.offset_end) {
+            partition_state_append(state, iter.data, &iter.header);
         }
-        run = (struct bytes){run.data + header.bytes, run.count - header.bytes};
     }
     return state->is_known ? PYR_OK : PYR_ERR_NO_MEMORY;
 }

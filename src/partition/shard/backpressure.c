@@ -106,7 +106,7 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     uint64_t waiting = cache->bytes_unwritten + bytes;
     uint64_t wanted = align_up(UNCOMMITTED_SHARE * waiting + 1, BLOCK_BYTES);
     uint64_t held = cache->bytes + cache_chunk_needed(bytes);
-    if (!cache->evictable_first && held > wanted) {
+    if (list_is_empty(&cache->evictable) && held > wanted) {
         /* Partly empty buffers take more memory than the data in them, and none can be evicted. So
          * base the cache's new size limit on the memory allocated, not on the size of the data. */
         wanted = held;

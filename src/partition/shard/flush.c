@@ -130,26 +130,6 @@ void shard_dirty(struct shard *shard, struct partition *partition)
 /* A segment write takes whole batches from the cache, and holds references to their cache chunks
  * until it completes. */
 
-/* Return the size of the leading batches of @span that fit in @bytes_max, but at least the first
- * batch. */
-static size_t batches_within(struct bytes span, size_t bytes_max)
-{
-    ASSERT(span.count > 0);
-
-    size_t bytes = 0;
-    while (bytes < span.count) {
-        struct batch_header header;
-        struct bytes rest = {span.data + bytes, span.count - bytes};
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK);
-        if (bytes > 0 && bytes + header.bytes > bytes_max) {
-            break;
-        }
-        bytes += header.bytes;
-    }
-    return bytes;
-}
-
 /* Return the offset up to which @partition can be written to its segments right now (PAR-13). */
 static int64_t write_end(const struct partition *partition)
 {
@@ -193,21 +173,13 @@ static struct bytes span_of(const struct partition *partition, const struct cach
  */
 static size_t clock_record_position(struct bytes span, bool takes_first)
 {
-    size_t position = 0;
-
-    while (position < span.count) {
-        struct bytes rest = {span.data + position, span.count - position};
-        struct batch_header header;
-        int64_t clock_ms = 0;
-        enum pyr_err err = batch_header_read(rest, &header, NULL);
-        ASSERT(err == PYR_OK); /* The batch was validated before it entered the cache. */
-        if ((position > 0 || !takes_first) &&
-            clock_read((struct bytes){rest.data, header.bytes}, &header, &clock_ms)) {
-            return position;
+    int64_t clock_ms = 0;
+    for (struct batch_iter iter = {.rest = span}; batch_iter_next(&iter);) {
+        if ((iter.position > 0 || !takes_first) && clock_read(iter.data, &iter.header, &clock_ms)) {
+            return iter.position;
         }
-        position += header.bytes;
     }
-    return position;
+    return span.count;
 }
 
 /* Return the size at which a segment rolls on this disk, whatever the log's settings allow. Space
@@ -237,7 +209,7 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
     while (chunk && parts->count < FLUSH_PARTS_MAX && bytes < bytes_max) {
         struct bytes span = span_of(partition, chunk);
         if (span.count > bytes_max - bytes) {
-            span.count = batches_within(span, bytes_max - bytes);
+            (void)batches_limit(&span, bytes_max - bytes);
         }
         if (parts->count > 0 && span.count > bytes_max - bytes) {
             break; /* The next batch does not fit in this write. */
@@ -271,9 +243,7 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
         return partition->clock_ms;
     }
     struct bytes first = parts->spans[0];
-    struct batch_header header;
-    enum pyr_err err = batch_header_read(first, &header, NULL);
-    ASSERT(err == PYR_OK);
+    struct batch_header header = batch_header_of(first);
     /* Check only the first batch for a timestamp. A control batch that stores the time is always
      * first in @parts, because parts_acquire() starts a new write at each one. */
     first.count = header.bytes;

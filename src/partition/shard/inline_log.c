@@ -178,13 +178,13 @@ int64_t inline_end_ms(const struct partition *partition)
     }
     /* Retention removes only segments that have rolled. The first one is as old as the log's first
      * clock record. */
-    struct bytes rest = {partition->cached.first->data, partition->cached.first->bytes_used};
-    struct batch_header header;
+    struct batch_iter iter = {
+        .rest = {partition->cached.first->data, partition->cached.first->bytes_used}};
     int64_t first_ms = 0;
-    while (rest.count > 0 && batch_header_read(rest, &header, NULL) == PYR_OK &&
-           batch_is_control(&header) &&
-           !clock_read((struct bytes){rest.data, header.bytes}, &header, &first_ms)) {
-        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+    while (batch_iter_next(&iter) && batch_is_control(&iter.header)) {
+        if (clock_read(iter.data, &iter.header, &first_ms)) {
+            break;
+        }
     }
     return first_ms < INT64_MAX / 2 ? first_ms + (int64_t)options->segment_age_ms : 0;
 }

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 
 /* Read the synced bytes of the segment's last, partly filled disk block. The checkpoint keeps a
@@ -25,14 +26,9 @@ static void work_tail_read(struct work *work)
         work->tail_error = ENAMETOOLONG;
         return;
     }
-    struct io_file *file = NULL;
     size_t count = 0;
-    work->tail_error = io_open(sync->io, path, IO_OPEN_READ, &file);
-    if (work->tail_error == 0) {
-        struct bytes_mut span = {work->tail, work->tail_bytes};
-        work->tail_error = io_read_whole(sync->io, file, span, position, &count);
-        io_close(sync->io, file);
-    }
+    struct bytes_mut span = {work->tail, work->tail_bytes};
+    work->tail_error = io_path_read(sync->io, path, span, position, &count);
     if (work->tail_error == 0 && count != work->tail_bytes) {
         work->tail_error = EIO;
     }

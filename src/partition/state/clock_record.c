@@ -17,15 +17,11 @@ int64_t clock_after_batches(struct bytes batches, int64_t clock_ms)
 {
     ASSERT(clock_ms >= 0);
 
-    while (batches.count > 0) {
-        struct batch_header header;
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
         int64_t stamp_ms = 0;
-        enum pyr_err err = batch_header_read(batches, &header, NULL);
-        ASSERT(err == PYR_OK); /* The batch was validated before it entered the cache. */
-        struct bytes batch = {batches.data, header.bytes};
-        bool is_stamp = clock_read(batch, &header, &stamp_ms);
-        clock_ms = is_stamp && stamp_ms > clock_ms ? stamp_ms : clock_ms;
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        if (clock_read(iter.data, &iter.header, &stamp_ms)) {
+            clock_ms = MAX(clock_ms, stamp_ms);
+        }
     }
     return clock_ms;
 }

@@ -257,7 +257,7 @@ static bool config_get(struct bytes *from, struct quorum_config *ret_config)
     }
     members_get(from->data + HEAD_BYTES, config.voters, config.rules.voter_count);
     members_get(from->data + HEAD_BYTES + voters_bytes, config.learners, config.learner_count);
-    *from = (struct bytes){from->data + bytes, from->count - bytes};
+    *from = bytes_after(*from, bytes);
     *ret_config = config;
     return quorum_config_check(&config, NULL) == PYR_OK; /* MBS-2 */
 }
@@ -270,7 +270,7 @@ bool membership_read(struct bytes from, struct membership_row *ret_row)
         return false;
     }
     struct membership_row row = {.is_joint = from.data[0] > 1};
-    from = (struct bytes){from.data + 1, from.count - 1};
+    from = bytes_after(from, 1);
     bool is_read =
         config_get(&from, &row.config) && (!row.is_joint || config_get(&from, &row.next));
     if (!is_read || from.count > 0) {

@@ -46,8 +46,8 @@ static bool has_leaked(const struct world *world, const struct world_node *node)
     for (const struct partition *log = shard->partitions; log; log = log->next) {
         pieces_max += PIECES_SEGMENT * segment_log_segments(log->segments);
     }
-    for (const struct cache_chunk *chunk = shard->cache.evictable_first; chunk;
-         chunk = chunk->evict_next) {
+    LIST_FOREACH (node, &shard->cache.evictable) {
+        struct cache_chunk *chunk = container_of(node, struct cache_chunk, evict_link);
         pieces_max += PIECES_CHUNK;
     }
     return io_testing_allocations_live(sim_io(node->sim)) > pieces_max;

@@ -108,8 +108,7 @@ static bool oracle_agrees(const struct oracle *oracle,
 /* LST-2: random operations, with an array of numbers as the oracle. */
 TEST(list, behaves_like_an_array)
 {
-    struct list list;
-    list_init(&list);
+    struct list list = {0};
     struct list_node nodes[NODES] = {0};
     struct oracle oracle = {0};
     struct prng prng = prng_of(1, 1);

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests the blocking I/O calls on every backend. Covers io/io.c, io/file_posix.c and
- * io/dir_posix.c.
+ * io/dir_posix.c, and io/by_path.c.
  */
 #include <errno.h>
 #include <stdio.h>
 
 #include "backend.h"
 #include "base/limits.h"
+#include "io/by_path.h"
 #include "io/full_io.h"
 #include "io/io.h"
 #include "io/testing.h"
@@ -470,4 +471,24 @@ TEST(io_random_seed, follows_from_the_environments_seed)
     CHECK(first != io_random_seed(one));
     io_destroy(one);
     io_destroy(two);
+}
+
+TEST(io_path_load, returns_the_replaced_file_up_to_a_limit)
+{
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *dir = backend_dir(io);
+    char path[PATH_BYTES_MAX];
+    struct bytes_mut data = {0};
+    (void)snprintf(path, sizeof path, "%s", backend_path(dir, "a"));
+    CHECK_INT(io_path_load(io, path, 3, &data), ENOENT);
+
+    CHECK_INT(io_path_replace(io, path, backend_path(dir, "b"), text("new"), true, NULL), PYR_OK);
+
+    CHECK_INT(io_dir_sync_parent(io, path, NULL), PYR_OK);
+    CHECK_INT(io_dir_count(io, dir), 1);
+    CHECK_INT(io_path_load(io, path, 2, &data), EFBIG);
+    CHECK_INT(io_path_load(io, path, 3, &data), 0);
+    CHECK(bytes_equal((struct bytes){data.data, data.count}, text("new")));
+    io_free(io, data.data);
+    io_destroy(io);
 }

@@ -180,7 +180,9 @@ static void model_resize(struct model *model, bool may_grow)
     size_t count = model->arenas.bytes / CACHE_ARENA_BYTES_MAX;
     if (may_grow && count < ARENAS_MAX) {
         CHECK(arena_grow(&model->arenas, CACHE_ARENA_BYTES_MAX));
-        (void)model_arena(model, model->arenas.free_first[ARENA_LISTS - 2]);
+        (void)model_arena(model,
+                          container_of(list_first(&model->arenas.free_lists[ARENA_LISTS - 2]),
+                                       struct arena_block, link));
         return;
     }
     uint64_t kept = prng_below(&model->prng, 4) * CACHE_ARENA_BYTES_MAX;
@@ -204,8 +206,8 @@ static void model_resize(struct model *model, bool may_grow)
     /* Find the released arenas: they are missing from the free list. */
     for (size_t number = 0; dropped > 0 && number < ARENAS_MAX; number++) {
         bool is_left = false;
-        struct arena_block *block = model->arenas.free_first[ARENA_LISTS - 2];
-        for (; block; block = block->next) {
+        LIST_FOREACH (node, &model->arenas.free_lists[ARENA_LISTS - 2]) {
+            const struct arena_block *block = container_of(node, struct arena_block, link);
             is_left = is_left || block->arena == model->known[number];
         }
         bool is_whole = model->known[number] != NULL;
@@ -258,8 +260,8 @@ TEST(arena, matches_a_reference_model)
             model_free(&model);
         }
         uint64_t count = 0;
-        struct arena_block *block = model.arenas.free_first[ARENA_LISTS - 2];
-        for (; block; block = block->next) {
+        LIST_FOREACH (node, &model.arenas.free_lists[ARENA_LISTS - 2]) {
+            const struct arena_block *block = container_of(node, struct arena_block, link);
             CHECK_INT(block->bytes, CACHE_ARENA_BYTES_MAX); /* ARN-2 */
             count++;
         }

@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "io/by_path.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/limits.h"
+#include "io/full_io.h"
+
+int io_path_read(struct io *io,
+                 const char *path,
+                 struct bytes_mut span,
+                 int64_t position,
+                 size_t *ret_count)
+{
+    struct io_file *file = NULL;
+    TRY_ERRNO(io_open(io, path, IO_OPEN_READ, &file));
+    int error = io_read_whole(io, file, span, position, ret_count);
+    io_close(io, file);
+    return error;
+}
+
+static int load(struct io *io, struct io_file *file, int64_t bytes_max, struct bytes_mut *data)
+{
+    int64_t bytes = 0;
+    TRY_ERRNO(io_bytes(io, file, &bytes));
+    if (bytes > bytes_max) {
+        return EFBIG;
+    }
+    *data = (struct bytes_mut){io_alloc(io, (size_t)bytes + 1, 1), (size_t)bytes};
+    if (!data->data) {
+        return ENOMEM;
+    }
+    return io_read_whole(io, file, *data, 0, &data->count);
+}
+
+int io_path_load(struct io *io, const char *path, int64_t bytes_max, struct bytes_mut *ret_data)
+{
+    struct io_file *file = NULL;
+    struct bytes_mut data = {0};
+    TRY_ERRNO(io_open(io, path, IO_OPEN_READ, &file));
+    int error = load(io, file, bytes_max, &data);
+    io_close(io, file);
+    if (error != 0) {
+        io_free(io, data.data);
+        return error;
+    }
+    *ret_data = data;
+    return 0;
+}
+
+static int overwrite(struct io *io, struct io_file *file, struct bytes data, bool syncs)
+{
+    TRY_ERRNO(io_truncate(io, file, 0));
+    TRY_ERRNO(io_write_whole(io, file, data, 0, false));
+    if (syncs) {
+        TRY_ERRNO(io_sync(io, file));
+    }
+    return 0;
+}
+
+enum pyr_err io_path_replace(struct io *io,
+                             const char *path,
+                             const char *path_new,
+                             struct bytes data,
+                             bool syncs,
+                             struct pyr_error *reterr)
+{
+    struct io_file *file = NULL;
+    int error = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
+    TRY(err_check_errno(reterr, error, "create '%s'", path_new));
+    error = overwrite(io, file, data, syncs);
+    io_close(io, file);
+    TRY(err_check_errno(reterr, error, "write '%s'", path_new));
+    return err_check_errno(reterr, io_rename(io, path_new, path), "rename '%s'", path_new);
+}
+
+enum pyr_err io_dir_list(struct io *io,
+                         const char *dir,
+                         struct io_entries *ret_entries,
+                         struct pyr_error *reterr)
+{
+    return err_check_errno(reterr, io_list(io, dir, ret_entries), "list directory '%s'", dir);
+}
+
+size_t io_dir_count(struct io *io, const char *dir)
+{
+    struct io_entries entries = {0};
+    if (io_list(io, dir, &entries) != 0) {
+        return 0;
+    }
+    size_t count = entries.count;
+    io_entries_free(io, &entries);
+    return count;
+}
+
+enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr)
+{
+    return err_check_errno(reterr, io_sync_dir(io, dir), "cannot sync directory '%s'", dir);
+}
+
+enum pyr_err io_dir_sync_parent(struct io *io, const char *path, struct pyr_error *reterr)
+{
+    char parent[PATH_BYTES_MAX] = ".";
+    size_t end = strlen(path);
+    while (end > 1 && path[end - 1] == '/') {
+        end--;
+    }
+    const char *slash = memrchr(path, '/', end);
+    if (slash) {
+        (void)snprintf(parent, sizeof parent, "%.*s", (int)MAX(slash - path, 1), path);
+    }
+    return io_dir_sync(io, parent, reterr);
+}

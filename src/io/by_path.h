@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Blocking operations on a whole file or a directory, for callers that keep no file open.
+ *
+ * Functions that return int return 0 or an errno value.
+ */
+#ifndef IO_BY_PATH_H
+#define IO_BY_PATH_H
+
+#include "io/io.h"
+
+/** Read the file @path like io_read_whole(). */
+MUST_CHECK int io_path_read(struct io *io,
+                            const char *path,
+                            struct bytes_mut span,
+                            int64_t position,
+                            size_t *ret_count);
+
+/** Read all of the file @path, or return EFBIG if it exceeds @bytes_max. The caller must free the
+ * result with io_free(). */
+MUST_CHECK int io_path_load(struct io *io,
+                            const char *path,
+                            int64_t bytes_max,
+                            struct bytes_mut *ret_data);
+
+/** Write @data to @path_new and rename that file to @path, without syncing the directory. Unless
+ * @syncs is set, a power failure can leave the file with any contents. */
+MUST_CHECK enum pyr_err io_path_replace(struct io *io,
+                                        const char *path,
+                                        const char *path_new,
+                                        struct bytes data,
+                                        bool syncs,
+                                        struct pyr_error *reterr);
+
+/** Call io_list(), and describe a failure in @reterr. */
+MUST_CHECK enum pyr_err io_dir_list(struct io *io,
+                                    const char *dir,
+                                    struct io_entries *ret_entries,
+                                    struct pyr_error *reterr);
+
+/** Return the number of entries in @dir, or 0 if it cannot be listed. */
+size_t io_dir_count(struct io *io, const char *dir);
+
+/** Call io_sync_dir(), and describe a failure in @reterr. */
+MUST_CHECK enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_error *reterr);
+
+/** Sync the directory that contains @path. */
+MUST_CHECK enum pyr_err io_dir_sync_parent(struct io *io,
+                                           const char *path,
+                                           struct pyr_error *reterr);
+
+#endif /* IO_BY_PATH_H */
