@@ -15,10 +15,10 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_words  # noqa: E402
+from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_owners, rules_words  # noqa: E402
 from tidy.source import Tree  # noqa: E402
 
-GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_words)
+GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_owners, rules_words)
 
 
 def rules():

@@ -130,12 +130,6 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger tr
     return is_waited ? 0 : log->batch_opened_ns + SEAL_LINGER_NS;
 }
 
-/* The timer only wakes the event loop, which then seals the batches that are due. */
-static void linger_timer_fire(struct io_timer *timer)
-{
-    (void)timer;
-}
-
 void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
 {
     uint64_t now_ns = store->open_batches ? io_now_mono_ns(store->io) : 0;
@@ -160,7 +154,6 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
         store_kick(store);
     }
     if (next_ns != IO_TIME_NEVER) {
-        store->linger_timer.fire = linger_timer_fire;
         io_timer_start(store->loop, &store->linger_timer, next_ns);
     }
 }

@@ -18,7 +18,7 @@ enum pyr_err pyr_log_delete_before(struct pyr_log *log, int64_t offset, struct p
         log_flush_for_readers(log);
         err = partition_delete_before(log->partition, offset, reterr);
     }
-    while (err == PYR_OK && log->partition->start_durable < offset) {
+    while (err == PYR_OK && log->partition->checkpoint.durable.start < offset) {
         shard_step(log->partition->shard);
         struct waiter waiter = {.kind = WAITER_PROGRESS, .log = log};
         err = store_wait_unlock(store, &waiter, io_now_mono_ns(store->io) + SPACE_RETRY_NS);

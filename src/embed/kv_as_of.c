@@ -100,7 +100,7 @@ static enum pyr_err describe_log(const struct pyr_kv *kv,
         return err;
     }
     store_lock(kv->log->store);
-    int64_t thinned_to = kv->log->partition->thinned_to;
+    int64_t thinned_to = kv->log->partition->cleaned.thinned_to;
     *ret_state = (struct source_log){.start = kv->log->partition->offset_start,
                                      .visible_end = kv_table_visible_end(kv->table),
                                      .compacted_end = MAX(thinned_to, kv->opened_at)};

@@ -71,10 +71,10 @@ static bool snapshot_matches_log(const struct pyr_kv *kv,
     store_lock(kv->log->store);
     bool is_in_log = log_id_equal(&position->log, &partition->id) &&
                      position->offset_start == partition->offset_start &&
-                     position->offset >= partition->purge_wanted && /* KV-15 */
+                     position->offset >= partition->cleaned.purge_wanted && /* KV-15 */
                      position->offset_end > position->offset_start &&
                      position->offset_end <= partition->offset_committed;
-    bool is_rewritten = position->offset_end <= partition->cleaned_to;
+    bool is_rewritten = position->offset_end <= partition->cleaned.end;
     store_unlock(kv->log->store);
     if (!is_in_log || is_rewritten) {
         /* Skip the check below, which detects log truncation by comparing the epoch and checksum

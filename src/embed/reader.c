@@ -372,7 +372,7 @@ static enum pyr_err offset_resolve(struct pyr_log *log,
     int64_t first = log->partition->offset_start;
     int64_t end = log->partition->offset_committed;
     int64_t resolved = offset == PYR_READ_FIRST ? first : offset == PYR_READ_END ? end : offset;
-    int64_t purged_to = log->partition->purged_to;
+    int64_t purged_to = log->partition->cleaned.purged_to;
     store_unlock(log->store);
     if (resolved < first || resolved > end) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,

@@ -348,7 +348,9 @@ static size_t deliver_timers(struct io_loop *loop)
         timer_next_set(loop);
         ASSERT(!timer->is_started); /* IO-6 */
         count++;
-        timer->fire(timer);
+        if (timer->fire) { /* A timer without a callback only wakes the loop. */
+            timer->fire(timer);
+        }
     }
     return count;
 }

@@ -100,9 +100,9 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
     row->is_failed = consensus->role == CONSENSUS_STOPPED;
     row->epoch = consensus->promised_epoch > 0 ? (uint32_t)consensus->promised_epoch : 0;
     row->leader = (uint32_t)hosted_leader(hosted).value;
-    row->is_recovering = consensus->is_checking_rollback || row->is_failed ||
+    row->is_recovering = consensus->rollback.is_checking || row->is_failed ||
                          consensus_is_recovering(consensus) ||
-                         quorum_position_compare(consensus->previous_log_end,
+                         quorum_position_compare(consensus->rollback.previous_log_end,
                                                  epochs_position(&consensus->epochs)) > 0;
     if (row->is_leader) {
         /* There is no report for the metadata log, or from a leader that was only just elected. */

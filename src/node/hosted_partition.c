@@ -243,13 +243,11 @@ static enum pyr_err open_replica(struct hosted_partition *hosted,
     return replica_open_start(hosted->partition, &options, &hosted->opening, reterr);
 }
 
-/* Report a repair of partition.metadata. Have a new log checkpointed, which such a repair needs. */
 static void check_metadata_file(struct hosted_partition *hosted)
 {
     struct partition *partition = hosted->partition;
 
-    if (partition->is_metadata_repaired) {
-        partition->is_metadata_repaired = false;
+    if (partition_protect_metadata(partition)) {
         if (hosted->broker->counters) {
             hosted->broker->counters->repairs++;
         }
@@ -258,9 +256,6 @@ static void check_metadata_file(struct hosted_partition *hosted)
             "log '%s': partition.metadata was damaged, and was restored from the checkpoint; "
             "replace the disk if this happens again",
             partition->name);
-    }
-    if (!partition->is_inline && partition->entry_checkpointed == 0) {
-        shard_checkpoint_request(partition->shard);
     }
 }
 
@@ -486,7 +481,8 @@ enum pyr_err hosted_append(struct hosted_partition *hosted,
     TRY(replica_reserve(replica, batch.count, &space, reterr));
     memcpy(space.data, batch.data, batch.count);
     const struct replica_request wanted = {.token = CONDITION_NONE, .expected_end = expected_end};
-    enum pyr_err err = replica_append_if(replica, batch.count, &wanted, ret_response, reterr);
+    enum pyr_err err = replica_append_if(replica, (struct bytes){space.data, batch.count}, &wanted,
+                                         ret_response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(replica);
         return err;

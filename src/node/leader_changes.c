@@ -17,10 +17,10 @@ static const char *step_down_reason(const struct hosted_partition *hosted)
         [CONSENSUS_STEP_DOWN_REQUESTED] = "an operator or a reassignment requested a transfer",
     };
     const struct consensus *consensus = replica_consensus(hosted->replica);
-    int32_t successor = consensus->successor;
+    int32_t successor = consensus->leadership.successor;
 
-    if (consensus->step_down != CONSENSUS_STEP_DOWN_REQUESTED) {
-        return reasons[consensus->step_down];
+    if (consensus->leadership.step_down != CONSENSUS_STEP_DOWN_REQUESTED) {
+        return reasons[consensus->leadership.step_down];
     }
     if (hosted->broker->is_stopping) {
         return "this node is shutting down";
@@ -42,7 +42,7 @@ static const char *election_reason(struct hosted_partition *hosted, struct node_
     if (node_id_equal(previous, hosted->self.node)) {
         return "was reelected after it restarted or stepped down";
     }
-    if (replica_consensus(hosted->replica)->transfer_epoch != EPOCH_NONE) {
+    if (replica_consensus(hosted->replica)->campaign.transfer_epoch != EPOCH_NONE) {
         return "transferred the leadership";
     }
     if (!peer || peer_refuses_connections(hosted->broker, previous)) {

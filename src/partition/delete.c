@@ -27,8 +27,8 @@
 
 #include "base/assert.h"
 #include "io/turn.h"
-#include "partition/cleanup/hints.h"
 #include "partition/cleanup/internal.h"
+#include "partition/cleanup/progress_file.h"
 #include "partition/cleanup/trash.h"
 #include "partition/lifecycle.h"
 #include "partition/log/internal.h"
@@ -45,9 +45,9 @@ struct log_move {
     struct log_id id;
     char path[PATH_BYTES_MAX];
     char trash_path[PATH_BYTES_MAX];
-    struct bytes_mut state; /* The contents of deleted.state. */
-    bool removes_hints;     /* NTE-1 */
-    bool has_removed_hints;
+    struct bytes_mut state;     /* The contents of deleted.state. */
+    bool removes_progress_file; /* NTE-1 */
+    bool has_removed_progress_file;
     bool has_failed_sync;
     const struct partition *inline_log; /* The log to delete, if it has no directory yet. */
     struct deleted *deleted;            /* The log to restore; NULL for a deletion. */
@@ -66,8 +66,8 @@ static struct log_move *move_find(struct shard *shard, const char *name)
 static void move_done(struct io_task *task)
 {
     struct log_move *move = task->job.ctx;
-    if (move->has_removed_hints) {
-        hints_on_removed(move->shard);
+    if (move->has_removed_progress_file) {
+        progress_file_on_removed(move->shard);
     }
     if (move->has_failed_sync) { /* The state on disk is unknown, as after any failed fsync. */
         shard_fail(move->shard, &task->error);
@@ -120,16 +120,17 @@ void shard_moves_stop(struct shard *shard)
 static enum pyr_err check_can_move(const struct shard *shard, struct pyr_error *reterr)
 {
     TRY(shard_health(shard, reterr));
-    if ((shard->checkpoint_state != SHARD_CHECKPOINT_IDLE || shard->hints.is_running)) {
+    if ((shard->checkpoint.state != SHARD_CHECKPOINT_IDLE || shard->progress_file.is_running)) {
         return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
     }
     return PYR_OK;
 }
 
-static enum pyr_err move_remove_hints(struct log_move *move, struct pyr_error *reterr)
+static enum pyr_err move_remove_progress_file(struct log_move *move, struct pyr_error *reterr)
 {
-    enum pyr_err err = move->removes_hints ? hints_remove(move->shard, reterr) : PYR_OK;
-    move->has_removed_hints = move->removes_hints && err == PYR_OK;
+    enum pyr_err err =
+        move->removes_progress_file ? progress_file_remove(move->shard, reterr) : PYR_OK;
+    move->has_removed_progress_file = move->removes_progress_file && err == PYR_OK;
     return err;
 }
 
@@ -168,13 +169,14 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
         TRY(shard_space(shard, reterr));
     }
     bool is_busy = cache_is_reserved(&partition->cached) || !is_synced || partition->wants_dir ||
-                   shard->hints.is_running || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE ||
+                   shard->progress_file.is_running ||
+                   shard->checkpoint.state != SHARD_CHECKPOINT_IDLE ||
                    !segment_log_is_idle(partition->segments);
     for (size_t kind = 0; kind < WORK_KINDS; kind++) {
         is_busy |= partition->works[kind];
     }
     if (!is_synced && !cache_is_reserved(&partition->cached) &&
-        shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
+        shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
         shard_sync_start(shard);
         shard_checkpoint_request(shard);
     }
@@ -186,16 +188,16 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
 /* Remove @partition from the shard. An open handle keeps it allocated. */
 static void delete_unlink(struct shard *shard, struct partition *partition)
 {
-    ASSERT(!partition->is_dirty);
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
+    ASSERT(!list_is_linked(&partition->flush.link));
+    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_IDLE);
 
     scrub_skip_log(partition);
+    retention_skip_log(partition);
     logs_remove(shard, partition);
     partition->is_deleted = true;
     segment_log_detach(partition->segments);
     if (partition->is_open) {
-        partition->next = shard->deleted_held;
-        shard->deleted_held = partition;
+        list_push_front(&shard->deleted_held, &partition->held_link);
     } else {
         log_unload(shard, partition);
     }
@@ -205,7 +207,7 @@ static void delete_unlink(struct shard *shard, struct partition *partition)
 static enum pyr_err delete_run(struct io_task *task, struct pyr_error *reterr)
 {
     struct log_move *move = task->job.ctx;
-    TRY(move_remove_hints(move, reterr));
+    TRY(move_remove_progress_file(move, reterr));
     if (move->inline_log) {
         TRY(inline_create_dir(move->inline_log, reterr));
     }
@@ -222,8 +224,7 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     if (list_is_linked(&partition->inline_link)) {
         list_remove(&partition->inline_link); /* No WAL entry may follow the saved state. */
     }
-    partition->checkpoint_number = partition->entry_number;
-    partition->checkpoint_target = partition->offset_end;
+    checkpoint_cover(partition);
     struct bytes_mut state = deleted_state_encode(partition);
     struct log_move *move = state.data ? move_create(shard, partition->name, &partition->id) : NULL;
     if (!move) {
@@ -231,7 +232,8 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
     }
     move->state = state;
-    move->removes_hints = shard->hints.may_exist && shard->hints.may_list_live_logs;
+    move->removes_progress_file =
+        shard->progress_file.may_exist && shard->progress_file.may_list_live_logs;
     move->inline_log = partition->is_inline ? partition : NULL;
     move->task.run = delete_run;
     io_task_start(shard->loop, &move->task);
@@ -282,7 +284,7 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         /* The delete failed, so the log stays. The attempt may already have saved the log's state
          * in a deleted.state file, for a later restore. Make the next checkpoint remove that
          * file. */
-        partition->has_state_file = true;
+        partition->checkpoint.has_state_file = true;
         partition->is_deleting = false;
         err_wrap(reterr, "delete log '%s'", name);
     }
@@ -327,7 +329,7 @@ static bool restore_has_space(struct shard *shard, const struct log_state *state
     ASSERT(state->cached.count == 0 || state->is_replicated);
 
     uint64_t bytes = shard->cache.bytes_unwritten + state->cached.count;
-    if (state->cached.count == 0 || !shard->dirty_first || bytes <= shard->cache.bytes_max / 2) {
+    if (state->cached.count == 0 || !dirty_first(shard) || bytes <= shard->cache.bytes_max / 2) {
         return true;
     }
     shard_flush_request(shard);
@@ -352,7 +354,7 @@ static enum pyr_err restore_run(struct io_task *task, struct pyr_error *reterr)
     if (io_stat(io, move->path, &stat) != ENOENT) {
         return err_set(reterr, PYR_ERR_EXISTS, "'%s' already exists", move->path);
     }
-    TRY(move_remove_hints(move, reterr));
+    TRY(move_remove_progress_file(move, reterr));
     TRY(deleted_state_read(io, move->trash_path, &move->id, &move->state, &move->load.state,
                            reterr));
     TRY(move_rename(move, move->trash_path, move->path, reterr));
@@ -379,7 +381,7 @@ static enum pyr_err restore_start(struct shard *shard,
     }
     deleted->is_restoring = true;
     move->deleted = deleted;
-    move->removes_hints = shard->hints.may_exist;
+    move->removes_progress_file = shard->progress_file.may_exist;
     move->task.run = restore_run;
     io_task_start(shard->loop, &move->task);
     return PYR_OK;
@@ -393,7 +395,7 @@ static void restore_add(struct log_move *move)
     load->err = log_load_add_to_shard(load, &(struct shard_report){0}, &load->error);
     recovery_add_cache_headroom(move->shard);
     if (load->err == PYR_OK) {
-        partition->has_state_file = true;
+        partition->checkpoint.has_state_file = true;
         lost_tail_finish(partition); /* A deleted log has no WAL entries to replay. */
         return;
     }

@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "partition/cleanup/hints.h"
 #include "partition/cleanup/internal.h"
+#include "partition/cleanup/progress_file.h"
 #include "partition/cleanup/trash.h"
 #include "partition/recovery/load.h"
 #include "partition/recovery/recovery.h"
@@ -14,16 +14,14 @@
 
 static void shard_free(struct shard *shard)
 {
-    io_timer_stop(shard->loop, &shard->hints.timer);
+    io_timer_stop(shard->loop, &shard->progress_file.timer);
     io_timer_stop(shard->loop, &shard->step_timer);
-    io_timer_stop(shard->loop, &shard->inline_timer);
+    io_timer_stop(shard->loop, &shard->inline_logs.timer);
     shard_scrub_stop(shard);
-    shard_idle_stop(shard);
+    io_timer_stop(shard->loop, &shard->idle_timer);
     deleted_free(shard);
-    while (shard->deleted_held) {
-        struct partition *partition = shard->deleted_held;
-        shard->deleted_held = partition->next;
-        log_unload(shard, partition);
+    LIST_FOREACH (node, &shard->deleted_held) {
+        log_unload(shard, container_of(node, struct partition, held_link));
     }
     while (shard->partitions) {
         struct partition *partition = shard->partitions;
@@ -31,7 +29,7 @@ static void shard_free(struct shard *shard)
         log_unload(shard, partition);
     }
     /* A failed WAL replay may have started the flush timer. */
-    io_timer_stop(shard->loop, &shard->flush_timer);
+    io_timer_stop(shard->loop, &shard->flush.timer);
     wal_destroy(shard->wal);
     prefault_wait(&shard->prefault);
     cache_deinit(&shard->cache);
@@ -89,22 +87,18 @@ static void shard_describe_build(struct shard *shard)
                    wal_describe(shard->wal));
 }
 
-static void init_lists_and_timers(struct shard *shard)
+static void init_lists(struct shard *shard)
 {
     list_init(&shard->scheduled);
     list_init(&shard->blocked);
-    list_init(&shard->inline_creations);
-    list_init(&shard->inline_commits);
+    list_init(&shard->inline_logs.creations);
+    list_init(&shard->inline_logs.commits);
     list_init(&shard->election_turns.first_tries);
     list_init(&shard->election_turns.retries);
     list_init(&shard->leader_turns.first_tries);
     list_init(&shard->leader_turns.retries);
-    shard->flush_timer.deadline_ns = IO_TIME_NEVER;
-    shard->step_timer.deadline_ns = IO_TIME_NEVER;
-    shard->inline_timer.deadline_ns = IO_TIME_NEVER;
-    shard->deleted_timer.deadline_ns = IO_TIME_NEVER;
-    shard->idle_timer.deadline_ns = IO_TIME_NEVER;
-    shard->hints.timer.deadline_ns = IO_TIME_NEVER;
+    list_init(&shard->flush.dirty);
+    list_init(&shard->deleted_held);
 }
 
 enum pyr_err shard_open(struct io_loop *loop,
@@ -125,7 +119,7 @@ enum pyr_err shard_open(struct io_loop *loop,
     shard->loop = loop;
     shard->dir = options->dir;
     shard->options = *options;
-    init_lists_and_timers(shard);
+    init_lists(shard);
     cache_init(&shard->cache, io, options->cache_bytes_max);
     prefault_init(&shard->prefault, loop, &shard->cache);
     file_cache_init(&shard->files, io,
@@ -163,7 +157,7 @@ enum pyr_err shard_open(struct io_loop *loop,
         return err;
     }
     shard_describe_build(shard);
-    hints_load(shard);
+    progress_file_load(shard);
     shard_scrub_start(shard);
     shard_idle_start(shard);
     *ret_report = report;
@@ -186,7 +180,7 @@ void shard_step(struct shard *shard)
     shard_inline_step(shard);
     shard_deleted_step(shard);
     shard_scrub_step(shard);
-    shard_hints_step(shard);
+    shard_progress_file_step(shard);
     shard_idle_step(shard);
     if (!shard->is_stopping) {
         prefault_step(&shard->prefault);
@@ -214,8 +208,8 @@ static bool shard_is_saved(const struct shard *shard)
     if (shard->failure.code != PYR_OK || shard->is_disk_full) {
         return true;
     }
-    return shard->pending_count == 0 && shard->checkpoint_state == SHARD_CHECKPOINT_IDLE &&
-           (!shard->is_checkpoint_requested || shard->checkpoint_retry_ns != 0);
+    return shard->pending_count == 0 && shard->checkpoint.state == SHARD_CHECKPOINT_IDLE &&
+           (!shard->checkpoint.is_requested || shard->checkpoint.retry_ns != 0);
 }
 
 static bool shard_is_quiet(const struct shard *shard)
@@ -238,7 +232,7 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     if (err == PYR_OK) {
         err = shard_space(shard, reterr);
     }
-    if (err == PYR_OK && shard->is_checkpoint_requested) {
+    if (err == PYR_OK && shard->checkpoint.is_requested) {
         err = wal_checkpoint_result(shard->wal, reterr);
         /* The requested checkpoint has not completed. If the WAL reports no error, the checkpoint
          * could not start for lack of memory. */
@@ -262,7 +256,7 @@ void shard_close(struct shard *shard)
     shard_run_until(shard, shard_is_saved);
     wal_stop(shard->wal);
     shard_run_until(shard, shard_is_quiet);
-    hints_save(shard);
-    io_timer_stop(shard->loop, &shard->flush_timer);
+    progress_file_save(shard);
+    io_timer_stop(shard->loop, &shard->flush.timer);
     shard_free(shard);
 }

@@ -140,4 +140,8 @@ MUST_CHECK enum pyr_err shard_wal_open(struct io_loop *loop,
  */
 MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr);
 
+/** Have a new log checkpointed, so that its partition.metadata can be repaired. Return true, once,
+ * if opening the log made such a repair. */
+bool partition_protect_metadata(struct partition *partition);
+
 #endif /* PARTITION_LIFECYCLE_H */

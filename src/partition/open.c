@@ -147,7 +147,7 @@ enum pyr_err shard_create_log_start(struct shard *shard,
     *creation = (struct log_load){.shard = shard, .state = state, .prepare = create_log_job};
     if (state.is_inline) {
         creation->prepare = create_inline_log_job;
-        shard->inline_count++; /* Reserves the log's share of the cache. */
+        shard->creating_inline_count++; /* Reserves the log's share of the cache. */
     } else {
         shard->creating_count++;
     }
@@ -174,7 +174,7 @@ enum pyr_err shard_create_log_finish(struct log_load *creation, struct pyr_error
         *reterr = creation->error;
     }
     if (creation->prepare == create_inline_log_job) {
-        shard->inline_count--;
+        shard->creating_inline_count--;
     } else {
         shard->creating_count--;
     }
@@ -192,20 +192,9 @@ static enum pyr_err log_begin_epoch(struct partition *partition, struct pyr_erro
         return err_set(reterr, PYR_ERR_FAILED, "log '%s' has used all its epochs", partition->name);
     }
     int32_t epoch = (round + 1) * EPOCH_NODES + EPOCH_NODE_EMBEDDED;
-    struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
-                              .log = partition->id,
-                              .epoch = epoch,
-                              .number = partition->entry_number + 1};
+    struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE, .epoch = epoch};
     struct wal_need need = {.kind = WAL_NEED_DURABLE_NOW};
-    uint64_t position = 0;
-    enum pyr_err err = wal_append(shard->wal, &entry, need, &position, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
-    shard->position_end = position;
-    partition->entry_number++;
-    partition->epoch = epoch;
+    TRY(partition_wal_append(partition, &entry, need, reterr));
     wal_kick(shard->wal);
     return PYR_OK;
 }
@@ -318,14 +307,18 @@ void shard_partition_release(struct partition *partition)
 {
     ASSERT(partition->is_open);
     partition->is_open = false;
-    if (!partition->is_deleted) {
-        return;
+    if (partition->is_deleted) {
+        list_remove(&partition->held_link);
+        log_unload(partition->shard, partition);
     }
-    struct partition **link = &partition->shard->deleted_held;
-    while (*link != partition) {
-        ASSERT(*link);
-        link = &(*link)->next;
+}
+
+bool partition_protect_metadata(struct partition *partition)
+{
+    bool was_repaired = partition->is_metadata_repaired;
+    partition->is_metadata_repaired = false;
+    if (!partition->is_inline && partition->entry_checkpointed == 0) {
+        shard_checkpoint_request(partition->shard);
     }
-    *link = partition->next;
-    log_unload(partition->shard, partition);
+    return was_repaired;
 }

@@ -145,13 +145,13 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Time until a failed compaction is tried again. */
 #define COMPACT_RETRY_MS 30000
 
-/* A shard's hints file saves the progress of the background corruption scan and how long each
+/* A shard's progress file saves the progress of the background corruption scan and how long each
  * deleted log has awaited removal. It is written at this interval or, between scans, every 1/64 of
- * the deletion grace period if that is longer. It lists up to HINTS_ROWS_MAX deleted logs; any
+ * the deletion grace period if that is longer. It lists up to PROGRESS_FILE_ROWS_MAX deleted logs; any
  * others restart their grace period at each startup. */
-#define HINTS_INTERVAL_NS UINT64_C(60000000000)
-#define HINTS_GRACE_SHARE 64
-#define HINTS_ROWS_MAX    65536
+#define PROGRESS_FILE_INTERVAL_NS UINT64_C(60000000000)
+#define PROGRESS_FILE_GRACE_SHARE 64
+#define PROGRESS_FILE_ROWS_MAX    65536
 
 /* Background corruption scan: bytes read per step, minimum bytes that a step counts against the
  * rate limit, delay before the first pass, and delay when the disk is busy. */

@@ -12,9 +12,9 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/parse.h"
-#include "io/by_path.h"
-#include "partition/cleanup/hints.h"
+#include "partition/cleanup/progress_file.h"
 #include "partition/shard/internal.h"
+#include "io/by_path.h"
 
 /* The checkpoint body of one new WAL. */
 struct checkpoint_body {
@@ -171,8 +171,8 @@ static bool parse_wal_name(const char *name, uint32_t *ret_generation)
 static bool is_wal_file(const char *name)
 {
     static const char *const endings[] = {".wal", ".new"};
-    static const char *const names[] = {"checkpoint", "checkpoint.new", "run",
-                                        "run.new",    HINTS_FILE_NAME,  HINTS_NEW_FILE_NAME};
+    static const char *const names[] = {"checkpoint", "checkpoint.new",   "run",
+                                        "run.new",    PROGRESS_FILE_NAME, PROGRESS_FILE_NEW_NAME};
     size_t digits = strspn(name, "0123456789");
     for (size_t index = 0; digits > 0 && index < COUNT_OF(endings); index++) {
         if (strcmp(name + digits, endings[index]) == 0) {

@@ -35,10 +35,10 @@ static void request_votes(struct consensus *consensus, enum consensus_message_ki
             continue;
         }
         struct consensus_message *request =
-            effect_send(consensus, member, kind, consensus->campaign_epoch);
+            effect_send(consensus, member, kind, consensus->campaign.epoch);
         request->as.vote_request =
             (struct consensus_vote_request){.log = epochs_position(&consensus->epochs),
-                                            .transfer_epoch = consensus->transfer_epoch};
+                                            .transfer_epoch = consensus->campaign.transfer_epoch};
     }
 }
 
@@ -47,7 +47,7 @@ static void reset_responses(struct consensus *consensus)
     ASSERT(consensus->role == CONSENSUS_CANDIDATE);
 
     for (int32_t member = 0; member < QUORUM_MEMBERS_MAX; member++) {
-        consensus->responses[member] = QUORUM_RESPONSE_NONE;
+        consensus->campaign.responses[member] = QUORUM_RESPONSE_NONE;
     }
 }
 
@@ -57,37 +57,38 @@ static void vote_for_self(struct consensus *consensus)
     ASSERT(consensus->number < consensus->set.member_count);
 
     if (consensus->number != QUORUM_NO_MEMBER) {
-        consensus->responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
+        consensus->campaign.responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
     }
 }
 
 static void start_election(struct consensus *consensus, uint64_t now_ns)
 {
-    int32_t epoch = consensus->campaign_epoch;
+    int32_t epoch = consensus->campaign.epoch;
     ASSERT(epoch > consensus->promised_epoch);
     ASSERT(node_id_equal(epoch_node(epoch), consensus->self.from.node)); /* QUO-1 */
 
-    int32_t transfer_epoch = consensus->transfer_epoch;
     consensus_promise_epoch(consensus, epoch, now_ns);
     consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
-    consensus->is_prevote = false;
-    consensus->has_sent_request = false;
-    consensus->transfer_epoch = transfer_epoch;
+    consensus->campaign.is_prevote = false;
+    consensus->campaign.has_sent_request = false;
     reset_responses(consensus);
 }
 
 static void tally_votes(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_CANDIDATE);
-    ASSERT(consensus->is_prevote || consensus->campaign_epoch == consensus->promised_epoch);
+    ASSERT(consensus->campaign.is_prevote ||
+           consensus->campaign.epoch == consensus->promised_epoch);
 
-    if (consensus->is_prevote) {
-        if (quorum_decide_prevote(&consensus->set, consensus->responses) == QUORUM_DECISION_YES) {
+    if (consensus->campaign.is_prevote) {
+        if (quorum_decide_prevote(&consensus->set, consensus->campaign.responses) ==
+            QUORUM_DECISION_YES) {
             start_election(consensus, now_ns);
         }
         return;
     }
-    if (quorum_decide_election(&consensus->set, consensus->responses) == QUORUM_DECISION_YES) {
+    if (quorum_decide_election(&consensus->set, consensus->campaign.responses) ==
+        QUORUM_DECISION_YES) {
         leader_start(consensus, now_ns);
     }
 }
@@ -102,7 +103,7 @@ static bool choose_epoch(struct consensus *consensus)
     if (consensus->epoch_seen > above && epoch_is_plausible(consensus->epoch_seen, above)) {
         above = consensus->epoch_seen;
     }
-    return epoch_next(above, consensus->self.from.node, &consensus->campaign_epoch) == PYR_OK;
+    return epoch_next(above, consensus->self.from.node, &consensus->campaign.epoch) == PYR_OK;
 }
 
 void candidate_start_prevote(struct consensus *consensus, uint64_t now_ns)
@@ -110,16 +111,18 @@ void candidate_start_prevote(struct consensus *consensus, uint64_t now_ns)
     ASSERT(consensus->role != CONSENSUS_LEADER);
     ASSERT(peers_can_campaign(consensus));
 
-    consensus->failures += consensus->role == CONSENSUS_CANDIDATE && !consensus->is_fast_retry;
-    consensus->is_fast_retry = false;
+    if (consensus->role == CONSENSUS_CANDIDATE && !consensus->campaign.is_fast_retry) {
+        consensus->campaign.failures++;
+    }
+    consensus->campaign.is_fast_retry = false;
     /* Do not campaign: this replica could not start a new epoch even if it won. */
     if (!epochs_has_space(&consensus->epochs) || !choose_epoch(consensus)) {
         consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }
     consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
-    consensus->is_prevote = true;
-    consensus->transfer_epoch = EPOCH_NONE;
+    consensus->campaign.is_prevote = true;
+    consensus->campaign.transfer_epoch = EPOCH_NONE;
     reset_responses(consensus);
     vote_for_self(consensus);
     request_votes(consensus, CONSENSUS_PREVOTE);
@@ -130,13 +133,13 @@ bool candidate_resend_vote_requests(struct consensus *consensus, uint64_t now_ns
 {
     ASSERT(consensus->role != CONSENSUS_LEADER);
 
-    bool should_resend = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote;
+    bool should_resend = consensus->role == CONSENSUS_CANDIDATE && !consensus->campaign.is_prevote;
     for (int32_t member = 0; should_resend && member < consensus->set.member_count; member++) {
-        should_resend = consensus->responses[member] != QUORUM_RESPONSE_REFUSED;
+        should_resend = consensus->campaign.responses[member] != QUORUM_RESPONSE_REFUSED;
     }
     if (should_resend) {
-        ASSERT(consensus->has_sent_request);
-        consensus->timer_start_ns = now_ns;
+        ASSERT(consensus->campaign.has_sent_request);
+        consensus_restart_timer(consensus, now_ns);
         request_votes(consensus, CONSENSUS_VOTE);
     }
     return should_resend;
@@ -149,7 +152,7 @@ void candidate_campaign_now(struct consensus *consensus, int32_t epoch, uint64_t
 
     if (consensus->number != QUORUM_NO_MEMBER && epochs_has_space(&consensus->epochs) &&
         choose_epoch(consensus)) {
-        consensus->transfer_epoch = epoch;
+        consensus->campaign.transfer_epoch = epoch;
         start_election(consensus, now_ns);
     } else if (consensus->role == CONSENSUS_LEADER) {
         consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
@@ -161,15 +164,15 @@ void candidate_campaign_now(struct consensus *consensus, int32_t epoch, uint64_t
 static void schedule_fast_retry(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_CANDIDATE);
-    ASSERT(consensus->is_prevote);
+    ASSERT(consensus->campaign.is_prevote);
 
-    if (!consensus->is_fast_retry && consensus->fast_retries < FAST_RETRIES_MAX &&
+    if (!consensus->campaign.is_fast_retry && consensus->campaign.fast_retries < FAST_RETRIES_MAX &&
         now_ns > consensus->timeout_ns) {
         uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
-        consensus->timer_start_ns =
-            now_ns - consensus->timeout_ns + consensus->fast_retries * slot_ns;
-        consensus->is_fast_retry = true;
-        consensus->fast_retries++;
+        consensus_restart_timer(consensus, now_ns - consensus->timeout_ns +
+                                               consensus->campaign.fast_retries * slot_ns);
+        consensus->campaign.is_fast_retry = true;
+        consensus->campaign.fast_retries++;
     }
 }
 
@@ -183,8 +186,8 @@ void candidate_on_response(struct consensus *consensus,
     ASSERT(member != consensus->peer);
 
     bool is_expected =
-        consensus->role == CONSENSUS_CANDIDATE && consensus->is_prevote == is_prevote &&
-        message->epoch == consensus->campaign_epoch && member < consensus->set.member_count;
+        consensus->role == CONSENSUS_CANDIDATE && consensus->campaign.is_prevote == is_prevote &&
+        message->epoch == consensus->campaign.epoch && member < consensus->set.member_count;
     if (!is_expected) {
         return;
     }
@@ -196,7 +199,7 @@ void candidate_on_response(struct consensus *consensus,
     }
     enum quorum_response response =
         vote->is_granted ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_REFUSED;
-    (void)quorum_record_response(&consensus->set, consensus->responses, member, response);
+    (void)quorum_record_response(&consensus->set, consensus->campaign.responses, member, response);
     if (is_prevote && !vote->is_granted) {
         schedule_fast_retry(consensus, event->now_ns);
     }
@@ -207,18 +210,24 @@ void candidate_on_durable(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
 
-    bool is_ready = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote &&
-                    !consensus->has_sent_request &&
+    bool is_ready = consensus->role == CONSENSUS_CANDIDATE && !consensus->campaign.is_prevote &&
+                    !consensus->campaign.has_sent_request &&
                     consensus->promised_epoch_durable == consensus->promised_epoch;
     if (!is_ready) {
         return;
     }
-    consensus->has_sent_request = true;
+    consensus->campaign.has_sent_request = true;
     /* Restart the timeout, so that time spent on the local fsync does not count against the
      * voters. */
-    consensus->timer_start_ns = now_ns;
+    consensus_restart_timer(consensus, now_ns);
     /* RPL-2: the candidate may vote for itself only now that its new epoch is durable. */
     vote_for_self(consensus);
     request_votes(consensus, CONSENSUS_VOTE);
     tally_votes(consensus, now_ns);
+}
+
+void candidate_reset_backoff(struct consensus *consensus)
+{
+    consensus->campaign.failures = 0;
+    consensus->campaign.fast_retries = 0;
 }

@@ -34,24 +34,12 @@ static void choose_jitter(struct consensus *consensus)
     }
     uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
     uint64_t drawn_ns = slot_ns / 2;
-    if (consensus->failures > 0) {
-        uint32_t doublings = MIN(consensus->failures, BACK_OFF_MAX);
+    if (consensus->campaign.failures > 0) {
+        uint32_t doublings = MIN(consensus->campaign.failures, BACK_OFF_MAX);
         drawn_ns = consensus->timeout_ns << doublings;
     }
     consensus->jitter_ns =
         (uint64_t)slot * slot_ns + slot_ns / 2 + prng_below(&consensus->prng, drawn_ns);
-}
-
-void consensus_reset_backoff(struct consensus *consensus)
-{
-    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
-    ASSERT(consensus->leader != QUORUM_NO_MEMBER);
-
-    consensus->fast_retries = 0;
-    if (consensus->failures > 0) {
-        consensus->failures = 0;
-        choose_jitter(consensus);
-    }
 }
 
 void consensus_become(struct consensus *consensus, enum consensus_role role, uint64_t now_ns)
@@ -66,6 +54,9 @@ void consensus_become(struct consensus *consensus, enum consensus_role role, uin
     consensus->leader = QUORUM_NO_MEMBER;
     consensus->timer_start_ns = now_ns;
     choose_jitter(consensus);
+    if (role == CONSENSUS_LEADER) {
+        consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
+    }
 }
 
 void consensus_promise_epoch(struct consensus *consensus, int32_t epoch, uint64_t now_ns)
@@ -74,18 +65,68 @@ void consensus_promise_epoch(struct consensus *consensus, int32_t epoch, uint64_
     ASSERT(epoch_is_valid(epoch));
 
     consensus->promised_epoch = epoch;
-    consensus->matched = QUORUM_END_UNKNOWN;
-    consensus->leader_commit = 0;
-    consensus->acked = QUORUM_END_UNKNOWN;
-    consensus->acked_buffered = 0;
     consensus->buffered = 0;
-    consensus->is_ack_pending = false;
-    consensus->is_diverged_pending = false;
-    consensus->is_unknown_pending = false;
-    consensus->is_vote_pending = false;
-    consensus->candidate = QUORUM_NO_MEMBER;
+    follower_reset(consensus);
+    voter_set_candidate(consensus, QUORUM_NO_MEMBER);
     consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
     effect_add(consensus, CONSENSUS_EFFECT_PERSIST_EPOCH)->epoch = epoch;
+}
+
+int32_t consensus_retain_peer(struct consensus *consensus, int32_t member)
+{
+    ASSERT(peers_is_valid_index(consensus, member));
+    ASSERT(member != consensus->peer);
+
+    if (member != CONSENSUS_NON_MEMBER_SENDER) {
+        return member;
+    }
+    if (consensus->leader == CONSENSUS_NON_MEMBER_LEADER) {
+        consensus->leader = QUORUM_NO_MEMBER;
+    }
+    if (consensus->vote.candidate == CONSENSUS_NON_MEMBER_LEADER) {
+        voter_set_candidate(consensus, QUORUM_NO_MEMBER);
+    }
+    return peers_keep(consensus, consensus_peer(consensus, member));
+}
+
+void consensus_follow(struct consensus *consensus,
+                      int32_t epoch,
+                      int32_t member,
+                      uint64_t received_ns)
+{
+    ASSERT(epoch >= consensus->promised_epoch);
+    ASSERT(member != consensus->peer);
+
+    if (epoch > consensus->promised_epoch && !MUTANT(append_without_promise)) {
+        consensus_promise_epoch(consensus, epoch, received_ns);
+    }
+    if (consensus->role != CONSENSUS_FOLLOWER) {
+        consensus_become(consensus, CONSENSUS_FOLLOWER, received_ns);
+    }
+    consensus->leader = consensus_retain_peer(consensus, member);
+    voter_on_leader(consensus);
+    bool has_backoff = consensus->campaign.failures > 0;
+    candidate_reset_backoff(consensus);
+    if (has_backoff) {
+        choose_jitter(consensus);
+    }
+    consensus->is_removed = false;
+    consensus->leader_contact_ns = MAX(received_ns, consensus->leader_contact_ns);
+    consensus->timer_start_ns = consensus->leader_contact_ns;
+}
+
+void consensus_stop_rolled_back(struct consensus *consensus,
+                                int32_t member,
+                                struct quorum_position reported)
+{
+    ASSERT(consensus->rollback.is_checking);
+    ASSERT(reported.epoch >= consensus->rollback.state_at_start.epoch); /* RPL-11 */
+
+    struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_ROLLBACK_DETECTED);
+    effect->member = member;
+    effect->epoch = reported.epoch;
+    effect->offset = reported.end;
+    consensus->role = CONSENSUS_STOPPED;
 }
 
 void consensus_stop(struct consensus *consensus, int32_t epoch, int64_t offset)
@@ -116,7 +157,7 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
         .durable = start->epochs.offset_end,
         .committed = start->committed,
         .log_start = start->log_start,
-        .previous_log_end = start->previous_log_end,
+        .rollback.previous_log_end = start->previous_log_end,
         .promised_epoch = start->promised_epoch,
         .promised_epoch_durable = start->promised_epoch,
         .timeout_ns = start->timeout_ns,
@@ -125,11 +166,8 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
         .leader_contact_ns = start->now_ns,
         .timer_start_ns = start->now_ns,
         .leader = QUORUM_NO_MEMBER,
-        .matched = QUORUM_END_UNKNOWN,
-        .acked = QUORUM_END_UNKNOWN,
-        .candidate = QUORUM_NO_MEMBER,
-        .successor = QUORUM_NO_MEMBER,
-        .epoch_start_offset = -1,
+        .vote.candidate = QUORUM_NO_MEMBER,
+        .leadership = {.epoch_start = -1, .successor = QUORUM_NO_MEMBER},
         .has_other_nodes = start->has_other_nodes,
         .config_end = start->config_end,
         .progress = start->progress,
@@ -139,6 +177,7 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
     for (int32_t peer = 0; peer < start->progress_max; peer++) {
         start->progress[peer].reported = (struct quorum_position){0};
     }
+    follower_reset(consensus);
     peers_init(consensus, start->config, start->config_next);
     choose_jitter(consensus);
     if (MUTANT(lease_survives_restart)) {
@@ -155,6 +194,7 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
     if (start->checks_rollback &&
         !(is_alone && MUTANT(rollback_check_skipped_if_alone))) { /* RPL-11 */
         rollback_check_start(consensus, start->now_ns);
+        consensus->deadline_ns = consensus->rollback.due_ns;
     }
 }
 
@@ -218,11 +258,11 @@ static void on_message(struct consensus *consensus, const struct consensus_event
     if (message->promised_epoch > consensus->epoch_seen) {
         consensus->epoch_seen = message->promised_epoch;
     }
-    rollback_check_record_report(consensus, message, member);
+    progress_record_report(consensus, message, member);
     if (message->kind == CONSENSUS_GET_LOG_END_RESPONSE) {
         recovering_on_response(consensus, message, member);
     }
-    if (consensus->is_checking_rollback) {
+    if (consensus->rollback.is_checking) {
         rollback_check_on_message(consensus, event, member);
         return;
     }
@@ -275,7 +315,7 @@ static void on_message(struct consensus *consensus, const struct consensus_event
 static void on_durable(struct consensus *consensus, const struct consensus_event *event)
 {
     ASSERT(event->kind == CONSENSUS_EVENT_DURABLE);
-    consensus_record_durable(consensus, event);
+    consensus_record_durable(consensus, event->offset_end, event->epoch);
     switch (consensus->role) {
     case CONSENSUS_FOLLOWER:
         voter_on_durable(consensus);
@@ -310,10 +350,9 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
     if (now_ns < consensus->deadline_ns) {
         return;
     }
-    if (consensus->is_checking_rollback) {
-        consensus->start_grace_ns = event->grace_ns;
-        rollback_check_tick(consensus, now_ns);
-        if (consensus->is_checking_rollback || !peers_is_sole_voter(consensus)) {
+    if (consensus->rollback.is_checking) {
+        rollback_check_tick(consensus, event);
+        if (consensus->rollback.is_checking || !peers_is_sole_voter(consensus)) {
             return;
         }
     }
@@ -328,8 +367,9 @@ static void on_time(struct consensus *consensus, const struct consensus_event *e
     }
     /* Do not start another election while this candidate's epoch is still being written to disk:
      * that would only queue another write. */
-    bool is_persisting_epoch = consensus->role == CONSENSUS_CANDIDATE && !consensus->is_prevote &&
-                               !consensus->has_sent_request;
+    bool is_persisting_epoch = consensus->role == CONSENSUS_CANDIDATE &&
+                               !consensus->campaign.is_prevote &&
+                               !consensus->campaign.has_sent_request;
     if (consensus->role == CONSENSUS_LEADER) {
         leader_tick(consensus, event);
     } else if (is_persisting_epoch || event->postpones_election ||
@@ -357,9 +397,15 @@ static void on_confirmed(struct consensus *consensus, const struct consensus_eve
     bool is_ours = consensus->role == CONSENSUS_LEADER &&
                    event->epoch == consensus->promised_epoch &&
                    event->member < consensus->peer_count && event->sent_ns <= event->now_ns;
-    if (is_ours && event->sent_ns > consensus->confirmed_ns[event->member]) {
-        consensus->confirmed_ns[event->member] = event->sent_ns;
+    if (is_ours) {
+        progress_on_confirmed(consensus, event->member, event->sent_ns);
     }
+}
+
+/* Return the identity of peer @number, or a zeroed one for QUORUM_NO_MEMBER. */
+static struct replica_id peer_or_none(const struct consensus *consensus, int32_t number)
+{
+    return number == QUORUM_NO_MEMBER ? (struct replica_id){0} : *consensus_peer(consensus, number);
 }
 
 static void on_config(struct consensus *consensus, const struct consensus_event *event)
@@ -373,7 +419,19 @@ static void on_config(struct consensus *consensus, const struct consensus_event 
         ASSERT(consensus_can_reconfigure(consensus));
         ASSERT(event->config_next || peers_has_same_voters(consensus, event->config));
     }
+    struct replica_id leader = peer_or_none(consensus, consensus->leader);
+    struct replica_id candidate = peer_or_none(consensus, consensus->vote.candidate);
     peers_change(consensus, event);
+    consensus->is_removed = false;
+    if (consensus->leader != QUORUM_NO_MEMBER) {
+        /* A removed leader keeps leading until its removal is committed. */
+        consensus->leader = peers_keep(consensus, &leader);
+    }
+    voter_set_candidate(consensus, consensus_find(consensus, &candidate));
+    recovering_reset_voters(consensus);
+    if (consensus->rollback.is_checking) {
+        rollback_check_restart(consensus);
+    }
     if (consensus->role == CONSENSUS_LEADER) {
         leader_on_config_change(consensus, event->now_ns);
     }
@@ -384,18 +442,18 @@ static void on_config(struct consensus *consensus, const struct consensus_event 
  * check. */
 static void update_deadline(struct consensus *consensus, bool is_time_event, uint64_t now_ns)
 {
-    ASSERT(consensus->role != CONSENSUS_LEADER || now_ns >= consensus->leader_since_ns);
+    ASSERT(consensus->role != CONSENSUS_LEADER || now_ns >= consensus->leadership.since_ns);
 
     if (consensus->role == CONSENSUS_LEADER) {
         if (is_time_event && consensus->deadline_ns <= now_ns) {
             consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
         }
-    } else if (consensus->is_checking_rollback) {
-        /* The startup check for lost disk data (rollback_check.c) sets its own deadline. */
+    } else if (consensus->rollback.is_checking) {
         ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+        consensus->deadline_ns = consensus->rollback.due_ns;
     } else if (consensus->role == CONSENSUS_FOLLOWER && consensus_is_recovering(consensus)) {
         consensus->deadline_ns =
-            consensus->recovering_ns + consensus->timeout_ns / RECOVERING_QUERIES_PER_TIMEOUT;
+            consensus->recovery.queried_ns + consensus->timeout_ns / RECOVERING_QUERIES_PER_TIMEOUT;
         /* Keep replicas from all campaigning at once when recovery ends. */
         consensus->timer_start_ns = now_ns;
     } else if (consensus->role == CONSENSUS_STOPPED || !peers_can_campaign(consensus)) {
@@ -453,16 +511,16 @@ void consensus_step_general(struct consensus *consensus, const struct consensus_
 
 bool consensus_can_reconfigure(const struct consensus *consensus)
 {
-    bool is_committed = consensus->epoch_start_offset >= 0 &&
-                        consensus->committed > consensus->epoch_start_offset &&
+    bool is_committed = consensus->leadership.epoch_start >= 0 &&
+                        consensus->committed > consensus->leadership.epoch_start &&
                         consensus->committed >= consensus->config_end; /* RPL-9 */
     return consensus_accepts_proposals(consensus) && consensus->set.half_count == 1 && is_committed;
 }
 
 bool consensus_accepts_proposals(const struct consensus *consensus)
 {
-    return consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
-           consensus->successor == QUORUM_NO_MEMBER;
+    return consensus->role == CONSENSUS_LEADER && consensus->leadership.epoch_start >= 0 &&
+           consensus->leadership.successor == QUORUM_NO_MEMBER;
 }
 
 /* Return the latest time at which enough voters for a lease had confirmed this leader. The leader
@@ -471,8 +529,8 @@ bool consensus_accepts_proposals(const struct consensus *consensus)
 static uint64_t confirmed_since_ns(const struct consensus *consensus, uint64_t own_ns)
 {
     bool is_established = consensus->role == CONSENSUS_LEADER &&
-                          consensus->epoch_start_offset >= 0 &&
-                          consensus->committed > consensus->epoch_start_offset;
+                          consensus->leadership.epoch_start >= 0 &&
+                          consensus->committed > consensus->leadership.epoch_start;
     if (!is_established) {
         return 0;
     }
@@ -490,7 +548,8 @@ bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns)
 
     uint64_t since_ns = confirmed_since_ns(consensus, now_ns);
     uint64_t length_ns = consensus->timeout_ns - consensus->timeout_ns / LEASE_MARGIN;
-    return since_ns > 0 && !consensus->has_sent_timeout_now && now_ns < since_ns + length_ns;
+    return since_ns > 0 && !consensus->leadership.has_sent_timeout_now &&
+           now_ns < since_ns + length_ns;
 }
 
 bool consensus_read_barrier_passed(const struct consensus *consensus, uint64_t since_ns)
@@ -501,18 +560,6 @@ bool consensus_read_barrier_passed(const struct consensus *consensus, uint64_t s
     return confirmed_ns > (MUTANT(barrier_reuses_confirmation) ? 0 : since_ns); /* RPL-8 */
 }
 
-void consensus_move_progress(struct consensus *consensus,
-                             struct consensus_progress *progress,
-                             int32_t progress_max)
-{
-    ASSERT(progress_max >= consensus->progress_max);
-    ASSERT(progress_max <= CONSENSUS_PEERS_MAX);
-
-    memcpy(progress, consensus->progress, (size_t)consensus->progress_max * sizeof *progress);
-    consensus->progress = progress;
-    consensus->progress_max = progress_max;
-}
-
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start)
 {
     ASSERT(log_start.end >= consensus->log_start.end);
@@ -521,14 +568,32 @@ void consensus_set_log_start(struct consensus *consensus, struct quorum_position
     consensus->log_start = log_start;
 }
 
-void consensus_append_shortened(struct consensus *consensus, int64_t offset_end)
+void consensus_set_installed_start(struct consensus *consensus, struct quorum_position log_start)
+{
+    consensus->log_start = log_start;
+}
+
+void consensus_truncate(struct consensus *consensus, int64_t offset)
 {
     ASSERT(consensus->role != CONSENSUS_LEADER);
-    ASSERT(offset_end <= consensus->epochs.offset_end);
+    ASSERT(offset <= consensus->epochs.offset_end);
 
-    epochs_truncate(&consensus->epochs, offset_end);
-    consensus->matched = MIN(consensus->matched, offset_end);
-    consensus->durable = MIN(consensus->durable, offset_end);
-    consensus->buffered = MIN(consensus->buffered, offset_end);
-    consensus->committed = MIN(consensus->committed, offset_end);
+    epochs_truncate(&consensus->epochs, offset);
+    consensus->durable = MIN(consensus->durable, offset);
+    consensus->buffered = MIN(consensus->buffered, offset);
+    consensus->committed = MIN(consensus->committed, offset);
+}
+
+void consensus_reset_log(struct consensus *consensus, const struct consensus_message *message)
+{
+    struct quorum_position start = message->as.install_snapshot.position;
+    ASSERT(start.end > consensus->committed); /* RPL-10 */
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+
+    effect_add(consensus, CONSENSUS_EFFECT_RESET_LOG)->message = *message;
+    epochs_reset(&consensus->epochs, start);
+    consensus->log_start = start;
+    consensus->committed = start.end;
+    consensus->durable = 0;
+    consensus->buffered = 0;
 }

@@ -291,173 +291,155 @@ struct consensus_progress {
     struct consensus_inflight inflight[REPLICA_IN_FLIGHT_MAX];
 };
 
+/* The rollback check, which runs at startup; see rollback_check.c. */
+struct consensus_rollback {
+    bool is_checking;                        /* The replica neither votes nor acknowledges. */
+    struct quorum_position state_at_start;   /* The promised epoch and log end offset at startup. */
+    struct quorum_position previous_log_end; /* See struct consensus_start. */
+    struct quorum_position highest_peer_log; /* The highest log end reported since startup. */
+    uint64_t started_ns;                     /* When the first queries were sent. */
+    uint64_t due_ns;                         /* When the queries are repeated. */
+    uint64_t grace_ns;                       /* From the last TIME event. */
+    bool has_peer_response;
+    bool has_leader_response;
+    bool has_stale_config; /* A peer with a newer configuration has responded. */
+    int32_t append_sender; /* The peer that has sent batches during the check. */
+    enum quorum_response responses[QUORUM_MEMBERS_MAX];
+};
+
+/* Recovery after a crash that may have lost acknowledged writes; see recovering.c. */
+struct consensus_recovery {
+    /* Upper bound on where the log ended. Its `end` is 0 if the replica is not recovering. */
+    struct quorum_position possible_log_end;
+    int32_t epoch;                  /* Epoch of the last batch at startup. */
+    uint32_t alive;                 /* Bitmask of the voters that have responded to any query. */
+    uint32_t excluded;              /* Bitmask of the voters that an operator has declared lost. */
+    uint32_t responded;             /* Bitmask of the voters that responded in this round. */
+    struct quorum_position highest; /* The highest log end reported in this round. */
+    uint64_t queried_ns;
+};
+
+struct consensus_forced {
+    struct replica_id excluded[QUORUM_MEMBERS_MAX]; /* Voters that were declared lost. */
+    int32_t excluded_count;
+    /* Nodes that are not voters in this replica's (possibly stale) configuration, but asked for its
+ * vote and have a log ahead of its own. They can block a forced reconfiguration. */
+    struct node_id rivals[QUORUM_VOTERS_MAX];
+    int32_t rival_count;
+    struct quorum_position rivals_ahead_of; /* `rivals` is valid while the log ends here. */
+};
+
+/* A follower's state in the promised epoch. */
+struct consensus_follower {
+    int64_t matched; /* The log matches the leader's up to here; -1 if not yet compared. */
+    int64_t leader_commit;
+    int64_t acked;          /* Last offset acknowledged as durable. */
+    int64_t acked_buffered; /* Last offset acknowledged as held in memory. */
+    int64_t prev_offset;    /* Start offset of the last APPEND. */
+    int32_t prev_epoch;     /* Epoch of the batch before `prev_offset` in the leader's log. */
+
+    /* The responses that wait for the promised epoch to become durable, by their outcome. */
+    bool is_ack_pending;
+    bool is_diverged_pending;
+    bool is_unknown_pending;
+};
+
+/* The vote that this replica has granted in the promised epoch. */
+struct consensus_vote {
+    int32_t candidate; /* A peer index, or QUORUM_NO_MEMBER. */
+    bool is_pending;   /* The response waits for the promised epoch to become durable. */
+};
+
+struct consensus_campaign {
+    int32_t epoch;
+    int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
+    bool is_prevote;
+    bool has_sent_request; /* The epoch is durable, and the vote requests have been sent. */
+    bool is_fast_retry;    /* A pre-vote was rejected, and an early retry is scheduled. */
+    uint32_t fast_retries; /* Early retries since there was last a leader. */
+    uint32_t failures;     /* Failed elections since there was last a leader. */
+    enum quorum_response responses[QUORUM_MEMBERS_MAX];
+};
+
+struct consensus_leadership {
+    int64_t epoch_start; /* Offset of the leader's first batch; -1 until it is appended. */
+    uint64_t since_ns;
+    uint64_t quorum_lost_ns;            /* When the leader noticed its latest loss of a quorum. */
+    enum consensus_step_down step_down; /* Stays valid after the leader has stepped down. */
+    int32_t successor;    /* The voter that a transfer targets, or QUORUM_NO_MEMBER. */
+    uint64_t transfer_ns; /* When that transfer began. */
+    bool has_sent_timeout_now;
+    bool is_final_config_pending; /* The append that ends joint consensus was requested. */
+};
+
+/* A commit offset that the leader times until it is durable locally. */
+struct consensus_disk_sample {
+    int32_t epoch;
+    int64_t offset;
+    uint64_t taken_ns;
+};
+
 struct consensus {
+    /* Owner: consensus.c, with its inline functions in internal.h. */
     struct consensus_envelope self;
-    struct quorum_set set;
-    uint64_t config_version; /* Number of times that the active configuration has changed. */
-    /* End offset of the batch that holds the newest membership configuration. */
-    int64_t config_end;
-    int32_t number;  /* This replica's voter index; QUORUM_NO_MEMBER if it is not a voter. */
-    bool is_removed; /* A voter reported that a configuration without this replica is committed. */
-    /* A membership configuration lists this replica's storage id (which identifies its disk) under
-     * a different node id. */
-    bool has_node_id_mismatch;
-    int32_t peer; /* Own index among voters and learners, or QUORUM_NO_MEMBER if neither. */
-    /* Peers are the voters, by their index in `set`, followed by the learners. */
-    int32_t peer_count;
-    struct replica_id learners[QUORUM_LEARNERS_MAX];
-    struct replica_id non_members[2];
-    enum consensus_role role;
+    bool has_other_nodes; /* See struct consensus_start. */
     struct prng prng;
-    /* Sent in this replica's requests to recognize their responses. It changes each time the
-     * replica is opened. */
-    uint64_t request_nonce;
+    uint64_t request_nonce; /* Echoed in responses. It changes each time the replica is opened. */
+    enum consensus_role role;
+    int32_t leader;  /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
+    bool is_removed; /* Signal: a configuration without this replica is committed. */
+    int32_t promised_epoch;
+    int32_t promised_epoch_durable;
+    int32_t epoch_seen; /* Highest promised epoch reported by any peer. */
 
     struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
-     * has been deleted. */
+ * has been deleted. */
     struct quorum_position log_start;
-    /* The leader has compacted its batches below this offset, so it cannot send them as appends.
-     * The caller of consensus_step keeps this field up to date. */
-    int64_t compacted_end;
     int64_t durable;  /* The log is durable up to this offset. */
     int64_t buffered; /* Batches below this offset may be acknowledged before they are synced. */
     int64_t committed;
-    int32_t promised_epoch;
-    int32_t promised_epoch_durable;
 
     uint64_t timeout_ns;
-    uint64_t
-        /* When a live leader was last heard from, or when the replica started. */
-        leader_contact_ns;
-    /* When the election timer last restarted: at contact with the leader, or at the latest step of
-     * an election. */
-    uint64_t timer_start_ns;
-    /* Added to the election timeout so that voters do not all campaign at once. */
-    uint64_t jitter_ns;
-    uint64_t deadline_ns; /* When the next TIME event is due. */
-    uint32_t failures;    /* Number of consecutive failed elections. */
-    int32_t epoch_seen;   /* Highest promised epoch reported by any peer. */
+    uint64_t leader_contact_ns; /* When a leader was last heard from, or the replica started. */
+    uint64_t timer_start_ns;    /* When the election timer last restarted. */
+    uint64_t jitter_ns;         /* Added to the timeout, so that voters campaign in turn. */
+    uint64_t deadline_ns;       /* When the next TIME event is due. */
 
-    /* Voters that an operator has declared permanently lost; see force_reconfigure.c. */
-    struct replica_id excluded[QUORUM_MEMBERS_MAX];
-    int32_t excluded_count;
-    /* Nodes that are not voters in this replica's (possibly stale) configuration, but asked for its
-     * vote and have a log ahead of its own. They can block a forced reconfiguration. */
-    struct node_id rivals[QUORUM_VOTERS_MAX];
-    int32_t rival_count;
-    struct quorum_position
-        /* The local log end when `rivals` was last updated. That list is ignored once the log end
-         * changes. */
-        rivals_ahead_of;
-
-    /* Rollback check: at startup, a replica asks its peers whether its disk has lost data that it
-     * had reported as durable (rollback_check.c). */
-    /* The startup check for lost data is running, so the replica does not vote or acknowledge. */
-    bool is_checking_rollback;
-    bool has_other_nodes;                    /* See struct consensus_start. */
-    struct quorum_position state_at_start;   /* The promised epoch and log end offset at startup. */
-    struct quorum_position previous_log_end; /* See struct consensus_start. */
-    /* Highest log position that peers have reported since startup. */
-    struct quorum_position highest_peer_log;
-    /* When this replica, at startup, first asked its peers whether its disk has lost data. */
-    uint64_t started_ns;
-    uint64_t start_grace_ns; /* The `grace_ns` of the last timeout during that check. */
-    /* At startup, a replica asks its peers whether its disk has lost data that it once
-     * acknowledged. True once any peer has responded. */
-    bool has_peer_response;
-    bool has_stale_config;    /* A peer with a newer configuration has responded. */
-    bool has_leader_response; /* A leader has responded. */
-    /* The voter that sent batches while this replica was checking at startup for lost data. */
-    int32_t append_sender;
-    /* At startup, a replica queries the voters to find out whether its disk has lost data. If true,
-     * it also queries voters that were just removed, but they do not count toward the quorum. */
+    /* Owner: peers.c, which explains peer indexes. */
+    struct quorum_set set;
+    struct replica_id learners[QUORUM_LEARNERS_MAX];
+    struct replica_id non_members[2];
+    int32_t peer_count;
+    int32_t peer;              /* Own peer index; QUORUM_NO_MEMBER if neither voter nor learner. */
+    int32_t number;            /* Own voter index; QUORUM_NO_MEMBER if not a voter. */
+    uint64_t config_version;   /* Number of times that the active configuration has changed. */
+    int64_t config_end;        /* End offset of the batch that holds the newest configuration. */
+    bool has_node_id_mismatch; /* This field and the next come from the CONFIG event. */
     bool queries_removed_voters;
 
-    /* Recovery after a crash of a replica that acknowledged writes before fsync (recovering.c). */
-    /* Upper bound on where the log ended before a crash that may have lost unsynced writes. Its
-     * `end` is 0 if the replica is not recovering. */
-    struct quorum_position possible_log_end;
-    int32_t recovering_epoch; /* Epoch of the last batch at startup. */
-    /* Crash recovery: bitmask of the peers that have responded to any log end query. */
-    uint32_t recovering_alive;
-    uint32_t recovering_excluded; /* Bitmask of the voters that an operator has declared lost. */
-    /* Crash recovery: bitmask of the voters that responded to the current round of log end
-     * queries. */
-    uint32_t recovering_responded;
-    /* Highest log position reported by the voters in `recovering_responded`. */
-    struct quorum_position recovering_highest;
-    uint64_t recovering_ns; /* When this recovering replica last queried its peers. */
-
-    /* The following fields hold this replica's state as a follower in the current epoch. */
-    int32_t leader; /* Peer index; QUORUM_NO_MEMBER until the leader is heard from. */
-    /* The log is known to match the leader's up to this offset; -1 if not yet compared. */
-    int64_t matched;
-    int64_t
-        /* The leader's commit offset. This follower commits only as far as its log is known to
-         * match (`matched`). */
-        leader_commit;
-    int64_t acked; /* Last durable offset acknowledged to the leader. */
-    /* Last offset acknowledged to the leader as held in memory, though perhaps not yet durable. */
-    int64_t acked_buffered;
-    /* The leader must be sent an acknowledgement, once this replica's current epoch (Raft's
-     * currentTerm) is durable. */
-    bool is_ack_pending;
-    /* The leader must be told that the logs diverge, once this replica's current epoch (Raft's
-     * currentTerm) is durable. */
-    bool is_diverged_pending;
-    /* The leader must be asked to find the offset up to which this follower's log matches its own.
-     * The request is sent once this replica's current epoch is durable. */
-    bool is_unknown_pending;
-    int64_t prev_offset; /* Start offset of the last APPEND. */
-    int32_t prev_epoch;  /* Epoch of the batch before `prev_offset` in the leader's log. */
-
-    /* Voter state: a granted vote that waits for the promised epoch to become durable. */
-    bool is_vote_pending;
-    int32_t candidate; /* Peer index. */
-
-    /* Candidate state. */
-    bool is_prevote;
-    int32_t campaign_epoch; /* The epoch being campaigned for. */
-    bool
-        /* The candidate has persisted its new epoch and sent the vote requests. */
-        has_sent_request;
-    bool is_fast_retry; /* A pre-vote was rejected, and a fast retry is scheduled. */
-    /* Number of rejected pre-votes that were retried early, since there was last a leader. */
-    uint32_t fast_retries;
-    int32_t transfer_epoch; /* The epoch whose leader requested this election, or EPOCH_NONE. */
-    /* Each voter's response in the current election. Also used at startup, when the replica asks
-     * the voters whether its disk has lost data that it had reported as durable. */
-    enum quorum_response responses[QUORUM_MEMBERS_MAX];
-
-    /* Leader state. */
-    /* Offset of this leader's first batch (Raft's no-op entry); -1 until it is appended. */
-    int64_t epoch_start_offset;
-    uint64_t leader_since_ns;           /* Start time. */
-    uint64_t quorum_lost_ns;            /* When the leader noticed its latest loss of a quorum. */
-    enum consensus_step_down step_down; /* Stays valid after the leader has stepped down. */
-    /* Voter index of the target of a leadership transfer, or QUORUM_NO_MEMBER. */
-    int32_t successor;
-    bool has_sent_timeout_now;
-    /* The append of the configuration that ends joint consensus was requested. */
-    bool is_final_config_pending;
-    /* A sampled commit offset, used to detect a slow local disk by timing how long it takes to
-     * become durable; see slow_disk.c. */
-    int64_t slow_mark;
-    uint64_t slow_ns; /* When `slow_mark` was recorded. */
-    /* For each peer, the offset up to which its log matches and is durable. */
-    int64_t matches[CONSENSUS_PEERS_MAX];
-    /* The leader epoch, possibly a past one, in which the peers' match offsets were recorded. */
-    int32_t matches_epoch;
-    /* For each peer, the send time of the last confirmed heartbeat; see quorum/lease.h. */
-    uint64_t confirmed_ns[CONSENSUS_PEERS_MAX];
-    /* Replication progress of each peer, by peer index. The caller owns the array. */
+    /* Owner: progress.c. The arrays have one element for each peer. */
+    int64_t matches[CONSENSUS_PEERS_MAX]; /* The peer's log matches and is durable up to here. */
+    int32_t matches_epoch;                /* The epoch, possibly a past one, of `matches`. */
+    uint64_t confirmed_ns[CONSENSUS_PEERS_MAX]; /* Send time of the last confirmed heartbeat. */
     struct consensus_progress *progress;
     int32_t progress_max;
 
-    uint32_t effect_count;
-    /* Output of the last consensus step. Borrowed; other replicas may share and overwrite it. */
+    struct consensus_follower follower;       /* Owner: follower.c. */
+    struct consensus_vote vote;               /* Owner: voter.c. */
+    struct consensus_campaign campaign;       /* Owner: candidate.c. */
+    struct consensus_leadership leadership;   /* Owner: leader.c. */
+    struct consensus_disk_sample disk_sample; /* Owner: slow_disk.c. */
+    struct consensus_rollback rollback;       /* Owner: rollback_check.c. */
+    struct consensus_recovery recovery;       /* Owner: recovering.c. */
+    struct consensus_forced forced;           /* Owner: force_reconfigure.c. */
+
+    /* Owner: replica/replica.c. The leader cannot send the compacted batches below this offset. */
+    int64_t compacted_end;
+
+    /* Owner: step.c. The output of the last step, which other replicas may overwrite. */
     struct replica_effect *effects;
+    uint32_t effect_count; /* Signal. */
 };
 
 /** Initialize @consensus as a follower with no known leader. The arrays that @start points to (in
@@ -550,13 +532,11 @@ void consensus_move_progress(struct consensus *consensus,
  * client may still ask whether its append at such an offset succeeded. */
 void consensus_set_log_start(struct consensus *consensus, struct quorum_position log_start);
 
-/** Set the log start to @log_start, after this replica's log was replaced with segments copied from
- * a peer. */
-static inline void consensus_set_installed_start(struct consensus *consensus,
-                                                 struct quorum_position log_start)
-{
-    consensus->log_start = log_start;
-}
+/** Set the log start after the log was replaced with segments copied from a peer. */
+void consensus_set_installed_start(struct consensus *consensus, struct quorum_position log_start);
+
+/** Remember the leader's commit offset for the next step, without committing anything. */
+void consensus_note_leader_commit(struct consensus *consensus, int64_t committed);
 
 /** Return when the next TIME event is due. */
 static inline uint64_t consensus_deadline_ns(const struct consensus *consensus)

@@ -29,6 +29,32 @@
  */
 #include "replication/internal.h"
 
+void follower_reset(struct consensus *consensus)
+{
+    consensus->follower =
+        (struct consensus_follower){.matched = QUORUM_END_UNKNOWN, .acked = QUORUM_END_UNKNOWN};
+}
+
+void consensus_note_leader_commit(struct consensus *consensus, int64_t committed)
+{
+    consensus->follower.leader_commit = MAX(committed, consensus->follower.leader_commit);
+}
+
+/* Record the leader's commit offset, and commit as far as the log is known to match. A heartbeat
+ * may deliver the offset before the batches arrive. */
+static void follower_update_commit(struct consensus *consensus, int64_t committed)
+{
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->follower.matched <= consensus->epochs.offset_end);
+
+    consensus_note_leader_commit(consensus, committed);
+    int64_t known = consensus->follower.matched; /* RPL-5 */
+    if (MUTANT(notice_before_match)) {
+        known = consensus->epochs.offset_end;
+    }
+    consensus_commit(consensus, MIN(consensus->follower.leader_commit, known));
+}
+
 static bool log_has_position(const struct consensus *consensus, struct quorum_position before)
 {
     ASSERT(before.epoch <= consensus->promised_epoch);
@@ -83,9 +109,7 @@ static bool truncate_log(struct consensus *consensus, int64_t offset)
         return false;
     }
     effect_add(consensus, CONSENSUS_EFFECT_TRUNCATE)->offset = offset;
-    epochs_truncate(&consensus->epochs, offset);
-    consensus->durable = MIN(consensus->durable, offset);
-    consensus->buffered = MIN(consensus->buffered, offset);
+    consensus_truncate(consensus, offset);
     return true;
 }
 
@@ -105,30 +129,9 @@ static void accept_batches(struct consensus *consensus, const struct consensus_b
         effect_add(consensus, CONSENSUS_EFFECT_APPEND)->offset = present;
         epochs_append(&consensus->epochs, batches->epoch, batches->offset_end);
     }
-    consensus->matched = MAX(consensus->matched, batches->offset_end);
-    consensus->is_ack_pending |= consensus->durable >= batches->offset_end;
+    consensus->follower.matched = MAX(consensus->follower.matched, batches->offset_end);
+    consensus->follower.is_ack_pending |= consensus->durable >= batches->offset_end;
     follower_update_commit(consensus, batches->committed);
-}
-
-/* Follow @member as the leader of @epoch, last heard from at @received_ns. A new epoch resets the
- * matched offset. */
-static void follow(struct consensus *consensus, int32_t epoch, int32_t member, uint64_t received_ns)
-{
-    ASSERT(epoch >= consensus->promised_epoch);
-    ASSERT(member != consensus->peer);
-
-    if (epoch > consensus->promised_epoch && !MUTANT(append_without_promise)) {
-        consensus_promise_epoch(consensus, epoch, received_ns);
-    }
-    if (consensus->role != CONSENSUS_FOLLOWER) {
-        consensus_become(consensus, CONSENSUS_FOLLOWER, received_ns);
-    }
-    consensus->leader = peers_retain(consensus, member);
-    consensus->is_vote_pending = false;
-    consensus_reset_backoff(consensus);
-    consensus->is_removed = false;
-    consensus->leader_contact_ns = MAX(received_ns, consensus->leader_contact_ns);
-    consensus->timer_start_ns = consensus->leader_contact_ns;
 }
 
 static bool batches_are_valid(const struct consensus_message *message)
@@ -177,18 +180,19 @@ void follower_on_append(struct consensus *consensus,
     if (!batches_are_valid(message) || !epochs_has_space(&consensus->epochs)) {
         return;
     }
-    follow(consensus, message->epoch, member, event->now_ns);
-    consensus->prev_offset = batches->before.end;
-    consensus->prev_epoch = batches->before.epoch;
-    if (conflicts_below_log_start(consensus, consensus->prev_offset, batches->before.epoch) ||
-        conflicts_below_log_start(consensus, consensus->prev_offset, batches->epoch)) {
-        consensus_stop(consensus, message->epoch, consensus->prev_offset);
+    consensus_follow(consensus, message->epoch, member, event->now_ns);
+    consensus->follower.prev_offset = batches->before.end;
+    consensus->follower.prev_epoch = batches->before.epoch;
+    if (conflicts_below_log_start(consensus, consensus->follower.prev_offset,
+                                  batches->before.epoch) ||
+        conflicts_below_log_start(consensus, consensus->follower.prev_offset, batches->epoch)) {
+        consensus_stop(consensus, message->epoch, consensus->follower.prev_offset);
         return;
     }
     if (log_has_position(consensus, batches->before)) {
         accept_batches(consensus, batches);
     } else {
-        consensus->is_diverged_pending = true;
+        consensus->follower.is_diverged_pending = true;
         if (MUTANT(truncate_at_commit) && consensus->committed < consensus->epochs.offset_end) {
             (void)truncate_log(consensus, consensus->committed);
         }
@@ -196,21 +200,42 @@ void follower_on_append(struct consensus *consensus,
     follower_send_responses(consensus);
 }
 
-/* Empty the log and continue at the leader's log start. Nothing is acknowledged until the reset is
- * durable in the WAL. */
-static void reset_log(struct consensus *consensus, const struct consensus_message *message)
+/* The other checks of follower_on_append are unnecessary here: the leader is unchanged, the whole
+ * log matches, and the batches continue its last epoch. */
+bool follower_try_fast_append(struct consensus *consensus, const struct consensus_event *event)
 {
-    struct quorum_position start = message->as.install_snapshot.position;
-    ASSERT(start.end > consensus->committed); /* RPL-10 */
+    const struct consensus_batches *batches = &event->message->as.batches;
+    const struct epoch_row *last = epochs_last(&consensus->epochs);
+    int64_t end = consensus->epochs.offset_end;
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->log_start.end <= end);
 
-    effect_add(consensus, CONSENSUS_EFFECT_RESET_LOG)->message = *message;
-    epochs_reset(&consensus->epochs, start);
-    consensus->log_start = start;
-    consensus->committed = start.end;
-    consensus->matched = start.end;
-    consensus->durable = 0;
-    consensus->buffered = 0;
+    bool is_next = batches->before.end == end && batches->offset_end > end &&
+                   consensus->follower.matched == end && last && last->epoch == batches->epoch &&
+                   last->epoch == batches->before.epoch;
+    bool has_pending_work =
+        consensus->follower.is_ack_pending || consensus->follower.is_diverged_pending ||
+        consensus->follower.is_unknown_pending || consensus->vote.is_pending ||
+        (consensus->recovery.possible_log_end.end > 0 && consensus_is_recovering(consensus)) ||
+        MUTANT(ack_before_flush);
+    if (!is_next || has_pending_work || consensus->number == QUORUM_NO_MEMBER) {
+        return false;
+    }
+    consensus_keep_following(consensus, event->now_ns);
+    consensus->follower.prev_offset = end;
+    consensus->follower.prev_epoch = last->epoch;
+    effect_add(consensus, CONSENSUS_EFFECT_APPEND)->offset = end;
+    epochs_append(&consensus->epochs, batches->epoch, batches->offset_end);
+    consensus->follower.matched = batches->offset_end;
+    progress_record_report(consensus, event->message, consensus->leader);
+    follower_update_commit(consensus, batches->committed);
+    return true;
+}
+
+void consensus_append_shortened(struct consensus *consensus, int64_t offset_end)
+{
+    consensus_truncate(consensus, offset_end);
+    consensus->follower.matched = MIN(consensus->follower.matched, offset_end);
 }
 
 void follower_on_install_snapshot(struct consensus *consensus,
@@ -231,17 +256,18 @@ void follower_on_install_snapshot(struct consensus *consensus,
     if (!is_valid) {
         return;
     }
-    follow(consensus, message->epoch, member, event->now_ns);
-    consensus->prev_offset = snapshot->position.end;
-    consensus->prev_epoch = snapshot->position.epoch;
+    consensus_follow(consensus, message->epoch, member, event->now_ns);
+    consensus->follower.prev_offset = snapshot->position.end;
+    consensus->follower.prev_epoch = snapshot->position.epoch;
     if (log_has_position(consensus, snapshot->position)) { /* A duplicate or delayed message. */
-        consensus->matched = MAX(consensus->matched, snapshot->position.end);
-        consensus->is_ack_pending |= consensus->durable >= snapshot->position.end;
+        consensus->follower.matched = MAX(consensus->follower.matched, snapshot->position.end);
+        consensus->follower.is_ack_pending |= consensus->durable >= snapshot->position.end;
     } else if (snapshot->position.end <= consensus->committed) {
         consensus_stop(consensus, message->epoch, snapshot->position.end - 1);
         return;
     } else {
-        reset_log(consensus, message);
+        consensus_reset_log(consensus, message);
+        consensus->follower.matched = snapshot->position.end;
     }
     follower_update_commit(consensus, snapshot->committed);
     follower_send_responses(consensus);
@@ -251,7 +277,7 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
 {
     ASSERT(event->kind == CONSENSUS_EVENT_HEARTBEAT);
     ASSERT(peers_is_valid_index(consensus, event->member));
-    if (consensus->is_checking_rollback) {
+    if (consensus->rollback.is_checking) {
         return; /* RPL-11 */
     }
 
@@ -263,13 +289,14 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
         return;
     }
     ASSERT(event->received_ns <= event->now_ns);
-    follow(consensus, event->epoch, event->member,
-           event->received_ns > 0 ? event->received_ns : event->now_ns);
+    consensus_follow(consensus, event->epoch, event->member,
+                     event->received_ns > 0 ? event->received_ns : event->now_ns);
     follower_update_commit(consensus, event->committed);
     /* If the local log is not known to match the leader's up to the leader's commit offset, ask the
      * leader to probe for the matching offset. */
-    consensus->is_unknown_pending =
-        consensus->matched == QUORUM_END_UNKNOWN || consensus->matched < consensus->leader_commit;
+    consensus->follower.is_unknown_pending =
+        consensus->follower.matched == QUORUM_END_UNKNOWN ||
+        consensus->follower.matched < consensus->follower.leader_commit;
     follower_send_responses(consensus);
 }
 
@@ -279,11 +306,11 @@ void follower_on_heartbeat(struct consensus *consensus, const struct consensus_e
  * up from outrunning its disk. */
 static int64_t relaxed_ack_offset(const struct consensus *consensus, int64_t durable)
 {
-    int64_t buffered = MIN(consensus->matched, consensus->buffered); /* RPL-3 */
+    int64_t buffered = MIN(consensus->follower.matched, consensus->buffered); /* RPL-3 */
     ASSERT(consensus->buffered <= consensus->epochs.offset_end);
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
-    return buffered > durable && buffered > consensus->leader_commit &&
+    return buffered > durable && buffered > consensus->follower.leader_commit &&
                    consensus_has_durable_batch_in_epoch(consensus)
                ? buffered
                : 0;
@@ -300,34 +327,34 @@ void follower_send_responses(struct consensus *consensus)
     if (!can_respond) {
         return;
     }
-    if (consensus->is_diverged_pending) {
+    if (consensus->follower.is_diverged_pending) {
         struct consensus_message *message = effect_send(
             consensus, consensus->leader, CONSENSUS_APPEND_RESPONSE, consensus->promised_epoch);
         message->as.response = (struct consensus_append_response){
             .outcome = CONSENSUS_OUTCOME_DIVERGED,
-            .position = consensus->prev_offset,
+            .position = consensus->follower.prev_offset,
             .durable = QUORUM_END_UNKNOWN,
-            .epoch_end = epochs_end_of(&consensus->epochs, consensus->prev_epoch)};
-        consensus->is_diverged_pending = false;
+            .epoch_end = epochs_end_of(&consensus->epochs, consensus->follower.prev_epoch)};
+        consensus->follower.is_diverged_pending = false;
     }
-    if (consensus->is_unknown_pending) {
+    if (consensus->follower.is_unknown_pending) {
         struct consensus_message *message = effect_send(
             consensus, consensus->leader, CONSENSUS_APPEND_RESPONSE, consensus->promised_epoch);
         message->as.response =
             (struct consensus_append_response){.outcome = CONSENSUS_OUTCOME_UNKNOWN,
                                                .durable = QUORUM_END_UNKNOWN};
-        consensus->is_unknown_pending = false;
+        consensus->follower.is_unknown_pending = false;
     }
-    int64_t durable = MIN(consensus->matched, consensus->durable);
-    if (MUTANT(ack_own_length) && consensus->matched >= 0) {
+    int64_t durable = MIN(consensus->follower.matched, consensus->durable);
+    if (MUTANT(ack_own_length) && consensus->follower.matched >= 0) {
         durable = consensus->durable;
     }
     if (MUTANT(ack_before_flush)) {
-        durable = consensus->matched;
+        durable = consensus->follower.matched;
     }
-    if (MUTANT(reset_acks_ahead) && consensus->matched == consensus->log_start.end &&
+    if (MUTANT(reset_acks_ahead) && consensus->follower.matched == consensus->log_start.end &&
         consensus->log_start.end > 0) {
-        durable = consensus->leader_commit;
+        durable = consensus->follower.leader_commit;
     }
     if (durable < consensus->log_start.end) {
         /* The log was reset to a new start offset; acknowledge nothing until that is durable in the
@@ -335,19 +362,19 @@ void follower_send_responses(struct consensus *consensus)
         return;
     }
     int64_t buffered = relaxed_ack_offset(consensus, durable);
-    if (durable > consensus->acked || buffered > consensus->acked_buffered ||
-        consensus->is_ack_pending) {
+    if (durable > consensus->follower.acked || buffered > consensus->follower.acked_buffered ||
+        consensus->follower.is_ack_pending) {
         struct consensus_message *message = effect_send(
             consensus, consensus->leader, CONSENSUS_APPEND_RESPONSE, consensus->promised_epoch);
         message->as.response =
             (struct consensus_append_response){.outcome = CONSENSUS_OUTCOME_MATCHED,
-                                               .position = consensus->prev_offset,
+                                               .position = consensus->follower.prev_offset,
                                                .durable = durable,
                                                .buffered = buffered};
-        bool is_matched = durable <= consensus->matched || MUTANT(ack_own_length);
+        bool is_matched = durable <= consensus->follower.matched || MUTANT(ack_own_length);
         ASSERT(is_matched); /* RPL-3 */
-        consensus->acked = durable;
-        consensus->acked_buffered = buffered;
-        consensus->is_ack_pending = false;
+        consensus->follower.acked = durable;
+        consensus->follower.acked_buffered = buffered;
+        consensus->follower.is_ack_pending = false;
     }
 }

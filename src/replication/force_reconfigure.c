@@ -30,10 +30,10 @@
 static uint32_t excluded_mask(const struct consensus *consensus, const struct quorum_set *set)
 {
     uint32_t lost = 0;
-    ASSERT(consensus->excluded_count <= QUORUM_MEMBERS_MAX);
+    ASSERT(consensus->forced.excluded_count <= QUORUM_MEMBERS_MAX);
 
-    for (int32_t index = 0; index < consensus->excluded_count; index++) {
-        int32_t number = quorum_set_find(set, &consensus->excluded[index]);
+    for (int32_t index = 0; index < consensus->forced.excluded_count; index++) {
+        int32_t number = quorum_set_find(set, &consensus->forced.excluded[index]);
         lost |= number != QUORUM_NO_MEMBER ? UINT32_C(1) << number : 0;
     }
     return lost;
@@ -63,11 +63,11 @@ static bool contains_node(struct node_id node, const struct node_id *nodes, int3
  * local log has changed since they were recorded. */
 static int32_t rivals_count(const struct consensus *consensus)
 {
-    ASSERT(consensus->rival_count <= QUORUM_VOTERS_MAX);
+    ASSERT(consensus->forced.rival_count <= QUORUM_VOTERS_MAX);
 
-    bool is_same = quorum_position_compare(consensus->rivals_ahead_of,
+    bool is_same = quorum_position_compare(consensus->forced.rivals_ahead_of,
                                            epochs_position(&consensus->epochs)) == 0;
-    return is_same ? consensus->rival_count : 0;
+    return is_same ? consensus->forced.rival_count : 0;
 }
 
 void force_reconfigure_record_candidate(struct consensus *consensus,
@@ -83,11 +83,11 @@ void force_reconfigure_record_candidate(struct consensus *consensus,
         return;
     }
     struct node_id node = consensus_peer(consensus, member)->node;
-    consensus->rival_count = rivals_count(consensus);
-    consensus->rivals_ahead_of = own;
-    if (consensus->rival_count < QUORUM_VOTERS_MAX &&
-        !contains_node(node, consensus->rivals, consensus->rival_count)) {
-        consensus->rivals[consensus->rival_count++] = node;
+    consensus->forced.rival_count = rivals_count(consensus);
+    consensus->forced.rivals_ahead_of = own;
+    if (consensus->forced.rival_count < QUORUM_VOTERS_MAX &&
+        !contains_node(node, consensus->forced.rivals, consensus->forced.rival_count)) {
+        consensus->forced.rivals[consensus->forced.rival_count++] = node;
     }
 }
 
@@ -100,8 +100,8 @@ static struct node_id find_rival(const struct consensus *consensus,
 
     for (int32_t index = 0; index < rivals_count(consensus) && !MUTANT(force_despite_rival);
          index++) {
-        if (!contains_node(consensus->rivals[index], request->nodes, request->node_count)) {
-            return consensus->rivals[index];
+        if (!contains_node(consensus->forced.rivals[index], request->nodes, request->node_count)) {
+            return consensus->forced.rivals[index];
         }
     }
     return (struct node_id){0};
@@ -133,26 +133,23 @@ static enum pyr_err find_lost_voters(const struct consensus *consensus,
     return PYR_OK;
 }
 
-/* Make @set the current membership, and record the voters in the bitmask @lost as excluded. Return
- * the number of records known to be missing from the local log. */
-static int64_t apply_exclusion(struct consensus *consensus,
-                               const struct quorum_set *set,
-                               uint32_t lost)
+/* Exclude the voters in the bitmask @lost. Return the number of records known to be missing from
+ * the local log. */
+static int64_t apply_exclusion(struct consensus *consensus, uint32_t lost)
 {
+    const struct quorum_set *set = &consensus->set;
     ASSERT(lost != 0);
-    ASSERT(set->member_count == consensus->set.member_count);
 
-    consensus->excluded_count = 0;
+    consensus->forced.excluded_count = 0;
     for (int32_t number = 0; number < set->member_count; number++) {
         if ((lost >> number & 1) != 0) {
-            consensus->excluded[consensus->excluded_count++] = set->members[number];
+            consensus->forced.excluded[consensus->forced.excluded_count++] = set->members[number];
         }
     }
     int64_t known_end = rollback_check_read_position(consensus).end;
-    known_end = MAX(consensus->leader_commit, known_end);
-    consensus->set = *set;
-    consensus->previous_log_end = (struct quorum_position){0};
-    consensus->highest_peer_log = (struct quorum_position){0};
+    known_end = MAX(consensus->follower.leader_commit, known_end);
+    force_reconfigure_apply(consensus, &consensus->set);
+    rollback_check_accept_loss(consensus);
     return known_end - consensus->epochs.offset_end;
 }
 
@@ -187,8 +184,12 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
     bool has_rival = are_needed && rival.value > 0;
     bool is_enough =
         recovering_exclude_voters(consensus, lost) || (lost != 0 && (lost & ~before) == 0);
-    *ret_missing = are_needed && !has_rival ? apply_exclusion(consensus, &set, lost | before) : 0;
-    if (is_enough || (are_needed && !has_rival)) {
+    *ret_missing = 0;
+    if (are_needed && !has_rival) {
+        *ret_missing = apply_exclusion(consensus, lost | before);
+        return PYR_OK;
+    }
+    if (is_enough) {
         return PYR_OK;
     }
     return has_rival ? err_set(reterr, PYR_ERR_CONDITION,

@@ -73,10 +73,8 @@ bool peers_is_removed(const struct consensus *consensus,
                       const struct consensus_event *event,
                       int32_t member);
 
-/** Return a lasting index for the peer with index @member. Call this before storing the peer as the
- * leader or as the candidate voted for. It is needed because a sender that is not in the Raft
- * configuration gets a temporary index, which is valid only while its message is being handled. */
-int32_t peers_retain(struct consensus *consensus, int32_t member);
+/** Return the peer index of @member. A non-member becomes CONSENSUS_NON_MEMBER_LEADER. */
+int32_t peers_keep(struct consensus *consensus, const struct replica_id *member);
 
 /** Return a bitmask of the voters on @node. During a membership change there may be two, for
  * example the replica on a replaced disk and the replica on the new disk. */
@@ -132,8 +130,37 @@ static inline struct consensus_message *effect_send(struct consensus *consensus,
  * state and pending responses of the previous epoch. */
 void consensus_promise_epoch(struct consensus *consensus, int32_t epoch, uint64_t now_ns);
 
-/** Reset the election backoff, now that there is a leader. */
-void consensus_reset_backoff(struct consensus *consensus);
+/** Return a lasting index for the peer with index @member. Call this before storing the peer as the
+ * leader or as the candidate voted for. It is needed because a sender that is not in the Raft
+ * configuration gets a temporary index, which is valid only while its message is being handled. */
+int32_t consensus_retain_peer(struct consensus *consensus, int32_t member);
+
+/** Follow @member as the leader of @epoch, last heard from at @received_ns. */
+void consensus_follow(struct consensus *consensus,
+                      int32_t epoch,
+                      int32_t member,
+                      uint64_t received_ns);
+
+/** Like consensus_follow() for the known leader, on the fast path. */
+static inline void consensus_keep_following(struct consensus *consensus, uint64_t now_ns)
+{
+    consensus->deadline_ns += now_ns - consensus->timer_start_ns;
+    consensus->leader_contact_ns = now_ns;
+    consensus->timer_start_ns = now_ns;
+}
+
+/** Let the election timeout count from @start_ns. */
+static inline void consensus_restart_timer(struct consensus *consensus, uint64_t start_ns)
+{
+    consensus->timer_start_ns = start_ns;
+}
+
+/** Record that the log now ends at @offset. */
+void consensus_truncate(struct consensus *consensus, int64_t offset);
+
+/** Empty the log and continue at the position in @message, an INSTALL_SNAPSHOT. Nothing is
+ * acknowledged until the reset is durable in the WAL. */
+void consensus_reset_log(struct consensus *consensus, const struct consensus_message *message);
 
 /** Change to @role and restart the election timer. */
 void consensus_become(struct consensus *consensus, enum consensus_role role, uint64_t now_ns);
@@ -149,20 +176,16 @@ static inline void consensus_commit(struct consensus *consensus, int64_t offset)
     }
 }
 
-/** Record what @event reports as synced to disk: the log end offset, and the promised epoch (the
- * lowest leader epoch that this replica accepts, like Raft's currentTerm). */
+/** Record that the log up to @offset_end and the promise of @epoch are durable. */
 static inline void consensus_record_durable(struct consensus *consensus,
-                                            const struct consensus_event *event)
+                                            int64_t offset_end,
+                                            int32_t epoch)
 {
-    ASSERT(event->offset_end <= consensus->epochs.offset_end);
-    ASSERT(event->epoch <= consensus->promised_epoch);
+    ASSERT(offset_end <= consensus->epochs.offset_end);
+    ASSERT(epoch <= consensus->promised_epoch);
 
-    if (event->offset_end > consensus->durable) {
-        consensus->durable = event->offset_end;
-    }
-    if (event->epoch > consensus->promised_epoch_durable) {
-        consensus->promised_epoch_durable = event->epoch;
-    }
+    consensus->durable = MAX(offset_end, consensus->durable);
+    consensus->promised_epoch_durable = MAX(epoch, consensus->promised_epoch_durable);
 }
 
 /** Return whether the last durable batch is from the replica's current epoch. The replica may
@@ -182,10 +205,18 @@ void consensus_step_general(struct consensus *consensus, const struct consensus_
  * the commit offset. */
 void consensus_stop(struct consensus *consensus, int32_t epoch, int64_t offset);
 
+/** Stop the replica permanently, because its log has less than it had @reported to @member. */
+void consensus_stop_rolled_back(struct consensus *consensus,
+                                int32_t member,
+                                struct quorum_position reported);
+
 /* -- rollback_check.c -- */
 
 /** Start the rollback check. */
 void rollback_check_start(struct consensus *consensus, uint64_t now_ns);
+
+/** Stop waiting for records that only lost voters had. */
+void rollback_check_accept_loss(struct consensus *consensus);
 
 /** After a membership change, restart the startup check that asks the peers whether this replica's
  * disk has lost durable data. */
@@ -195,19 +226,13 @@ void rollback_check_restart(struct consensus *consensus);
  * has ever reported as durable. The response shows whether this replica's disk has lost data. */
 void rollback_check_query(struct consensus *consensus, int32_t member);
 
-/** At startup, a replica asks its peers whether its disk has lost writes that it had acknowledged.
- * Finish that check if enough peers have responded; otherwise ask the rest again. */
-void rollback_check_tick(struct consensus *consensus, uint64_t now_ns);
+/** Finish the check if enough peers have responded; otherwise ask the rest again. */
+void rollback_check_tick(struct consensus *consensus, const struct consensus_event *event);
 
 /** Handle a message that arrives during the startup check for lost (rolled-back) disk data. */
 void rollback_check_on_message(struct consensus *consensus,
                                const struct consensus_event *event,
                                int32_t member);
-
-/** Record the promised epoch and durable offset that peer @member reports in @message. */
-void rollback_check_record_report(struct consensus *consensus,
-                                  const struct consensus_message *message,
-                                  int32_t member);
 
 /** Use the local log to deduce the epoch of a batch in another log: the batch that ends at offset
  * @reported.end on the leader of epoch @reported.epoch. Return EPOCH_NONE if the local log does not
@@ -307,6 +332,12 @@ void voter_on_vote(struct consensus *consensus,
 /** Send the granted vote that was waiting for the promised epoch to become durable. */
 void voter_on_durable(struct consensus *consensus);
 
+/** Set the peer index of the candidate voted for. QUORUM_NO_MEMBER forgets the vote. */
+void voter_set_candidate(struct consensus *consensus, int32_t member);
+
+/** Do not send a pending vote, because the election has a winner. */
+void voter_on_leader(struct consensus *consensus);
+
 /* -- candidate.c -- */
 
 /** Start a pre-vote. */
@@ -327,6 +358,9 @@ void candidate_on_response(struct consensus *consensus,
 
 /** Send the vote requests once the candidate's new epoch (Raft's currentTerm) is durable. */
 void candidate_on_durable(struct consensus *consensus, uint64_t now_ns);
+
+/** Reset the election backoff, now that there is a leader. */
+void candidate_reset_backoff(struct consensus *consensus);
 
 /* -- leader.c -- */
 
@@ -361,8 +395,25 @@ void progress_reset_all(struct consensus *consensus, uint64_t now_ns);
 /** Send each follower as much as its window allows. */
 void progress_send(struct consensus *consensus);
 
-/** Initialize the progress of follower @peer and start probing it. */
-void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns);
+/** Record the promised epoch and durable offset that peer @member reports in @message. */
+void progress_record_report(struct consensus *consensus,
+                            const struct consensus_message *message,
+                            int32_t member);
+
+/* The peers, and what they had reported, by their indexes before a configuration change. */
+struct row_owners {
+    struct replica_id members[CONSENSUS_PEERS_MAX];
+    struct quorum_position reported[CONSENSUS_PEERS_MAX];
+};
+
+/** Move the per-peer state from the indexes in @owners to the current ones. */
+void progress_renumber(struct consensus *consensus, struct row_owners *owners, uint64_t now_ns);
+
+/** Count the leader's own durable offset. Return whether it is a voter whose offset advanced. */
+bool progress_match_self(struct consensus *consensus);
+
+/** Record that @member has confirmed the heartbeat that was sent at @sent_ns. */
+void progress_on_confirmed(struct consensus *consensus, int32_t member, uint64_t sent_ns);
 
 /** Reset the replication progress of follower @peer, which restarted with less data than it had
  * acknowledged. The record of what it once reported as durable is kept. */
@@ -386,22 +437,11 @@ void follower_on_append(struct consensus *consensus,
                         const struct consensus_event *event,
                         int32_t member);
 
-/** Record the leader's commit offset, and commit as far as the log is known to match. A heartbeat
- * may deliver the offset before the batches arrive. */
-static inline void follower_update_commit(struct consensus *consensus, int64_t committed)
-{
-    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
-    ASSERT(consensus->matched <= consensus->epochs.offset_end);
+/** Handle an APPEND from the known leader that continues exactly at the log end, or return false. */
+bool follower_try_fast_append(struct consensus *consensus, const struct consensus_event *event);
 
-    consensus->leader_commit =
-        committed > consensus->leader_commit ? committed : consensus->leader_commit;
-    int64_t known = consensus->matched; /* RPL-5 */
-    if (MUTANT(notice_before_match)) {
-        known = consensus->epochs.offset_end;
-    }
-    consensus_commit(consensus,
-                     consensus->leader_commit < known ? consensus->leader_commit : known);
-}
+/** Forget the leader of the previous epoch, and the responses that it has not been sent. */
+void follower_reset(struct consensus *consensus);
 
 /** Handle an INSTALL_SNAPSHOT from @member: reset the log to the leader's log start, unless it
  * already contains that position. */

@@ -37,24 +37,11 @@ void leader_start(struct consensus *consensus, uint64_t now_ns)
     ASSERT(node_id_equal(epoch_node(consensus->promised_epoch), consensus->self.from.node));
 
     consensus_become(consensus, CONSENSUS_LEADER, now_ns);
-    consensus->epoch_start_offset = -1;
-    consensus->leader_since_ns = now_ns;
-    consensus->step_down = CONSENSUS_STEP_DOWN_DEPOSED;
-    consensus->deadline_ns = now_ns + consensus->timeout_ns / LEADER_TICKS_PER_TIMEOUT;
-    consensus->successor = QUORUM_NO_MEMBER;
-    consensus->has_sent_timeout_now = false;
-    consensus->slow_mark = 0;
-    consensus->is_final_config_pending = false;
-    consensus->failures = 0;
-    consensus->fast_retries = 0;
-    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
-        consensus->progress[peer].reported = consensus_peer_reported(consensus, peer);
-    }
-    consensus->matches_epoch = consensus->promised_epoch;
-    for (int32_t peer = 0; peer < CONSENSUS_PEERS_MAX; peer++) {
-        consensus->matches[peer] = QUORUM_END_UNKNOWN;
-        consensus->confirmed_ns[peer] = 0;
-    }
+    consensus->leadership = (struct consensus_leadership){.epoch_start = -1,
+                                                          .since_ns = now_ns,
+                                                          .step_down = CONSENSUS_STEP_DOWN_DEPOSED,
+                                                          .successor = QUORUM_NO_MEMBER};
+    candidate_reset_backoff(consensus);
     progress_reset_all(consensus, now_ns);
     effect_add(consensus, CONSENSUS_EFFECT_START_EPOCH)->epoch = consensus->promised_epoch;
 }
@@ -63,12 +50,13 @@ void leader_start(struct consensus *consensus, uint64_t now_ns)
 static void send_timeout_now_if_caught_up(struct consensus *consensus)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->successor != QUORUM_NO_MEMBER);
+    ASSERT(consensus->leadership.successor != QUORUM_NO_MEMBER);
 
-    bool is_caught_up = consensus->matches[consensus->successor] == consensus->epochs.offset_end;
-    if (is_caught_up && !consensus->has_sent_timeout_now) {
-        consensus->has_sent_timeout_now = true;
-        (void)effect_send(consensus, consensus->successor, CONSENSUS_TIMEOUT_NOW,
+    bool is_caught_up =
+        consensus->matches[consensus->leadership.successor] == consensus->epochs.offset_end;
+    if (is_caught_up && !consensus->leadership.has_sent_timeout_now) {
+        consensus->leadership.has_sent_timeout_now = true;
+        (void)effect_send(consensus, consensus->leadership.successor, CONSENSUS_TIMEOUT_NOW,
                           consensus->promised_epoch);
     }
 }
@@ -80,10 +68,11 @@ static void advance_reconfiguration(struct consensus *consensus)
     ASSERT(consensus->config_end <= consensus->epochs.offset_end);
 
     bool is_committed = consensus->committed >= consensus->config_end || MUTANT(final_too_early);
-    bool is_ready =
-        consensus->epoch_start_offset >= 0 && is_committed && !consensus->is_final_config_pending;
-    if (is_ready && consensus->set.half_count > 1 && consensus->successor == QUORUM_NO_MEMBER) {
-        consensus->is_final_config_pending = true; /* RPL-9 */
+    bool is_ready = consensus->leadership.epoch_start >= 0 && is_committed &&
+                    !consensus->leadership.is_final_config_pending;
+    if (is_ready && consensus->set.half_count > 1 &&
+        consensus->leadership.successor == QUORUM_NO_MEMBER) {
+        consensus->leadership.is_final_config_pending = true; /* RPL-9 */
         effect_add(consensus, CONSENSUS_EFFECT_CONFIG);
     }
 }
@@ -91,16 +80,16 @@ static void advance_reconfiguration(struct consensus *consensus)
 void leader_on_matched(struct consensus *consensus, int32_t peer)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->epoch_start_offset <= consensus->epochs.offset_end);
+    ASSERT(consensus->leadership.epoch_start <= consensus->epochs.offset_end);
 
     bool may_commit =
-        consensus->epoch_start_offset >= 0 && consensus->matches[peer] > consensus->committed;
+        consensus->leadership.epoch_start >= 0 && consensus->matches[peer] > consensus->committed;
     if (may_commit) { /* RPL-6 */
-        consensus_commit(consensus,
-                         quorum_commit_offset(&consensus->set, consensus->matches,
-                                              consensus->epoch_start_offset, consensus->committed));
+        consensus_commit(consensus, quorum_commit_offset(&consensus->set, consensus->matches,
+                                                         consensus->leadership.epoch_start,
+                                                         consensus->committed));
     }
-    if (consensus->successor == peer) {
+    if (consensus->leadership.successor == peer) {
         send_timeout_now_if_caught_up(consensus);
     }
     if (consensus->set.half_count > 1) {
@@ -115,12 +104,12 @@ void leader_on_appended(struct consensus *consensus, const struct consensus_even
     ASSERT(event->epoch == EPOCH_NONE || event->epoch == consensus->promised_epoch);
     ASSERT(event->durable <= event->offset_end);
 
-    if (consensus->epoch_start_offset < 0) {
-        consensus->epoch_start_offset = consensus->epochs.offset_end;
+    if (consensus->leadership.epoch_start < 0) {
+        consensus->leadership.epoch_start = consensus->epochs.offset_end;
     }
     epochs_append(&consensus->epochs, consensus->promised_epoch, event->offset_end);
     if (event->durable > consensus->durable) {
-        consensus->durable = event->durable;
+        consensus_record_durable(consensus, event->durable, EPOCH_NONE);
         leader_on_durable(consensus);
     }
     progress_send(consensus);
@@ -131,10 +120,7 @@ void leader_on_durable(struct consensus *consensus)
     ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->durable <= consensus->epochs.offset_end);
 
-    bool has_advanced = consensus->number != QUORUM_NO_MEMBER &&
-                        consensus->matches[consensus->number] < consensus->durable;
-    if (has_advanced) {
-        consensus->matches[consensus->number] = consensus->durable;
+    if (progress_match_self(consensus)) {
         leader_on_matched(consensus, consensus->number);
     }
 }
@@ -161,8 +147,8 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
         consensus->role == CONSENSUS_LEADER && consensus->buffered > consensus->committed &&
         consensus->number != QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
         consensus->committed >= consensus->config_end &&
-        consensus->durable >= consensus->config_end && consensus->epoch_start_offset >= 0 &&
-        consensus->committed > consensus->epoch_start_offset &&
+        consensus->durable >= consensus->config_end && consensus->leadership.epoch_start >= 0 &&
+        consensus->committed > consensus->leadership.epoch_start &&
         consensus_has_durable_batch_in_epoch(consensus);
     if (!is_stable) {
         return QUORUM_END_UNKNOWN;
@@ -180,13 +166,13 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
 static uint64_t last_quorum_contact_ns(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(now_ns >= consensus->leader_since_ns);
+    ASSERT(now_ns >= consensus->leadership.since_ns);
 
     if (consensus->number != QUORUM_NO_MEMBER) {
-        consensus->confirmed_ns[consensus->number] = now_ns;
+        progress_on_confirmed(consensus, consensus->number, now_ns);
     }
     uint64_t since_ns = quorum_last_contact_ns(&consensus->set, consensus->confirmed_ns);
-    return MAX(since_ns, consensus->leader_since_ns);
+    return MAX(since_ns, consensus->leadership.since_ns);
 }
 
 /* Return whether the leader has been without a quorum for so long that it must step down. Up to one
@@ -200,31 +186,28 @@ static bool check_quorum_lost(struct consensus *consensus, const struct consensu
     if (now_ns <= expiry_ns) {
         return false;
     }
-    if (consensus->quorum_lost_ns < expiry_ns) {
-        consensus->quorum_lost_ns = now_ns;
+    if (consensus->leadership.quorum_lost_ns < expiry_ns) {
+        consensus->leadership.quorum_lost_ns = now_ns;
     }
     uint64_t wait_ns = MIN(event->grace_ns, consensus->timeout_ns);
-    return now_ns > expiry_ns + event->grace_ns && now_ns >= consensus->quorum_lost_ns + wait_ns;
+    return now_ns > expiry_ns + event->grace_ns &&
+           now_ns >= consensus->leadership.quorum_lost_ns + wait_ns;
 }
 
 void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->epoch_start_offset >= 0);
+    ASSERT(consensus->leadership.epoch_start >= 0);
 
-    consensus->is_final_config_pending = false;
-    if (consensus->number != QUORUM_NO_MEMBER) {
-        consensus->matches[consensus->number] = consensus->durable;
-    }
+    consensus->leadership.is_final_config_pending = false;
+    (void)progress_match_self(consensus);
+    /* The new write quorum may be smaller. */
     consensus_commit(consensus,
                      quorum_commit_offset(&consensus->set, consensus->matches,
-                                          consensus->epoch_start_offset,
-                                          /* The commit offset may advance, because the new write
-                                           * quorum may be smaller. */
-                                          consensus->committed));
+                                          consensus->leadership.epoch_start, consensus->committed));
     advance_reconfiguration(consensus);
     progress_send(consensus);
-    ASSERT(now_ns >= consensus->leader_since_ns);
+    ASSERT(now_ns >= consensus->leadership.since_ns);
 }
 
 /* Return whether this leader's removal is committed: the membership configuration is committed, is
@@ -234,8 +217,8 @@ static bool is_removal_committed(const struct consensus *consensus)
     ASSERT(consensus->role == CONSENSUS_LEADER);
 
     return consensus->number == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
-           consensus->epoch_start_offset >= 0 &&
-           consensus->committed > consensus->epoch_start_offset &&
+           consensus->leadership.epoch_start >= 0 &&
+           consensus->committed > consensus->leadership.epoch_start &&
            consensus->committed >= consensus->config_end; /* RPL-9 */
 }
 
@@ -256,23 +239,23 @@ static void step_down_after_removal(struct consensus *consensus, uint64_t now_ns
 static void retry_transfer(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->successor != QUORUM_NO_MEMBER);
+    ASSERT(consensus->leadership.successor != QUORUM_NO_MEMBER);
 
-    bool is_late = now_ns > consensus->timer_start_ns + consensus->timeout_ns;
+    bool is_late = now_ns > consensus->leadership.transfer_ns + consensus->timeout_ns;
     if (!is_late) {
-        if (consensus->has_sent_timeout_now) {
-            (void)effect_send(consensus, consensus->successor, CONSENSUS_TIMEOUT_NOW,
+        if (consensus->leadership.has_sent_timeout_now) {
+            (void)effect_send(consensus, consensus->leadership.successor, CONSENSUS_TIMEOUT_NOW,
                               consensus->promised_epoch);
         }
         return;
     }
-    consensus->successor = QUORUM_NO_MEMBER;
-    if (consensus->has_sent_timeout_now && MUTANT(lease_after_transfer)) {
-        consensus->has_sent_timeout_now = false;
-    } else if (consensus->has_sent_timeout_now) {
+    consensus->leadership.successor = QUORUM_NO_MEMBER;
+    if (consensus->leadership.has_sent_timeout_now && MUTANT(lease_after_transfer)) {
+        consensus->leadership.has_sent_timeout_now = false;
+    } else if (consensus->leadership.has_sent_timeout_now) {
         candidate_campaign_now(consensus, consensus->promised_epoch, now_ns);
     } else {
-        consensus->step_down = CONSENSUS_STEP_DOWN_DEPOSED;
+        consensus->leadership.step_down = CONSENSUS_STEP_DOWN_DEPOSED;
     }
 }
 
@@ -281,8 +264,8 @@ static void start_transfer(struct consensus *consensus, int32_t member, uint64_t
     ASSERT(member >= 0 && member < consensus->set.member_count);
     ASSERT(member != consensus->number);
 
-    consensus->successor = member;
-    consensus->timer_start_ns = now_ns;
+    consensus->leadership.successor = member;
+    consensus->leadership.transfer_ns = now_ns;
     send_timeout_now_if_caught_up(consensus);
 }
 
@@ -293,24 +276,24 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
     ASSERT(consensus->timeout_ns > 0);
 
     if (check_quorum_lost(consensus, event)) {
-        consensus->step_down = CONSENSUS_STEP_DOWN_NO_QUORUM;
+        consensus->leadership.step_down = CONSENSUS_STEP_DOWN_NO_QUORUM;
         consensus_become(consensus, CONSENSUS_FOLLOWER, now_ns);
         return;
     }
     if (is_removal_committed(consensus)) {
-        consensus->step_down = CONSENSUS_STEP_DOWN_REMOVED;
+        consensus->leadership.step_down = CONSENSUS_STEP_DOWN_REMOVED;
         step_down_after_removal(consensus, now_ns);
         return;
     }
     /* Ask the caller again to append the final configuration, which ends joint consensus, in case
      * its earlier append failed. */
-    consensus->is_final_config_pending = false;
+    consensus->leadership.is_final_config_pending = false;
     advance_reconfiguration(consensus);
     int32_t better = slow_disk_choose_successor(consensus, event);
-    if (consensus->successor != QUORUM_NO_MEMBER) {
+    if (consensus->leadership.successor != QUORUM_NO_MEMBER) {
         retry_transfer(consensus, now_ns);
-    } else if (better != QUORUM_NO_MEMBER && consensus->epoch_start_offset >= 0) {
-        consensus->step_down = CONSENSUS_STEP_DOWN_SLOW_DISK;
+    } else if (better != QUORUM_NO_MEMBER && consensus->leadership.epoch_start >= 0) {
+        consensus->leadership.step_down = CONSENSUS_STEP_DOWN_SLOW_DISK;
         start_transfer(consensus, better, now_ns);
     }
     if (consensus->role == CONSENSUS_LEADER) {
@@ -323,12 +306,12 @@ void leader_transfer_leadership(struct consensus *consensus, const struct consen
     ASSERT(event->kind == CONSENSUS_EVENT_TRANSFER_LEADERSHIP);
     ASSERT(event->now_ns >= consensus->leader_contact_ns);
 
-    bool is_possible = consensus->role == CONSENSUS_LEADER && !consensus->has_sent_timeout_now &&
-                       consensus->epoch_start_offset >= 0 && event->member >= 0 &&
-                       event->member < consensus->set.member_count &&
-                       event->member != consensus->number;
+    bool is_possible =
+        consensus->role == CONSENSUS_LEADER && !consensus->leadership.has_sent_timeout_now &&
+        consensus->leadership.epoch_start >= 0 && event->member >= 0 &&
+        event->member < consensus->set.member_count && event->member != consensus->number;
     if (is_possible) {
-        consensus->step_down =
+        consensus->leadership.step_down =
             event->is_disk_full ? CONSENSUS_STEP_DOWN_FULL_DISK : CONSENSUS_STEP_DOWN_REQUESTED;
         start_transfer(consensus, event->member, event->now_ns);
     }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Assigns an index to each peer, and moves per-peer state when the configuration changes.
+ * Assigns an index to each peer.
  *
  *     0 .. voters - 1            the voters, by their index in consensus->set
  *     voters .. peer_count - 1   the learners of the newest configuration
@@ -131,7 +131,7 @@ static int32_t admit_non_member(struct consensus *consensus, const struct consen
     bool is_accepted_kind =
         message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE ||
         message->kind == CONSENSUS_APPEND || message->kind == CONSENSUS_GET_LOG_END ||
-        (message->kind == CONSENSUS_GET_LOG_END_RESPONSE && consensus->is_checking_rollback);
+        (message->kind == CONSENSUS_GET_LOG_END_RESPONSE && consensus->rollback.is_checking);
     if (!epoch_node_is_valid(from->node) || !is_accepted_kind) {
         return QUORUM_NO_MEMBER;
     }
@@ -170,106 +170,13 @@ bool peers_is_removed(const struct consensus *consensus,
     return !is_known && is_committed && event->message->config_end <= consensus->config_end;
 }
 
-int32_t peers_retain(struct consensus *consensus, int32_t member)
+int32_t peers_keep(struct consensus *consensus, const struct replica_id *member)
 {
-    ASSERT(peers_is_valid_index(consensus, member));
-    ASSERT(member != consensus->peer);
-
-    if (member != CONSENSUS_NON_MEMBER_SENDER) {
-        return member;
-    }
-    if (consensus->leader == CONSENSUS_NON_MEMBER_LEADER) {
-        consensus->leader = QUORUM_NO_MEMBER;
-    }
-    if (consensus->candidate == CONSENSUS_NON_MEMBER_LEADER) {
-        consensus->candidate = QUORUM_NO_MEMBER;
-        consensus->is_vote_pending = false;
-    }
-    consensus->non_members[0] = consensus->non_members[1];
-    return CONSENSUS_NON_MEMBER_LEADER;
+    consensus->non_members[0] = *member;
+    return consensus_find(consensus, member);
 }
 
 /* -- Configuration changes -- */
-
-/* Records which peer each element of the leader's per-peer arrays belongs to. */
-struct row_owners {
-    struct replica_id members[CONSENSUS_PEERS_MAX];
-};
-
-static void rows_swap(struct consensus *consensus, struct row_owners *owners, int32_t a, int32_t b)
-{
-    ASSERT(a < consensus->progress_max);
-    ASSERT(b < consensus->progress_max);
-
-    struct replica_id owner = owners->members[a];
-    owners->members[a] = owners->members[b];
-    owners->members[b] = owner;
-    struct consensus_progress progress = consensus->progress[a];
-    consensus->progress[a] = consensus->progress[b];
-    consensus->progress[b] = progress;
-    int64_t match = consensus->matches[a];
-    consensus->matches[a] = consensus->matches[b];
-    consensus->matches[b] = match;
-    uint64_t confirmed_ns = consensus->confirmed_ns[a];
-    consensus->confirmed_ns[a] = consensus->confirmed_ns[b];
-    consensus->confirmed_ns[b] = confirmed_ns;
-}
-
-static bool remains_peer(const struct consensus *consensus, const struct replica_id *owner)
-{
-    int32_t number = consensus_find(consensus, owner);
-    ASSERT(number >= QUORUM_NO_MEMBER);
-    ASSERT(number <= CONSENSUS_NON_MEMBER_LEADER);
-    return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
-}
-
-/* Initialize the leader's state for a newly added peer, at index @peer of the per-peer arrays.
- * Adding a peer can renumber the others, so that index may still hold another peer's state. If so,
- * first move that state to an unused index; one always exists. */
-static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
-{
-    int32_t free = peer;
-    while (remains_peer(consensus, &owners->members[free])) {
-        free++;
-        ASSERT(free < consensus->progress_max);
-    }
-    rows_swap(consensus, owners, peer, free);
-    owners->members[peer] = *consensus_peer(consensus, peer);
-    consensus->progress[peer].reported = (struct quorum_position){0};
-    consensus->matches[peer] = QUORUM_END_UNKNOWN;
-    consensus->confirmed_ns[peer] = 0;
-    ASSERT(free >= peer);
-}
-
-/* Reorder the leader's per-peer arrays after a configuration change has renumbered the peers. */
-static void rows_renumber(struct consensus *consensus, struct row_owners *owners, uint64_t now_ns)
-{
-    ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->peer_count <= consensus->progress_max);
-
-    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
-        const struct replica_id *member = consensus_peer(consensus, peer);
-        int32_t row = peer;
-        while (row < consensus->progress_max && !replica_id_equal(&owners->members[row], member)) {
-            row++;
-        }
-        if (row < consensus->progress_max) {
-            rows_swap(consensus, owners, peer, row);
-        } else {
-            init_row(consensus, owners, peer);
-            progress_init_peer(consensus, peer, now_ns);
-        }
-    }
-}
-
-/* Return the identity of peer @number, or a zeroed one for QUORUM_NO_MEMBER. */
-static struct replica_id peer_or_none(const struct consensus *consensus, int32_t number)
-{
-    struct replica_id none = {0};
-    ASSERT(number >= QUORUM_NO_MEMBER);
-    ASSERT(!storage_id_is_set(&none.storage));
-    return number == QUORUM_NO_MEMBER ? none : *consensus_peer(consensus, number);
-}
 
 bool peers_has_same_voters(const struct consensus *consensus, const struct quorum_config *config)
 {
@@ -287,21 +194,6 @@ bool peers_has_same_voters(const struct consensus *consensus, const struct quoru
     return is_same;
 }
 
-/* Return the epoch and offset that @member last reported as durable. @reported is indexed like
- * @owners. */
-static struct quorum_position find_reported(const struct row_owners *owners,
-                                            const struct quorum_position *reported,
-                                            const struct replica_id *member)
-{
-    int32_t row = 0;
-    ASSERT(epoch_node_is_valid(member->node));
-
-    while (row < CONSENSUS_PEERS_MAX && !replica_id_equal(&owners->members[row], member)) {
-        row++;
-    }
-    return row < CONSENSUS_PEERS_MAX ? reported[row] : (struct quorum_position){0};
-}
-
 void peers_change(struct consensus *consensus, const struct consensus_event *event)
 {
     ASSERT(event->config);
@@ -311,43 +203,18 @@ void peers_change(struct consensus *consensus, const struct consensus_event *eve
            consensus->role != CONSENSUS_LEADER);
     ASSERT(consensus->role != CONSENSUS_CANDIDATE);
     ASSERT(!event->includes_removed_voters ||
-           (consensus->is_checking_rollback && event->config_next));
+           (consensus->rollback.is_checking && event->config_next));
 
     struct row_owners owners = {0};
-    struct quorum_position reported[CONSENSUS_PEERS_MAX] = {{0}};
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         owners.members[peer] = *consensus_peer(consensus, peer);
-        reported[peer] = consensus_peer_reported(consensus, peer);
+        owners.reported[peer] = consensus_peer_reported(consensus, peer);
     }
-    struct replica_id leader = peer_or_none(consensus, consensus->leader);
-    struct replica_id candidate = peer_or_none(consensus, consensus->candidate);
     assign_indexes(consensus, event->config, event->config_next);
     consensus->config_version++;
-    consensus->is_removed = false;
     consensus->has_node_id_mismatch =
         event->has_node_id_mismatch && !MUTANT(misplaced_disk_campaigns);
     consensus->config_end = event->offset_end;
     consensus->queries_removed_voters = event->includes_removed_voters;
-    if (consensus->role == CONSENSUS_LEADER) {
-        rows_renumber(consensus, &owners, event->now_ns);
-    }
-    bool is_leader = consensus->role == CONSENSUS_LEADER;
-    consensus->matches_epoch = is_leader ? consensus->matches_epoch : EPOCH_NONE;
-    for (int32_t peer = 0; !is_leader && peer < consensus->peer_count; peer++) {
-        consensus->progress[peer].reported =
-            find_reported(&owners, reported, consensus_peer(consensus, peer));
-    }
-    recovering_reset_voters(consensus);
-    if (consensus->is_checking_rollback) {
-        rollback_check_restart(consensus);
-    }
-    if (consensus->leader !=
-        QUORUM_NO_MEMBER) { /* A removed leader keeps leading until its removal is committed. */
-        consensus->non_members[0] = leader;
-        consensus->leader = consensus_find(consensus, &leader);
-    }
-    bool is_granted = consensus->candidate != QUORUM_NO_MEMBER;
-    consensus->candidate = is_granted ? consensus_find(consensus, &candidate) : QUORUM_NO_MEMBER;
-    consensus->is_vote_pending =
-        consensus->is_vote_pending && consensus->candidate != QUORUM_NO_MEMBER;
+    progress_renumber(consensus, &owners, event->now_ns);
 }

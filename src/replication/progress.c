@@ -41,7 +41,7 @@ static void probe_from(struct consensus_progress *progress, int64_t next, uint64
     progress->last_activity_ns = now_ns;
 }
 
-void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns)
+static void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns)
 {
     ASSERT(peer < consensus->progress_max);
     ASSERT(consensus->role == CONSENSUS_LEADER);
@@ -54,10 +54,16 @@ void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_
 void progress_reset_all(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(now_ns == consensus->leader_since_ns);
+    ASSERT(now_ns == consensus->leadership.since_ns);
 
     for (int32_t member = 0; member < consensus->peer_count; member++) {
+        consensus->progress[member].reported = consensus_peer_reported(consensus, member);
         progress_init_peer(consensus, member, now_ns);
+    }
+    consensus->matches_epoch = consensus->promised_epoch;
+    for (int32_t member = 0; member < CONSENSUS_PEERS_MAX; member++) {
+        consensus->matches[member] = QUORUM_END_UNKNOWN;
+        consensus->confirmed_ns[member] = 0;
     }
 }
 
@@ -92,12 +98,12 @@ static void send_batches(struct consensus *consensus, int32_t member, int64_t ne
     ASSERT(member != consensus->peer);
     ASSERT(next < consensus->epochs.offset_end);
 
-    const struct replica_effect *effects = consensus->effects;
+    struct replica_effect *effects = consensus->effects;
     uint32_t count = consensus->effect_count;
     bool is_shared = count > 0 && effects[count - 1].kind == CONSENSUS_EFFECT_SEND_BATCHES &&
                      effects[count - 1].message.as.batches.before.end == next;
     if (is_shared) {
-        consensus->effects[count - 1].members |= UINT32_C(1) << member;
+        effects[count - 1].members |= UINT32_C(1) << member;
         return;
     }
     struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_SEND_BATCHES);
@@ -368,7 +374,7 @@ void progress_on_response(struct consensus *consensus,
 void progress_tick(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(now_ns >= consensus->leader_since_ns);
+    ASSERT(now_ns >= consensus->leadership.since_ns);
 
     for (int32_t member = 0; member < consensus->peer_count; member++) {
         struct consensus_progress *progress = &consensus->progress[member];
@@ -385,5 +391,183 @@ void progress_tick(struct consensus *consensus, uint64_t now_ns)
         int64_t matched = consensus->matches[member];
         probe_from(progress, matched > QUORUM_END_UNKNOWN ? matched : progress->next, now_ns);
         send_to_peer(consensus, member);
+    }
+}
+
+bool progress_match_self(struct consensus *consensus)
+{
+    int32_t self = consensus->number;
+    if (self == QUORUM_NO_MEMBER || consensus->matches[self] >= consensus->durable) {
+        return false;
+    }
+    consensus->matches[self] = consensus->durable;
+    return true;
+}
+
+void progress_on_confirmed(struct consensus *consensus, int32_t member, uint64_t sent_ns)
+{
+    consensus->confirmed_ns[member] = MAX(sent_ns, consensus->confirmed_ns[member]);
+}
+
+/* -- What peers have reported as durable, for their rollback checks -- */
+
+void progress_record_report(struct consensus *consensus,
+                            const struct consensus_message *message,
+                            int32_t member)
+{
+    bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
+                      message->promised_epoch == consensus->promised_epoch;
+    if (member >= consensus->peer_count || is_matched) {
+        /* Nothing to record: the sender is not a member, or this is an APPEND response from the
+         * current epoch, whose offset the leader already tracks in `matches` (Raft's
+         * matchIndex). */
+        return;
+    }
+    ASSERT(member >= 0);
+    ASSERT(member < consensus->progress_max);
+
+    struct quorum_position *reported = &consensus->progress[member].reported;
+    if (message->promised_epoch > reported->epoch) {
+        *reported = (struct quorum_position){.epoch = message->promised_epoch};
+    }
+    if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
+        /* Record the sender's durable offset only if the message belongs to the highest epoch
+         * (Raft's currentTerm) that the sender has ever reported. */
+        return;
+    }
+    int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
+    reported->end = MAX(durable, reported->end);
+}
+
+void consensus_restore_peer_report(struct consensus *consensus,
+                                   const struct replica_id *member,
+                                   struct quorum_position reported)
+{
+    int32_t peer = consensus_find(consensus, member);
+    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
+    ASSERT(consensus->peer_count <= consensus->progress_max);
+
+    bool is_peer = peer != QUORUM_NO_MEMBER && peer < consensus->peer_count;
+    if (is_peer && quorum_position_compare(reported, consensus->progress[peer].reported) > 0) {
+        consensus->progress[peer].reported = reported;
+    }
+}
+
+struct quorum_position consensus_peer_reported(const struct consensus *consensus, int32_t member)
+{
+    ASSERT(peers_is_valid_index(consensus, member));
+    ASSERT(consensus->peer_count <= consensus->progress_max);
+
+    if (member >= consensus->peer_count) {
+        return (struct quorum_position){0};
+    }
+    struct quorum_position reported = consensus->progress[member].reported;
+    const struct quorum_position matched = {consensus->matches_epoch, consensus->matches[member]};
+    bool has_more = matched.epoch != EPOCH_NONE && matched.end >= 0 &&
+                    quorum_position_compare(matched, reported) > 0;
+    return has_more ? matched : reported;
+}
+
+/* -- Configuration changes -- */
+
+void consensus_move_progress(struct consensus *consensus,
+                             struct consensus_progress *progress,
+                             int32_t progress_max)
+{
+    ASSERT(progress_max >= consensus->progress_max);
+    ASSERT(progress_max <= CONSENSUS_PEERS_MAX);
+
+    memcpy(progress, consensus->progress, (size_t)consensus->progress_max * sizeof *progress);
+    consensus->progress = progress;
+    consensus->progress_max = progress_max;
+}
+
+static void rows_swap(struct consensus *consensus, struct row_owners *owners, int32_t a, int32_t b)
+{
+    ASSERT(a < consensus->progress_max);
+    ASSERT(b < consensus->progress_max);
+
+    struct replica_id owner = owners->members[a];
+    owners->members[a] = owners->members[b];
+    owners->members[b] = owner;
+    struct consensus_progress progress = consensus->progress[a];
+    consensus->progress[a] = consensus->progress[b];
+    consensus->progress[b] = progress;
+    int64_t match = consensus->matches[a];
+    consensus->matches[a] = consensus->matches[b];
+    consensus->matches[b] = match;
+    uint64_t confirmed_ns = consensus->confirmed_ns[a];
+    consensus->confirmed_ns[a] = consensus->confirmed_ns[b];
+    consensus->confirmed_ns[b] = confirmed_ns;
+}
+
+static bool remains_peer(const struct consensus *consensus, const struct replica_id *owner)
+{
+    int32_t number = consensus_find(consensus, owner);
+    ASSERT(number >= QUORUM_NO_MEMBER);
+    ASSERT(number <= CONSENSUS_NON_MEMBER_LEADER);
+    return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
+}
+
+/* Initialize the leader's state for a newly added peer, at index @peer of the per-peer arrays.
+ * Adding a peer can renumber the others, so that index may still hold another peer's state. If so,
+ * first move that state to an unused index; one always exists. */
+static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
+{
+    int32_t free = peer;
+    while (remains_peer(consensus, &owners->members[free])) {
+        free++;
+        ASSERT(free < consensus->progress_max);
+    }
+    rows_swap(consensus, owners, peer, free);
+    owners->members[peer] = *consensus_peer(consensus, peer);
+    consensus->progress[peer].reported = (struct quorum_position){0};
+    consensus->matches[peer] = QUORUM_END_UNKNOWN;
+    consensus->confirmed_ns[peer] = 0;
+    ASSERT(free >= peer);
+}
+
+/* Reorder the leader's per-peer arrays after a configuration change has renumbered the peers. */
+static void rows_renumber(struct consensus *consensus, struct row_owners *owners, uint64_t now_ns)
+{
+    ASSERT(consensus->role == CONSENSUS_LEADER);
+    ASSERT(consensus->peer_count <= consensus->progress_max);
+
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        const struct replica_id *member = consensus_peer(consensus, peer);
+        int32_t row = peer;
+        while (row < consensus->progress_max && !replica_id_equal(&owners->members[row], member)) {
+            row++;
+        }
+        if (row < consensus->progress_max) {
+            rows_swap(consensus, owners, peer, row);
+        } else {
+            init_row(consensus, owners, peer);
+            progress_init_peer(consensus, peer, now_ns);
+        }
+    }
+}
+
+static struct quorum_position find_reported(const struct row_owners *owners,
+                                            const struct replica_id *member)
+{
+    int32_t row = 0;
+    ASSERT(epoch_node_is_valid(member->node));
+
+    while (row < CONSENSUS_PEERS_MAX && !replica_id_equal(&owners->members[row], member)) {
+        row++;
+    }
+    return row < CONSENSUS_PEERS_MAX ? owners->reported[row] : (struct quorum_position){0};
+}
+
+void progress_renumber(struct consensus *consensus, struct row_owners *owners, uint64_t now_ns)
+{
+    if (consensus->role == CONSENSUS_LEADER) {
+        rows_renumber(consensus, owners, now_ns);
+        return;
+    }
+    consensus->matches_epoch = EPOCH_NONE;
+    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+        consensus->progress[peer].reported = find_reported(owners, consensus_peer(consensus, peer));
     }
 }

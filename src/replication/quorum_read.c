@@ -15,7 +15,7 @@ void quorum_read_start(struct quorum_read *read, const struct consensus *consens
         read->responses[member] = (struct quorum_position){EPOCH_NONE, QUORUM_END_UNKNOWN};
     }
     bool counts = consensus->number != QUORUM_NO_MEMBER && consensus->role != CONSENSUS_STOPPED &&
-                  !consensus->is_checking_rollback && !consensus_is_recovering(consensus);
+                  !consensus->rollback.is_checking && !consensus_is_recovering(consensus);
     if (counts) {
         read->responses[consensus->number] = rollback_check_read_position(consensus);
     }

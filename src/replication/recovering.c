@@ -38,12 +38,13 @@ void recovering_start(struct consensus *consensus)
 {
     int32_t epoch = epochs_position(&consensus->epochs).epoch;
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
-    ASSERT(consensus->possible_log_end.end == 0);
+    ASSERT(consensus->recovery.possible_log_end.end == 0);
 
-    epoch = MAX(consensus->previous_log_end.epoch, epoch);
+    epoch = MAX(consensus->rollback.previous_log_end.epoch, epoch);
     if (epoch_is_valid(epoch) && !MUTANT(unsynced_votes)) {
-        consensus->recovering_epoch = epoch;
-        consensus->possible_log_end = (struct quorum_position){epoch, RECOVERING_END_UNKNOWN};
+        consensus->recovery.epoch = epoch;
+        consensus->recovery.possible_log_end =
+            (struct quorum_position){epoch, RECOVERING_END_UNKNOWN};
     }
 }
 
@@ -53,32 +54,33 @@ void recovering_start(struct consensus *consensus)
  * fsync, because those records precede the membership change in its log. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
-    ASSERT(epoch_is_valid(consensus->recovering_epoch));
+    ASSERT(epoch_is_valid(consensus->recovery.epoch));
 
-    return peers_voters_of(consensus, epoch_node(consensus->recovering_epoch));
+    return peers_voters_of(consensus, epoch_node(consensus->recovery.epoch));
 }
 
 bool recovering_blocks_election(const struct consensus *consensus, struct quorum_position log)
 {
-    return consensus->possible_log_end.end > 0 &&
-           quorum_position_compare(consensus->possible_log_end, log) > 0 &&
+    return consensus->recovery.possible_log_end.end > 0 &&
+           quorum_position_compare(consensus->recovery.possible_log_end, log) > 0 &&
            !quorum_set_may_lose(&consensus->set) && former_leader_mask(consensus) != 0;
 }
 
 bool consensus_is_recovering(const struct consensus *consensus)
 {
-    ASSERT(consensus->possible_log_end.end == 0 || epoch_is_valid(consensus->recovering_epoch));
+    ASSERT(consensus->recovery.possible_log_end.end == 0 ||
+           epoch_is_valid(consensus->recovery.epoch));
 
-    return consensus->possible_log_end.end > 0 &&
+    return consensus->recovery.possible_log_end.end > 0 &&
            recovering_blocks_election(consensus, epochs_position(&consensus->epochs));
 }
 
 struct quorum_position recovering_upper_bound(const struct consensus *consensus)
 {
     ASSERT(consensus->role != CONSENSUS_STOPPED);
-    ASSERT(consensus->previous_log_end.end >= 0);
+    ASSERT(consensus->rollback.previous_log_end.end >= 0);
 
-    if (consensus->is_checking_rollback) {
+    if (consensus->rollback.is_checking) {
         return unbounded;
     }
     /* A replica that was removed from the configuration reports its commit offset instead of its
@@ -86,10 +88,10 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
      * precede its committed removal, so they are committed and the remaining voters have them. */
     struct quorum_position log = rollback_check_advertised_position(consensus);
     if (consensus_is_recovering(consensus) && !MUTANT(recovering_reports_end)) {
-        log = consensus->possible_log_end;
+        log = consensus->recovery.possible_log_end;
     }
-    return quorum_position_compare(consensus->previous_log_end, log) > 0
-               ? consensus->previous_log_end
+    return quorum_position_compare(consensus->rollback.previous_log_end, log) > 0
+               ? consensus->rollback.previous_log_end
                : log;
 }
 
@@ -98,9 +100,9 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
  * declared lost. */
 static uint32_t skipped_voters(const struct consensus *consensus)
 {
-    ASSERT(consensus->recovering_excluded >> consensus->set.member_count == 0);
+    ASSERT(consensus->recovery.excluded >> consensus->set.member_count == 0);
 
-    return peers_voters_of(consensus, consensus->self.from.node) | consensus->recovering_excluded;
+    return peers_voters_of(consensus, consensus->self.from.node) | consensus->recovery.excluded;
 }
 
 /* Return whether this replica, after a crash, must ask all voters for their log ends. It normally
@@ -120,7 +122,7 @@ static uint32_t required_voters(const struct consensus *consensus)
 {
     uint32_t all = (UINT32_C(1) << consensus->set.member_count) - 1;
     ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
-    ASSERT(consensus->recovering_responded >> consensus->set.member_count == 0);
+    ASSERT(consensus->recovery.responded >> consensus->set.member_count == 0);
 
     if (!consensus_is_recovering(consensus)) {
         return 0;
@@ -131,34 +133,34 @@ static uint32_t required_voters(const struct consensus *consensus)
 
 uint32_t consensus_awaited_voters(const struct consensus *consensus)
 {
-    ASSERT(consensus->recovering_responded == 0 || consensus->recovering_epoch != EPOCH_NONE);
+    ASSERT(consensus->recovery.responded == 0 || consensus->recovery.epoch != EPOCH_NONE);
 
-    return required_voters(consensus) & ~consensus->recovering_responded;
+    return required_voters(consensus) & ~consensus->recovery.responded;
 }
 
 uint32_t consensus_unresponsive_voters(const struct consensus *consensus)
 {
-    ASSERT(consensus->recovering_alive >> consensus->set.member_count == 0);
+    ASSERT(consensus->recovery.alive >> consensus->set.member_count == 0);
 
-    return consensus_awaited_voters(consensus) & ~consensus->recovering_alive;
+    return consensus_awaited_voters(consensus) & ~consensus->recovery.alive;
 }
 
 /* After a crash, this replica knows only an upper bound on where its log used to end. Replace that
  * bound with @bound if @bound is lower. */
 static void lower_bound_to(struct consensus *consensus, struct quorum_position bound)
 {
-    if (quorum_position_compare(bound, consensus->possible_log_end) < 0) { /* RPL-12 */
-        consensus->possible_log_end = bound;
+    if (quorum_position_compare(bound, consensus->recovery.possible_log_end) < 0) { /* RPL-12 */
+        consensus->recovery.possible_log_end = bound;
     }
 }
 
 static void start_round(struct consensus *consensus)
 {
     ASSERT(consensus->role != CONSENSUS_STOPPED);
-    ASSERT(consensus->recovering_responded != 0 || consensus->recovering_highest.end == 0);
+    ASSERT(consensus->recovery.responded != 0 || consensus->recovery.highest.end == 0);
 
-    consensus->recovering_responded = 0;
-    consensus->recovering_highest = (struct quorum_position){0};
+    consensus->recovery.responded = 0;
+    consensus->recovery.highest = (struct quorum_position){0};
 }
 
 /* Finish the current round of log end queries if all voters have responded. */
@@ -166,9 +168,9 @@ static void finish_round_if_complete(struct consensus *consensus)
 {
     ASSERT(must_query_all(consensus));
 
-    bool has_one = consensus->recovering_responded != 0 && MUTANT(recovering_asks_one);
+    bool has_one = consensus->recovery.responded != 0 && MUTANT(recovering_asks_one);
     if (consensus_awaited_voters(consensus) == 0 || has_one) {
-        lower_bound_to(consensus, consensus->recovering_highest);
+        lower_bound_to(consensus, consensus->recovery.highest);
         start_round(consensus);
     }
 }
@@ -176,10 +178,10 @@ static void finish_round_if_complete(struct consensus *consensus)
 void recovering_reset_voters(struct consensus *consensus)
 {
     ASSERT(consensus->role != CONSENSUS_STOPPED);
-    ASSERT(consensus->possible_log_end.end >= 0);
+    ASSERT(consensus->recovery.possible_log_end.end >= 0);
 
-    consensus->recovering_excluded = 0;
-    consensus->recovering_alive = 0;
+    consensus->recovery.excluded = 0;
+    consensus->recovery.alive = 0;
     start_round(consensus);
 }
 
@@ -189,13 +191,13 @@ bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost)
     ASSERT(consensus->role != CONSENSUS_LEADER);
 
     if (!consensus_is_recovering(consensus) ||
-        (lost & (required_voters(consensus) | consensus->recovering_excluded)) == 0) {
+        (lost & (required_voters(consensus) | consensus->recovery.excluded)) == 0) {
         return false;
     }
-    consensus->recovering_excluded |= lost;
+    consensus->recovery.excluded |= lost;
     start_round(consensus);
     if (MUTANT(force_ends_recovery)) {
-        consensus->possible_log_end = (struct quorum_position){0};
+        consensus->recovery.possible_log_end = (struct quorum_position){0};
     }
     return true;
 }
@@ -203,7 +205,7 @@ bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost)
 void recovering_tick(struct consensus *consensus, uint64_t now_ns)
 {
     ASSERT(consensus_is_recovering(consensus));
-    ASSERT(!consensus->is_checking_rollback);
+    ASSERT(!consensus->rollback.is_checking);
 
     if (must_query_all(consensus)) {
         /* This replica needs the log end of every voter. If it is the only voter, there is no
@@ -216,7 +218,7 @@ void recovering_tick(struct consensus *consensus, uint64_t now_ns)
             rollback_check_query(consensus, voter);
         }
     }
-    consensus->recovering_ns = now_ns;
+    consensus->recovery.queried_ns = now_ns;
 }
 
 void recovering_on_response(struct consensus *consensus,
@@ -234,14 +236,14 @@ void recovering_on_response(struct consensus *consensus,
     if (!is_awaited || log_end->log.end < 0 || log_end->upper_bound.end < 0) {
         return;
     }
-    consensus->recovering_alive |= UINT32_C(1) << member;
+    consensus->recovery.alive |= UINT32_C(1) << member;
     if (!must_query_all(consensus)) {
         lower_bound_to(consensus, log_end->upper_bound);
         return;
     }
-    consensus->recovering_responded |= UINT32_C(1) << member;
-    if (quorum_position_compare(log_end->log, consensus->recovering_highest) > 0) {
-        consensus->recovering_highest = log_end->log;
+    consensus->recovery.responded |= UINT32_C(1) << member;
+    if (quorum_position_compare(log_end->log, consensus->recovery.highest) > 0) {
+        consensus->recovery.highest = log_end->log;
     }
     finish_round_if_complete(consensus);
 }

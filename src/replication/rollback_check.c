@@ -84,33 +84,33 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
     /* Always ask the peers whether this replica's disk has lost data. An empty log is no exception,
      * because the disk may have lost everything. Nor is a sole voter, because the disk may have
      * lost the membership change that added other voters. */
-    consensus->is_checking_rollback = true;
+    consensus->rollback.is_checking = true;
     int64_t end = consensus->epochs.offset_end;
     /* The check compares this log end with the one that peers remember. If recovery dropped corrupt
      * records, use the log end from before that. Otherwise this known loss, which the leader will
      * repair, would look like a disk rollback and stop the replica. */
-    end = MAX(consensus->previous_log_end.end, end);
-    consensus->state_at_start =
+    end = MAX(consensus->rollback.previous_log_end.end, end);
+    consensus->rollback.state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
     rollback_check_restart(consensus);
-    consensus->deadline_ns = now_ns;
+    consensus->rollback.due_ns = now_ns;
 }
 
 void rollback_check_restart(struct consensus *consensus)
 {
-    ASSERT(consensus->is_checking_rollback);
+    ASSERT(consensus->rollback.is_checking);
 
     for (int32_t voter = 0; voter < QUORUM_MEMBERS_MAX; voter++) {
-        consensus->responses[voter] = QUORUM_RESPONSE_NONE;
+        consensus->rollback.responses[voter] = QUORUM_RESPONSE_NONE;
     }
     if (consensus->number != QUORUM_NO_MEMBER) {
-        consensus->responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
+        consensus->rollback.responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
     }
-    consensus->started_ns = 0;
-    consensus->deadline_ns = consensus->leader_contact_ns; /* Query immediately. */
-    consensus->has_stale_config = false;
-    consensus->has_leader_response = false;
-    consensus->append_sender = QUORUM_NO_MEMBER;
+    consensus->rollback.started_ns = 0;
+    consensus->rollback.due_ns = consensus->leader_contact_ns; /* Query immediately. */
+    consensus->rollback.has_stale_config = false;
+    consensus->rollback.has_leader_response = false;
+    consensus->rollback.append_sender = QUORUM_NO_MEMBER;
 }
 
 /* Return whether enough voters have responded for both an election and a write quorum. */
@@ -126,42 +126,45 @@ static bool has_quorum(const struct consensus *consensus)
         set.halves[0] = set.halves[1];
         set.half_count = 1;
     }
-    return quorum_enough_responded(&set, consensus->responses);
+    return quorum_enough_responded(&set, consensus->rollback.responses);
 }
 
 /* On a crowded shard, a replica can wait for many timeouts until it may repeat its queries. Return
  * how much of the current wait must not count as time in which peers failed to respond. */
 static uint64_t stalled_ns(const struct consensus *consensus, uint64_t now_ns)
 {
-    uint64_t counted_end_ns = consensus->deadline_ns + consensus->timeout_ns;
-    return consensus->start_grace_ns > 0 && now_ns > counted_end_ns ? now_ns - counted_end_ns : 0;
+    uint64_t counted_end_ns = consensus->rollback.due_ns + consensus->timeout_ns;
+    return consensus->rollback.grace_ns > 0 && now_ns > counted_end_ns ? now_ns - counted_end_ns
+                                                                       : 0;
 }
 
 /* Return whether the startup check for lost disk data has enough responses or has timed out. */
 static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
 {
-    uint64_t waited_ns = consensus->started_ns > 0
-                             ? now_ns - stalled_ns(consensus, now_ns) - consensus->started_ns
-                             : 0;
-    ASSERT(now_ns >= consensus->started_ns);
-    ASSERT(consensus->is_checking_rollback);
+    uint64_t waited_ns =
+        consensus->rollback.started_ns > 0
+            ? now_ns - stalled_ns(consensus, now_ns) - consensus->rollback.started_ns
+            : 0;
+    ASSERT(now_ns >= consensus->rollback.started_ns);
+    ASSERT(consensus->rollback.is_checking);
 
     bool is_late = waited_ns >= QUORUM_WAIT_TIMEOUTS * consensus->timeout_ns;
     bool is_very_late = waited_ns >= ANY_PEER_WAIT_TIMEOUTS * consensus->timeout_ns;
     bool is_sole = consensus->set.member_count == 1 && consensus->number == 0;
     bool waits_for_leader = is_sole && consensus->has_other_nodes &&
-                            consensus->state_at_start.epoch != EPOCH_NONE &&
+                            consensus->rollback.state_at_start.epoch != EPOCH_NONE &&
                             !MUTANT(sole_voter_leads_at_once);
-    bool is_behind = consensus->has_stale_config && !MUTANT(rollback_check_old_config);
-    bool has_all = !(is_behind || waits_for_leader) || consensus->has_leader_response;
-    return (has_all && quorum_all_responded(&consensus->set, consensus->responses)) ||
-           (is_late && has_quorum(consensus)) || (is_very_late && consensus->has_peer_response);
+    bool is_behind = consensus->rollback.has_stale_config && !MUTANT(rollback_check_old_config);
+    bool has_all = !(is_behind || waits_for_leader) || consensus->rollback.has_leader_response;
+    return (has_all && quorum_all_responded(&consensus->set, consensus->rollback.responses)) ||
+           (is_late && has_quorum(consensus)) ||
+           (is_very_late && consensus->rollback.has_peer_response);
 }
 
 static void finish_if_possible(struct consensus *consensus, uint64_t now_ns)
 {
     if (can_finish(consensus, now_ns)) {
-        consensus->is_checking_rollback = false;
+        consensus->rollback.is_checking = false;
         ASSERT(consensus->leader == QUORUM_NO_MEMBER);
     }
 }
@@ -173,9 +176,15 @@ void rollback_check_record_peer_log(struct consensus *consensus,
     ASSERT(peers_is_valid_index(consensus, member));
     ASSERT(member != consensus->peer);
 
-    if (log.end > 0 && quorum_position_compare(log, consensus->highest_peer_log) > 0) {
-        consensus->highest_peer_log = log;
+    if (log.end > 0 && quorum_position_compare(log, consensus->rollback.highest_peer_log) > 0) {
+        consensus->rollback.highest_peer_log = log;
     }
+}
+
+void rollback_check_accept_loss(struct consensus *consensus)
+{
+    consensus->rollback.previous_log_end = (struct quorum_position){0};
+    consensus->rollback.highest_peer_log = (struct quorum_position){0};
 }
 
 struct quorum_position rollback_check_read_position(const struct consensus *consensus)
@@ -183,11 +192,11 @@ struct quorum_position rollback_check_read_position(const struct consensus *cons
     struct quorum_position log = epochs_position(&consensus->epochs);
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
-    bool has_less = quorum_position_compare(consensus->highest_peer_log, log) > 0 &&
+    bool has_less = quorum_position_compare(consensus->rollback.highest_peer_log, log) > 0 &&
                     !MUTANT(reads_without_furthest);
-    log = has_less ? consensus->highest_peer_log : log;
-    return quorum_position_compare(consensus->previous_log_end, log) > 0
-               ? consensus->previous_log_end
+    log = has_less ? consensus->rollback.highest_peer_log : log;
+    return quorum_position_compare(consensus->rollback.previous_log_end, log) > 0
+               ? consensus->rollback.previous_log_end
                : log;
 }
 
@@ -195,17 +204,17 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
                                     struct quorum_position log,
                                     uint64_t now_ns)
 {
-    ASSERT(now_ns >= consensus->started_ns);
-    ASSERT(!consensus->is_checking_rollback);
+    ASSERT(now_ns >= consensus->rollback.started_ns);
+    ASSERT(!consensus->rollback.is_checking);
 
     bool has_just_started =
-        consensus->started_ns > 0 &&
-        now_ns - consensus->started_ns <
-            LONGEST_LOG_WAIT_TIMEOUTS * (consensus->timeout_ns + consensus->start_grace_ns);
+        consensus->rollback.started_ns > 0 &&
+        now_ns - consensus->rollback.started_ns <
+            LONGEST_LOG_WAIT_TIMEOUTS * (consensus->timeout_ns + consensus->rollback.grace_ns);
     bool is_behind = has_just_started &&
-                     quorum_position_compare(consensus->highest_peer_log, log) > 0 &&
+                     quorum_position_compare(consensus->rollback.highest_peer_log, log) > 0 &&
                      !MUTANT(elects_without_furthest);
-    bool is_missing = quorum_position_compare(consensus->previous_log_end, log) > 0 &&
+    bool is_missing = quorum_position_compare(consensus->rollback.previous_log_end, log) > 0 &&
                       !MUTANT(election_ignores_lost_tail);
     return is_behind || is_missing || recovering_blocks_election(consensus, log);
 }
@@ -250,83 +259,31 @@ void rollback_check_query(struct consensus *consensus, int32_t member)
                                    .log = rollback_check_advertised_position(consensus)};
 }
 
-void rollback_check_tick(struct consensus *consensus, uint64_t now_ns)
+void rollback_check_tick(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(consensus->is_checking_rollback);
+    uint64_t now_ns = event->now_ns;
+    ASSERT(consensus->rollback.is_checking);
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
-    consensus->started_ns =
-        consensus->started_ns > 0 ? consensus->started_ns + stalled_ns(consensus, now_ns) : now_ns;
+    consensus->rollback.grace_ns = event->grace_ns;
+    consensus->rollback.started_ns =
+        consensus->rollback.started_ns > 0
+            ? consensus->rollback.started_ns + stalled_ns(consensus, now_ns)
+            : now_ns;
     if (stalled_ns(consensus, now_ns) > 0) {
-        consensus->deadline_ns = now_ns;
+        consensus->rollback.due_ns = now_ns;
     }
     finish_if_possible(consensus, now_ns);
-    for (int32_t voter = 0; consensus->is_checking_rollback && voter < consensus->set.member_count;
+    for (int32_t voter = 0; consensus->rollback.is_checking && voter < consensus->set.member_count;
          voter++) {
-        if (consensus->responses[voter] == QUORUM_RESPONSE_NONE && voter != consensus->peer) {
+        if (consensus->rollback.responses[voter] == QUORUM_RESPONSE_NONE &&
+            voter != consensus->peer) {
             rollback_check_query(consensus, voter);
         }
     }
-    if (consensus->is_checking_rollback) {
-        consensus->deadline_ns = now_ns + consensus->timeout_ns / QUERIES_PER_TIMEOUT;
+    if (consensus->rollback.is_checking) {
+        consensus->rollback.due_ns = now_ns + consensus->timeout_ns / QUERIES_PER_TIMEOUT;
     }
-}
-
-void rollback_check_record_report(struct consensus *consensus,
-                                  const struct consensus_message *message,
-                                  int32_t member)
-{
-    bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
-                      message->promised_epoch == consensus->promised_epoch;
-    if (member >= consensus->peer_count || is_matched) {
-        /* Nothing to record: the sender is not a member, or this is an APPEND response from the
-         * current epoch, whose offset the leader already tracks in `matches` (Raft's
-         * matchIndex). */
-        return;
-    }
-    ASSERT(member >= 0);
-    ASSERT(member < consensus->progress_max);
-
-    struct quorum_position *reported = &consensus->progress[member].reported;
-    if (message->promised_epoch > reported->epoch) {
-        *reported = (struct quorum_position){.epoch = message->promised_epoch};
-    }
-    if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
-        /* Record the sender's durable offset only if the message belongs to the highest epoch
-         * (Raft's currentTerm) that the sender has ever reported. */
-        return;
-    }
-    int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;
-    reported->end = MAX(durable, reported->end);
-}
-
-void consensus_restore_peer_report(struct consensus *consensus,
-                                   const struct replica_id *member,
-                                   struct quorum_position reported)
-{
-    int32_t peer = consensus_find(consensus, member);
-    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
-    ASSERT(consensus->peer_count <= consensus->progress_max);
-
-    bool is_peer = peer != QUORUM_NO_MEMBER && peer < consensus->peer_count;
-    if (is_peer && quorum_position_compare(reported, consensus->progress[peer].reported) > 0) {
-        consensus->progress[peer].reported = reported;
-    }
-}
-
-struct quorum_position consensus_peer_reported(const struct consensus *consensus, int32_t member)
-{
-    ASSERT(peers_is_valid_index(consensus, member));
-    ASSERT(consensus->peer_count <= consensus->progress_max);
-
-    if (member >= consensus->peer_count) {
-        return (struct quorum_position){0};
-    }
-    struct quorum_position reported = consensus->progress[member].reported;
-    const struct quorum_position matched = {consensus->matches_epoch, consensus->matches[member]};
-    bool has_more = matched.epoch != EPOCH_NONE && matched.end >= 0 &&
-                    quorum_position_compare(matched, reported) > 0;
-    return has_more ? matched : reported;
 }
 
 int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
@@ -355,32 +312,15 @@ static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
                      int32_t batch_epoch)
 {
-    ASSERT(consensus->is_checking_rollback);
+    ASSERT(consensus->rollback.is_checking);
 
-    if (quorum_position_compare(reported, consensus->state_at_start) > 0) {
+    if (quorum_position_compare(reported, consensus->rollback.state_at_start) > 0) {
         return true;
     }
     int32_t local_epoch = epochs_before(&consensus->epochs, reported.end);
-    return reported.epoch == consensus->state_at_start.epoch && batch_epoch != EPOCH_NONE &&
-           local_epoch != EPOCH_NONE && local_epoch != batch_epoch &&
+    return reported.epoch == consensus->rollback.state_at_start.epoch &&
+           batch_epoch != EPOCH_NONE && local_epoch != EPOCH_NONE && local_epoch != batch_epoch &&
            !MUTANT(rollback_check_ignores_epoch);
-}
-
-/* Stop this replica permanently, because the log position that peer @member reported proves that
- * this replica's disk has lost acknowledged data. */
-static void stop_rolled_back(struct consensus *consensus,
-                             int32_t member,
-                             struct quorum_position reported)
-{
-    ASSERT(consensus->is_checking_rollback);
-    ASSERT(reported.epoch >= consensus->state_at_start.epoch); /* RPL-11 */
-
-    struct replica_effect *effect = effect_add(consensus, CONSENSUS_EFFECT_ROLLBACK_DETECTED);
-    effect->member = member;
-    effect->epoch = reported.epoch;
-    effect->offset = reported.end;
-    consensus->is_checking_rollback = false;
-    consensus->role = CONSENSUS_STOPPED;
 }
 
 void rollback_check_on_message(struct consensus *consensus,
@@ -392,7 +332,7 @@ void rollback_check_on_message(struct consensus *consensus,
     bool is_rollback_check = (message->kind == CONSENSUS_GET_LOG_END ||
                               message->kind == CONSENSUS_GET_LOG_END_RESPONSE) &&
                              log_end->number == ROLLBACK_CHECK_REQUEST;
-    ASSERT(consensus->is_checking_rollback);
+    ASSERT(consensus->rollback.is_checking);
     ASSERT(member != consensus->peer);
 
     /* This replica has just started and is still asking its peers whether its disk lost
@@ -402,16 +342,17 @@ void rollback_check_on_message(struct consensus *consensus,
         bool would_lead =
             message->kind == CONSENSUS_PREVOTE && message->config_end > consensus->config_end;
         if ((leads || would_lead) && member >= consensus->set.member_count) {
-            member = peers_retain(consensus, member);
-            consensus->append_sender = leads ? member
-                                       : consensus->append_sender == member
-                                           ? QUORUM_NO_MEMBER
-                                           : consensus->append_sender;
+            member = consensus_retain_peer(consensus, member);
+            if (leads) {
+                consensus->rollback.append_sender = member;
+            } else if (consensus->rollback.append_sender == member) {
+                consensus->rollback.append_sender = QUORUM_NO_MEMBER;
+            }
             rollback_check_query(consensus, member);
         } else if (leads) {
-            consensus->append_sender = member;
-            consensus->has_leader_response |=
-                consensus->responses[member] == QUORUM_RESPONSE_GRANTED;
+            consensus->rollback.append_sender = member;
+            consensus->rollback.has_leader_response |=
+                consensus->rollback.responses[member] == QUORUM_RESPONSE_GRANTED;
         }
         return;
     }
@@ -426,16 +367,17 @@ void rollback_check_on_message(struct consensus *consensus,
     }
     bool is_rolled_back = has_less(consensus, log_end->reported, log_end->reported_batch_epoch);
     if (is_rolled_back && !MUTANT(rolled_back_votes)) {
-        stop_rolled_back(consensus, member, log_end->reported);
+        consensus_stop_rolled_back(consensus, member, log_end->reported);
+        consensus->rollback.is_checking = false;
         return;
     }
     rollback_check_record_peer_log(consensus, member, log_end->log);
-    consensus->has_peer_response = true;
-    consensus->has_stale_config |= message->config_end > consensus->config_end;
-    consensus->has_leader_response |= member == consensus->append_sender;
+    consensus->rollback.has_peer_response = true;
+    consensus->rollback.has_stale_config |= message->config_end > consensus->config_end;
+    consensus->rollback.has_leader_response |= member == consensus->rollback.append_sender;
     /* Count the response only if the sender is a voter in the local configuration. */
     if (member < consensus->set.member_count) {
-        consensus->responses[member] = QUORUM_RESPONSE_GRANTED;
+        consensus->rollback.responses[member] = QUORUM_RESPONSE_GRANTED;
     }
     finish_if_possible(consensus, event->now_ns);
 }

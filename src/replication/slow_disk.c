@@ -78,16 +78,18 @@ int32_t slow_disk_choose_successor(struct consensus *consensus, const struct con
 {
     uint64_t now_ns = event->now_ns;
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(now_ns >= consensus->leader_since_ns);
+    ASSERT(now_ns >= consensus->leadership.since_ns);
 
-    if (consensus->number == QUORUM_NO_MEMBER || consensus->durable >= consensus->slow_mark) {
-        consensus->slow_mark = consensus->committed;
-        consensus->slow_ns = now_ns;
+    if (consensus->number == QUORUM_NO_MEMBER ||
+        consensus->disk_sample.epoch != consensus->promised_epoch ||
+        consensus->durable >= consensus->disk_sample.offset) {
+        consensus->disk_sample =
+            (struct consensus_disk_sample){consensus->promised_epoch, consensus->committed, now_ns};
     }
     bool is_behind =
         consensus->number != QUORUM_NO_MEMBER && consensus->durable < consensus->committed;
     uint64_t limit_ns = consensus->timeout_ns + event->grace_ns;
-    bool is_slow =
-        is_behind && (event->flush_age_ns > limit_ns || now_ns > consensus->slow_ns + limit_ns);
+    bool is_slow = is_behind && (event->flush_age_ns > limit_ns ||
+                                 now_ns > consensus->disk_sample.taken_ns + limit_ns);
     return is_slow ? best_successor(consensus, now_ns) : QUORUM_NO_MEMBER;
 }

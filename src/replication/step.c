@@ -14,47 +14,6 @@
  */
 #include "replication/internal.h"
 
-/* Accept an APPEND that continues exactly at the log end, or return false. The other checks of
- * follower_on_append are unnecessary here: the leader is unchanged, the whole log matches, and the
- * batches continue its last epoch. */
-static bool try_fast_append(struct consensus *consensus, const struct consensus_event *event)
-{
-    const struct consensus_batches *batches = &event->message->as.batches;
-    const struct epoch_row *last = epochs_last(&consensus->epochs);
-    int64_t end = consensus->epochs.offset_end;
-    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
-    ASSERT(consensus->log_start.end <= end);
-
-    bool is_next = batches->before.end == end && batches->offset_end > end &&
-                   consensus->matched == end && last && last->epoch == batches->epoch &&
-                   last->epoch == batches->before.epoch;
-    bool has_pending_work =
-        consensus->is_ack_pending || consensus->is_diverged_pending ||
-        consensus->is_unknown_pending || consensus->is_vote_pending ||
-        (consensus->possible_log_end.end > 0 && consensus_is_recovering(consensus)) ||
-        MUTANT(ack_before_flush);
-    if (!is_next || has_pending_work || consensus->number == QUORUM_NO_MEMBER) {
-        return false;
-    }
-    consensus->deadline_ns += event->now_ns - consensus->timer_start_ns;
-    consensus->leader_contact_ns = event->now_ns;
-    consensus->timer_start_ns = event->now_ns;
-    consensus->prev_offset = end;
-    consensus->prev_epoch = last->epoch;
-    effect_add(consensus, CONSENSUS_EFFECT_APPEND)->offset = end;
-    consensus->epochs.offset_end = batches->offset_end;
-    consensus->matched = batches->offset_end;
-    struct quorum_position *reported = &consensus->progress[consensus->leader].reported;
-    if (reported->epoch ==
-        consensus->promised_epoch) { /* Inlined from rollback_check_record_report. */
-        reported->end = MAX(batches->durable, reported->end);
-    } else {
-        rollback_check_record_report(consensus, event->message, consensus->leader);
-    }
-    follower_update_commit(consensus, batches->committed);
-    return true;
-}
-
 /* Handle an APPEND or APPEND response from a voter in the epoch that both sides have promised,
  * which needs no fencing checks. Returns false if the message needs the general path. */
 static bool try_fast_message(struct consensus *consensus, const struct consensus_event *event)
@@ -77,7 +36,7 @@ static bool try_fast_message(struct consensus *consensus, const struct consensus
         return true;
     }
     return message->kind == CONSENSUS_APPEND && member == consensus->leader &&
-           try_fast_append(consensus, event);
+           follower_try_fast_append(consensus, event);
 }
 
 /* Return whether a DURABLE event (a completed fsync) only needs to advance offsets. That is so on a
@@ -85,7 +44,7 @@ static bool try_fast_message(struct consensus *consensus, const struct consensus
 static bool can_fast_path_durable(const struct consensus *consensus)
 {
     return consensus->role == CONSENSUS_LEADER ||
-           (consensus->role == CONSENSUS_FOLLOWER && !consensus->is_vote_pending);
+           (consensus->role == CONSENSUS_FOLLOWER && !consensus->vote.is_pending);
 }
 
 void consensus_step(struct consensus *consensus, const struct consensus_event *event)
@@ -98,7 +57,7 @@ void consensus_step(struct consensus *consensus, const struct consensus_event *e
         return;
     }
     if (kind == CONSENSUS_EVENT_DURABLE && can_fast_path_durable(consensus)) {
-        consensus_record_durable(consensus, event);
+        consensus_record_durable(consensus, event->offset_end, event->epoch);
         if (consensus->role == CONSENSUS_LEADER) {
             leader_on_durable(consensus);
         } else {

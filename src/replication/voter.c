@@ -86,9 +86,9 @@ void voter_on_vote(struct consensus *consensus, const struct consensus_event *ev
     ASSERT(message->kind == CONSENSUS_VOTE);
     ASSERT(member != consensus->peer);
 
-    if (message->epoch == consensus->promised_epoch && consensus->candidate == member) {
-        consensus->is_vote_pending =
-            true; /* Grant the vote again: the first response may have been lost. */
+    if (message->epoch == consensus->promised_epoch && consensus->vote.candidate == member) {
+        /* Grant the vote again: the first response may have been lost. */
+        consensus->vote.is_pending = true;
         voter_on_durable(consensus);
         return;
     }
@@ -98,8 +98,8 @@ void voter_on_vote(struct consensus *consensus, const struct consensus_event *ev
         return;
     }
     consensus_promise_epoch(consensus, message->epoch, event->now_ns);
-    consensus->is_vote_pending = true;
-    consensus->candidate = peers_retain(consensus, member);
+    consensus->vote.is_pending = true;
+    consensus->vote.candidate = consensus_retain_peer(consensus, member);
     if (MUTANT(promise_after_response)) {
         voter_on_durable(consensus);
     }
@@ -108,13 +108,24 @@ void voter_on_vote(struct consensus *consensus, const struct consensus_event *ev
 void voter_on_durable(struct consensus *consensus)
 {
     ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
-    ASSERT(!consensus->is_vote_pending || consensus->candidate != QUORUM_NO_MEMBER);
+    ASSERT(!consensus->vote.is_pending || consensus->vote.candidate != QUORUM_NO_MEMBER);
 
     bool is_durable = consensus->promised_epoch_durable == consensus->promised_epoch; /* RPL-2 */
-    if (consensus->is_vote_pending && (is_durable || MUTANT(promise_after_response))) {
-        consensus->is_vote_pending = false;
-        send_vote_response(consensus, consensus->candidate, CONSENSUS_VOTE_RESPONSE,
+    if (consensus->vote.is_pending && (is_durable || MUTANT(promise_after_response))) {
+        consensus->vote.is_pending = false;
+        send_vote_response(consensus, consensus->vote.candidate, CONSENSUS_VOTE_RESPONSE,
                            consensus->promised_epoch,
                            (struct consensus_vote_response){.is_granted = true});
     }
+}
+
+void voter_set_candidate(struct consensus *consensus, int32_t member)
+{
+    consensus->vote.candidate = member;
+    consensus->vote.is_pending &= member != QUORUM_NO_MEMBER;
+}
+
+void voter_on_leader(struct consensus *consensus)
+{
+    consensus->vote.is_pending = false;
 }

@@ -483,8 +483,8 @@ static bool keys_check(struct shard_fixture *fixture, size_t index, const struct
     bool is_seen[256] = {false};
     for (int64_t offset = log->offset_committed - 1; offset >= log->offset_start; offset--) {
         uint8_t key = key_of((uint64_t)offset);
-        bool is_purged = is_tombstone(index, (uint64_t)offset) && offset < log->purge_durable &&
-                         scan->newest[key] == -1;
+        bool is_purged = is_tombstone(index, (uint64_t)offset) &&
+                         offset < log->checkpoint.durable.purge && scan->newest[key] == -1;
         if (!is_seen[key] && scan->newest[key] != offset && !is_purged) {
             return report_mismatch(fixture, index, offset, "newest record of its key is missing");
         }

@@ -192,7 +192,7 @@ static int64_t run_workload(struct owner *owner, struct sim_disk *disk)
             sim_advance(owner->life.sim, RETENTION_CHECK_NS);
         }
     }
-    int64_t purged_to = owner->life.logs[KEYS_LOG]->purged_to;
+    int64_t purged_to = owner->life.logs[KEYS_LOG]->cleaned.purged_to;
     kv_table_destroy(owner->table);
     shard_case_crash(&owner->life);
     return purged_to;
@@ -208,7 +208,7 @@ static bool load(struct owner *owner, uint64_t seed)
     owner->table = make_table(owner->life.io, seed);
     owner->offset = 0;
     const struct partition *log = owner->life.logs[KEYS_LOG];
-    owner->offset_consistent = log->recovery_segment_durable;
+    owner->offset_consistent = log->checkpoint.durable.segment;
     enum pyr_err err = kv_snapshot_reader_open(&loader, owner->life.io, path, &error);
     if (err != PYR_OK) {
         assert_int_equal(err, PYR_ERR_NOT_FOUND);
@@ -217,7 +217,7 @@ static bool load(struct owner *owner, uint64_t seed)
     CHECK(log_id_equal(&loader.header.position.log, &log->id));
     /* The snapshot covers only durable records. */
     CHECK(loader.header.position.offset_end <= log->offset_committed);
-    CHECK(loader.header.position.offset >= log->purge_durable); /* KV-15 */
+    CHECK(loader.header.position.offset >= log->checkpoint.durable.purge); /* KV-15 */
     assert_int_equal(kv_snapshot_reader_load(&loader, owner->table, &error), PYR_OK);
     owner->offset = loader.header.position.offset;
     if (loader.header.position.offset_end > owner->offset_consistent) {

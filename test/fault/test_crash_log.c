@@ -355,7 +355,7 @@ static uint64_t check_workload(uint64_t seed, uint64_t operations, uint64_t imag
     sim_fault_add(fixture.sim, &slow);
     mark(&marks);
     work(&marks, seed, operations);
-    uint64_t checkpoints = fixture.shard->checkpoints;
+    uint64_t checkpoints = fixture.shard->checkpoint.count;
     shard_case_crash(&fixture);
     sim_record_stop(disk);
 
@@ -459,12 +459,12 @@ TEST(crash_log, recovers_from_truncation_during_checkpoint)
                                    .delay_ns = 3000000};
     sim_fault_add(fixture.sim, &slow);
     shard_checkpoint_request(fixture.shard);
-    for (int turn = 0; turn < 100 && fixture.shard->checkpoint_state == SHARD_CHECKPOINT_IDLE;
+    for (int turn = 0; turn < 100 && fixture.shard->checkpoint.state == SHARD_CHECKPOINT_IDLE;
          turn++) {
         shard_case_tick(&fixture);
     }
-    CHECK_INT(fixture.shard->checkpoint_state, SHARD_CHECKPOINT_FLUSHING);
-    CHECK_INT(replica->checkpoint_target, 10);
+    CHECK_INT(fixture.shard->checkpoint.state, SHARD_CHECKPOINT_FLUSHING);
+    CHECK_INT(replica->checkpoint.target, 10);
 
     assert_int_equal(partition_promise(replica, 2, NULL), PYR_OK);
     follow_batch(5, 2);
@@ -474,10 +474,10 @@ TEST(crash_log, recovers_from_truncation_during_checkpoint)
     assert_int_equal(partition_truncate(replica, 10, NULL), PYR_OK);
     follow_batch(10, 1);
     assert_int_equal(partition_commit_to(replica, 20, NULL), PYR_OK);
-    for (int turn = 0; turn < 1000 && fixture.shard->checkpoints == 0; turn++) {
+    for (int turn = 0; turn < 1000 && fixture.shard->checkpoint.count == 0; turn++) {
         shard_case_tick(&fixture);
     }
-    CHECK_INT(fixture.shard->checkpoints, 1);
+    CHECK_INT(fixture.shard->checkpoint.count, 1);
     CHECK_INT(replica->offset_synced, 20);
     shard_case_crash(&fixture);
 

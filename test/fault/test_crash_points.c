@@ -82,7 +82,7 @@ static void workload_record(struct sim_disk *disk, struct ledger *ledger)
         assert_int_equal(shard_case_begin(&fixture, disk, 11 + part), PYR_OK);
         ledger_mark(ledger, &fixture);
         run_workload(&fixture, ledger, ROUNDS);
-        compacted += fixture.logs[3]->records_compacted;
+        compacted += fixture.logs[3]->compaction.records_dropped;
         for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
             CHECK(shard_case_check(&fixture, index, false));
         }

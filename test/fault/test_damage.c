@@ -272,7 +272,7 @@ static struct victim victim_make(struct victim victim, int batches, bool is_clos
             let_compact(&fixture);
         }
         victim.acked = fixture.logs[index]->offset_committed;
-        compacted += fixture.logs[index]->records_compacted;
+        compacted += fixture.logs[index]->compaction.records_dropped;
         if (part == 1 && !is_closed) {
             shard_case_crash(&fixture);
         } else {

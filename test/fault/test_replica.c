@@ -98,7 +98,7 @@ TEST(replica, coalesces_appends_per_tick)
 
     for (uint64_t round = 0; round < ROUNDS; round++) {
         /* An append that finds the WAL full would tick while it waits. */
-        while (trio.nodes[leader].fixture.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+        while (trio.nodes[leader].fixture.shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
             trio_tick();
         }
         uint64_t sent = counts->batch_msgs_sent;
@@ -150,7 +150,8 @@ TEST(replica, truncates_unreported_clock_record)
     int leader = trio_await_leader();
     trio_await_sync();
     struct test_replica *node = &trio.nodes[leader];
-    while (partition_now_ms(node->log) < node->log->clock_ms + 2 * CLOCK_RECORD_INTERVAL_MS) {
+    while (partition_now_ms(node->log) <
+           node->log->clock.newest_ms + 2 * CLOCK_RECORD_INTERVAL_MS) {
         trio_tick();
     }
     int64_t offset_end = node->log->offset_end;
@@ -755,9 +756,9 @@ TEST(replica, polls_heartbeats_before_voting_while_cache_is_full)
     CHECK_INT(consensus->leader_contact_ns, small->heard[leader].time_ns);
 
     /* The follower also keeps a commit offset that it cannot apply yet. */
-    int64_t end = consensus->leader_commit + 1;
+    int64_t end = consensus->follower.leader_commit + 1;
     CHECK(replica_on_heartbeat(small->replica, &trio.nodes[leader].self, epoch, end));
-    CHECK_INT(consensus->leader_commit, end);
+    CHECK_INT(consensus->follower.leader_commit, end);
     trio_stop(small->number, true);
     trio_deinit();
 }

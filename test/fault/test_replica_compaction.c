@@ -60,7 +60,7 @@ static void tick(void)
 {
     for (int number = 0; number < REPLICAS; number++) {
         if (node_of(number)->replica) {
-            node_of(number)->fixture.shard->retention_due_ns = 0;
+            node_of(number)->fixture.shard->check_due_ns = 0;
             node_of(number)->log->options.compaction =
                 (struct pyr_compaction){.tombstone_retention_ms = 1, .dirty_percent = 1};
         }
@@ -117,7 +117,7 @@ static void put_cold_keys(struct written *keys, int leader, bool is_deleted)
 static void write_until_past(struct written *keys, int leader, const int64_t *mark)
 {
     int64_t end = node_of(leader)->log->offset_end;
-    for (int round = 0; *mark < end || node_of(leader)->log->compact; round++) {
+    for (int round = 0; *mark < end || node_of(leader)->log->compaction.job; round++) {
         assert_true(round < GROUP_TICKS_MAX);
         for (int number = 0; number < REPLICAS; number++) {
             /* Do not wait for a stopped follower to time out. */
@@ -171,7 +171,7 @@ static int leave_follower_behind(struct written *keys, int leader)
     trio_await_sync();
     trio_stop(away, true);
     put_cold_keys(keys, leader, true);
-    write_until_past(keys, leader, &node_of(leader)->log->purged_to);
+    write_until_past(keys, leader, &node_of(leader)->log->cleaned.purged_to);
     return away;
 }
 
@@ -206,7 +206,7 @@ TEST(replica_compaction, removes_internal_entries_and_keeps_record_offsets)
     int64_t end = log->offset_end;
     int64_t internal_count = log->cached.internal_count;
 
-    write_until_past(&keys, leader, &log->cleaned_to);
+    write_until_past(&keys, leader, &log->cleaned.end);
 
     trio_stop(leader, true);
     trio_start(leader);
@@ -225,7 +225,7 @@ TEST(replica_compaction, keeps_offsets_and_state)
     int leader = begin(&keys);
     put_cold_keys(&keys, leader, false);
     for (int round = 0; round < 2 * REPLICAS; round++) {
-        write_until_past(&keys, leader, &node_of(round % REPLICAS)->log->cleaned_to);
+        write_until_past(&keys, leader, &node_of(round % REPLICAS)->log->cleaned.end);
     }
     trio_await_sync();
 
@@ -285,7 +285,7 @@ TEST(replica_compaction, install_survives_crashes)
         check_replicas(&keys);
         trio_stop(away, true);
         put(&keys, leader, 0, false);
-        write_until_past(&keys, leader, &node_of(leader)->log->cleaned_to);
+        write_until_past(&keys, leader, &node_of(leader)->log->cleaned.end);
     }
     CHECK(finished > 0 && finished < CRASH_POINTS);
     trio_deinit();
@@ -340,7 +340,7 @@ TEST(replica_compaction, leader_waits_for_follower)
     int leader = begin(&keys);
     struct replica *replica = node_of(leader)->replica;
     int slow = (leader + 1) % REPLICAS;
-    write_until_past(&keys, leader, &node_of(leader)->log->cleaned_to);
+    write_until_past(&keys, leader, &node_of(leader)->log->cleaned.end);
     trio_await_sync();
     int64_t end = node_of(slow)->log->offset_end;
     node_of(slow)->is_isolated = true;
@@ -350,9 +350,9 @@ TEST(replica_compaction, leader_waits_for_follower)
         put(&keys, leader, 0, false);
         tick();
     }
-    CHECK(node_of(leader)->log->cleaned_to <= end);
+    CHECK(node_of(leader)->log->cleaned.end <= end);
     replica->options.start_wait_ns = 1;
-    for (int round = 0; node_of(leader)->log->cleaned_to <= end; round++) {
+    for (int round = 0; node_of(leader)->log->cleaned.end <= end; round++) {
         assert_true(round < GROUP_TICKS_MAX);
         replica->streams[slow].heard_ns = io_now_mono_ns(node_of(leader)->fixture.io);
         tick();
@@ -383,7 +383,7 @@ TEST(replica_compaction, repairs_compacted_segments)
     int leader = begin(&keys);
     put_cold_keys(&keys, leader, false);
     for (int number = 0; number < REPLICAS; number++) {
-        write_until_past(&keys, leader, &node_of(number)->log->cleaned_to);
+        write_until_past(&keys, leader, &node_of(number)->log->cleaned.end);
     }
     trio_await_sync();
     for (int round = 0; round < 500; round++) {
@@ -415,15 +415,15 @@ TEST(replica_compaction, reports_damage)
         struct partition *log = node_of(damaged)->log;
         put(&keys, leader, KEYS_HOT, false); /* Makes compaction rewrite the first segment. */
         put_cold_keys(&keys, leader, false);
-        write_until_past(&keys, leader, &log->cleaned_to);
-        TICK_UNTIL(!log->compact);
+        write_until_past(&keys, leader, &log->cleaned.end);
+        TICK_UNTIL(!log->compaction.job);
         flip(damaged, 0, is_digest ? SEGMENT_KIND_DIGEST : SEGMENT_KIND_LOG,
              is_digest ? digest_entry_position(0) + 3 : 1000);
 
         put_cold_keys(&keys, leader, true);
         TICK_UNTIL(replica_counts(node_of(damaged)->replica)->repairs > 0);
 
-        write_until_past(&keys, leader, &log->purged_to);
+        write_until_past(&keys, leader, &log->cleaned.purged_to);
         check_replicas(&keys);
         trio_deinit();
     }
@@ -436,8 +436,8 @@ TEST(replica_compaction, reports_a_bad_sector)
     struct test_replica *node = node_of((leader + 1) % REPLICAS);
     put(&keys, leader, KEYS_HOT, false);
     put_cold_keys(&keys, leader, false);
-    write_until_past(&keys, leader, &node->log->cleaned_to);
-    TICK_UNTIL(!node->log->compact);
+    write_until_past(&keys, leader, &node->log->cleaned.end);
+    TICK_UNTIL(!node->log->compaction.job);
     /* The read of compaction fails, and so does the repair's scan. */
     sim_fault_add(
         node->fixture.sim,
@@ -462,13 +462,13 @@ TEST(replica_compaction, stuck_replica_keeps_tombstones_everywhere)
     put_cold_keys(&keys, leader, true);
 
     for (int round = 0; round < 20; round++) {
-        write_until_past(&keys, leader, &other->cleaned_to);
+        write_until_past(&keys, leader, &other->cleaned.end);
     }
 
-    CHECK_INT(other->purged_to, 0);
-    CHECK_INT(node_of(leader)->log->purged_to, 0);
+    CHECK_INT(other->cleaned.purged_to, 0);
+    CHECK_INT(node_of(leader)->log->cleaned.purged_to, 0);
     stuck->is_compaction_paused = false;
-    write_until_past(&keys, leader, &other->purged_to);
+    write_until_past(&keys, leader, &other->cleaned.purged_to);
     check_replicas(&keys);
     trio_deinit();
 }
@@ -482,18 +482,18 @@ TEST(replica_compaction, repair_keeps_keys_deleted)
     struct replica *replica = node_of(0)->replica;
     node_of(0)->log->is_compaction_paused = true;
     put_cold_keys(&keys, leader, false);
-    write_until_past(&keys, leader, &node_of(1)->log->cleaned_to);
+    write_until_past(&keys, leader, &node_of(1)->log->cleaned.end);
     int64_t first_tombstone = node_of(leader)->log->offset_end;
     put_cold_keys(&keys, leader, true);
     for (int number = 1; number < REPLICAS; number++) {
         /* Purge as if replica 0 had been down for too long. */
         struct partition *log = node_of(number)->log;
-        write_until_past(&keys, leader, &log->cleaned_to);
-        partition_purge_below(log, log->cleaned_to);
-        while (log->purged_to < log->purge_wanted) {
-            write_until_past(&keys, leader, &log->cleaned_to);
+        write_until_past(&keys, leader, &log->cleaned.end);
+        partition_purge_below(log, log->cleaned.end);
+        while (log->cleaned.purged_to < log->cleaned.purge_wanted) {
+            write_until_past(&keys, leader, &log->cleaned.end);
         }
-        TICK_UNTIL(!log->compact);
+        TICK_UNTIL(!log->compaction.job);
     }
     shard_checkpoint_request(node_of(0)->fixture.shard);
     TICK_UNTIL(node_of(0)->log->offset_synced == node_of(0)->log->offset_end);
@@ -523,7 +523,7 @@ TEST(replica_compaction, starts_with_damaged_digest_file)
     int leader = begin(&keys);
     int other = (leader + 1) % REPLICAS;
     int32_t epoch = replica_consensus(node_of(leader)->replica)->promised_epoch;
-    write_until_past(&keys, leader, &node_of(other)->log->purged_to);
+    write_until_past(&keys, leader, &node_of(other)->log->cleaned.purged_to);
     trio_await_sync();
     int64_t end = node_of(leader)->log->offset_end;
 

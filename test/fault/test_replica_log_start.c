@@ -225,7 +225,7 @@ TEST(replica_log_start, reset_survives_immediate_crash)
     int leader = begin(RECORDS);
     int away = leave_behind(leader);
     trio_start(away);
-    node_of(away)->fixture.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
+    node_of(away)->fixture.shard->checkpoint.retry_ns = UINT64_MAX; /* Disable checkpoints. */
     struct partition *log = node_of(away)->log;
     for (int round = 0; round < GROUP_TICKS_MAX &&
                         (log->offset_durable <= log->offset_start || log->offset_start == 0);
@@ -233,7 +233,8 @@ TEST(replica_log_start, reset_survives_immediate_crash)
         trio_tick();
     }
     CHECK_INT(replica_counts(node_of(away)->replica)->resets, 1);
-    CHECK(log->start_durable < log->offset_start); /* The reset is in no checkpoint yet. */
+    CHECK(log->checkpoint.durable.start <
+          log->offset_start); /* The reset is in no checkpoint yet. */
     int64_t end = log->offset_durable;
 
     trio_stop(away, true);
@@ -425,10 +426,10 @@ TEST(replica_log_start, keeps_tail_when_first_segment_is_corrupt)
     int leader = begin(RECORDS);
     int one = (leader + 1) % REPLICAS;
     int behind = (leader + 2) % REPLICAS;
-    while (node_of(one)->fixture.shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+    while (node_of(one)->fixture.shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
         trio_tick();
     }
-    node_of(one)->fixture.shard->checkpoint_retry_ns = UINT64_MAX; /* Disable checkpoints. */
+    node_of(one)->fixture.shard->checkpoint.retry_ns = UINT64_MAX; /* Disable checkpoints. */
     delete_before(leader, node_of(leader)->log->offset_committed / 2);
     node_of(behind)->is_isolated = true;
     struct replica_proposal proposal;

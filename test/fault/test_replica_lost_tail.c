@@ -29,15 +29,15 @@ static void checkpoint(int number)
 {
     struct shard *shard = trio.nodes[number].fixture.shard;
     /* A checkpoint in progress has an older end. */
-    while (shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
+    while (shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
         trio_tick();
     }
-    uint64_t before = shard->checkpoints;
+    uint64_t before = shard->checkpoint.count;
     shard_checkpoint_request(shard);
-    for (int round = 0; round < GROUP_TICKS_MAX && shard->checkpoints == before; round++) {
+    for (int round = 0; round < GROUP_TICKS_MAX && shard->checkpoint.count == before; round++) {
         trio_tick();
     }
-    CHECK(shard->checkpoints > before);
+    CHECK(shard->checkpoint.count > before);
 }
 
 /* Start three in-sync replicas with small segments and return the leader. */
@@ -110,9 +110,9 @@ TEST(replica_lost_tail, prefers_valid_block_to_corrupt_checkpoint_copy)
     checkpoint(one);
     struct partition *log = trio.nodes[one].log;
     int64_t end = log->offset_synced;
-    CHECK(log->tail_bytes > 0);
-    uint8_t good = log->tail[log->tail_bytes - 1];
-    log->tail[log->tail_bytes - 1] ^= 1;
+    CHECK(log->flush.tail_bytes > 0);
+    uint8_t good = log->flush.tail[log->flush.tail_bytes - 1];
+    log->flush.tail[log->flush.tail_bytes - 1] ^= 1;
     checkpoint(one);
     CHECK_INT(log->offset_synced, end);
     trio_stop(one, true);
@@ -121,7 +121,7 @@ TEST(replica_lost_tail, prefers_valid_block_to_corrupt_checkpoint_copy)
 
     log = trio.nodes[one].log;
     CHECK_INT(log->offset_synced, end);
-    CHECK_INT(log->tail[log->tail_bytes - 1], good); /* The file's version wins. */
+    CHECK_INT(log->flush.tail[log->flush.tail_bytes - 1], good); /* The file's version wins. */
     trio_await_sync();
     trio_check_equal();
     trio_deinit();

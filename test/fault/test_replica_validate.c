@@ -60,7 +60,8 @@ static enum pyr_err try_append(int number,
     const struct replica_request request = {.token = ask->token,
                                             .expected_end = ask->expected_end,
                                             .is_strict = true};
-    err = replica_append_if(replica, bytes, &request, ret_response, NULL);
+    err =
+        replica_append_if(replica, (struct bytes){space.data, bytes}, &request, ret_response, NULL);
     replica_unreserve(replica);
     return err;
 }
@@ -357,7 +358,7 @@ TEST(replica_validate, waits_for_epoch_start_commit)
     struct replica_response response;
     const struct ask wanted = make_request(7, 0, 1);
     CHECK(trio.nodes[leader].log->offset_committed <=
-          replica_consensus(replica)->epoch_start_offset);
+          replica_consensus(replica)->leadership.epoch_start);
     CHECK_INT(try_append(leader, &wanted, &response), PYR_ERR_BUSY);
     CHECK_INT(replica_raise_token(replica, 1, &response, NULL), PYR_ERR_BUSY);
     trio_await_sync();
@@ -373,7 +374,8 @@ TEST(replica_validate, waits_for_epoch_start_commit)
     assert_int_equal(replica_reserve(replica, 100, &space, NULL), PYR_OK);
     memset(space.data, 0, 100);
     const struct replica_request any = {.token = NO, .expected_end = NO};
-    CHECK(replica_append_if(replica, 100, &any, &response, NULL) != PYR_OK);
+    CHECK(replica_append_if(replica, (struct bytes){space.data, 100}, &any, &response, NULL) !=
+          PYR_OK);
     CHECK_INT(replica_raise_token(replica, 1, &response, NULL), PYR_ERR_BUSY);
     replica_unreserve(replica);
     check_state_machines();

@@ -4,10 +4,10 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_words
+from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_owners, rules_words
 from tidy.source import Source, Tree
 
-GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_words)
+GROUPS = (rules_includes, rules_files, rules_code, rules_docs, rules_owners, rules_words)
 SPDX = "/* SPDX-License-Identifier: Apache-2.0 */\n"
 HASH_SPDX = "# SPDX-License-Identifier: Apache-2.0\n"
 HEADER = SPDX + """/*
@@ -103,6 +103,16 @@ class Planted(unittest.TestCase):
         problems = self.found()
         self.assertTrue(any(f"rule {rule}: " in text and part in text for text in problems),
                         f"no '{rule} ... {part}' in {problems}")
+
+    def test_owners(self):
+        """only the owner assigns a field, but any file may raise a signal"""
+        self.edit("src/wal/ring.h", "/** Return", "struct ring {\n    /* Owner: other.c. */\n    struct part part;\n"
+                  "    bool is_due; /* Signal. */\n    int own; /* Owner: ring.c. */\n};\n\n/** Return")
+        self.add("    ring->is_due = true;\n    ring->own = ring->part.count == 1;")
+        self.assertEqual(self.found(), [])
+        for line in ("ring->is_due = false;", "ring->part.count++;", "struct part *part = &ring->part;"):
+            self.add(f"    {line}")
+            self.finds("R71", "other.c owns")
 
     def test_good_tree(self):
         """a good tree passes"""

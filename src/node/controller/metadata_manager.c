@@ -468,8 +468,8 @@ struct node_id manager_controller(const struct metadata_manager *manager)
     }
     const struct consensus *consensus = replica_consensus(manager->log->replica);
     bool is_behind = consensus->role == CONSENSUS_LEADER &&
-                     (consensus->epoch_start_offset < 0 ||
-                      metadata_image_end(manager->meta) <= consensus->epoch_start_offset);
+                     (consensus->leadership.epoch_start < 0 ||
+                      metadata_image_end(manager->meta) <= consensus->leadership.epoch_start);
     return (struct node_id){is_behind ? 0 : hosted_leader(manager->log).value};
 }
 

@@ -78,7 +78,7 @@ static bool reject_unless_leader(struct broker_shard *broker,
     /* A new leader's high watermark may be below records that its predecessor committed. */
     if (find->query != OFFSET_START && find->query != OFFSET_EPOCH_END &&
         hosted->partition->offset_committed <=
-            replica_consensus(hosted->replica)->epoch_start_offset) {
+            replica_consensus(hosted->replica)->leadership.epoch_start) {
         find->op.leader = hosted_leader(hosted);
         op_complete(broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
         return true;

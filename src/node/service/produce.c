@@ -288,8 +288,8 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
         .is_strict = produce->is_strict,
         .is_restored = produce->is_restored,
         .resume_position = produce->resume_position};
-    enum pyr_err err =
-        replica_append_if(hosted->replica, bytes, &wanted, &produce->response, reterr);
+    enum pyr_err err = replica_append_if(hosted->replica, (struct bytes){buffer.data, bytes},
+                                         &wanted, &produce->response, reterr);
     if (err != PYR_OK) {
         replica_unreserve(hosted->replica);
     }

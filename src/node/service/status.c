@@ -169,7 +169,7 @@ static void put_partition(const struct hosted_partition *hosted, struct strbuf *
                   ",\"commit\":%" PRId64 ",\"end\":%" PRId64 ",\"since_ms\":%" PRIu64
                   ",\"failed_elections\":%" PRIu32,
                   roles[consensus->role], promise, hosted_leader(hosted).value, bounds.start,
-                  bounds.committed, bounds.end, since_ns / NS_PER_MS, consensus->failures);
+                  bounds.committed, bounds.end, since_ns / NS_PER_MS, consensus->campaign.failures);
     strbuf_format(text, ",\"bytes\":%" PRIu64, segment_log_bytes(partition->segments));
     if (partition->quarantined > 0) {
         strbuf_format(text, ",\"quarantine\":%" PRIu64, partition->quarantined);

@@ -534,7 +534,7 @@ static enum status refuse_batch(struct table_host *table,
 {
     struct hosted_partition *hosted = table->hosted;
     const struct batch_header *header = &produce->validation.header;
-    const struct producer_batch batch = {.id = header->producer_id,
+    const struct batch_sequence batch = {.id = header->producer_id,
                                          .epoch = header->producer_epoch,
                                          .sequence_first = header->base_sequence,
                                          .sequence_count = header->record_count};

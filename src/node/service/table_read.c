@@ -149,7 +149,7 @@ static enum pyr_err release_events(const struct table_host *table,
 static int64_t compacted_end(const struct table_host *table)
 {
     const struct partition *partition = table->hosted->partition;
-    int64_t raw = MAX(partition->thinned_to, table->readable_from);
+    int64_t raw = MAX(partition->cleaned.thinned_to, table->readable_from);
 
     return raw < table->published.raw ? partition_record_offset(partition, raw)
                                       : table->published.version;
@@ -227,7 +227,7 @@ static enum pyr_err read_check_ready(struct table_host *table,
         return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log",
                        partition->name);
     }
-    if ((table->published.raw < partition->cleaned_to ||
+    if ((table->published.raw < partition->cleaned.end ||
          table->published.raw < table->readable_from) &&
         !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
         return err_set(reterr, PYR_ERR_BUSY,

@@ -170,7 +170,7 @@ void table_snapshot_save_if_due(struct table_host *table)
     const struct partition *partition = table->hosted->partition;
 
     if (table->snapshot || !table->engine.table || partition->is_inline ||
-        table->published.raw < partition->cleaned_to ||
+        table->published.raw < partition->cleaned.end ||
         table->unsaved_bytes < table->snapshot_bytes ||
         (table->unsaved_bytes < STATE_SAVE_BYTES &&
          table->unsaved_bytes < table->memory.bytes_max / 2)) {

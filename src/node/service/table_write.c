@@ -232,7 +232,7 @@ enum status table_write_append(struct hosted_partition *hosted,
                                struct pyr_error *reterr)
 {
     const struct wire_table_write *args = &write->args;
-    const struct producer_batch batch = {.id = args->producer,
+    const struct batch_sequence batch = {.id = args->producer,
                                          .epoch = (int16_t)args->epoch,
                                          .sequence_first = args->sequence,
                                          .sequence_count = PRODUCER_ANY_COUNT,

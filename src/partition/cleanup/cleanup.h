@@ -7,6 +7,7 @@
 #ifndef CLEANUP_CLEANUP_H
 #define CLEANUP_CLEANUP_H
 
+#include "partition/log/partition.h"
 #include "partition/shard/shard.h"
 
 /** Fill @ret_report with the scrub's statistics. */
@@ -21,14 +22,6 @@ const char *shard_compaction_error(const struct shard *shard);
 MUST_CHECK enum pyr_err partition_delete_before(struct partition *partition,
                                                 int64_t offset,
                                                 struct pyr_error *reterr);
-
-/** Allow compaction to drop tombstones below @offset, once the older records of their keys are
- * gone. */
-void partition_purge_below(struct partition *partition, int64_t offset);
-
-/** Allow compaction to drop records without a key below @offset. The setting lasts until the
- * partition is closed. */
-void partition_drop_keyless(struct partition *partition, int64_t offset);
 
 /** Tell the logs of @shard that the cluster agrees on the time: the monotonic clock plus
  * @offset_ms. 0 means that there is no agreement. */

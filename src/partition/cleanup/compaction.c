@@ -73,7 +73,7 @@ static int64_t cleanable_end(struct partition *partition)
 static int64_t compaction_limit(struct partition *partition)
 {
     int64_t end = cleanable_end(partition);
-    return MIN(partition->recovery_segment_durable, end);
+    return MIN(partition->checkpoint.durable.segment, end);
 }
 
 /* Return whether @span_ms have passed since @since_ms, by the clock that @partition uses for
@@ -97,14 +97,14 @@ static bool compaction_is_worth_it(struct partition *partition, int64_t limit)
 {
     const struct pyr_compaction *settings = &partition->options.compaction;
     struct segment_dirty dirty =
-        segment_compact_dirty(partition->segments, partition->cleaned_to, limit);
+        segment_compact_dirty(partition->segments, partition->cleaned.end, limit);
     uint64_t percent =
         settings->dirty_percent > 0 ? settings->dirty_percent : DIRTY_PERCENT_DEFAULT;
     if (dirty.bytes == 0) {
         return false;
     }
     if (is_hurried(partition->shard) &&
-        io_now_mono_ns(partition->shard->io) >= partition->compaction_rest_ns) {
+        io_now_mono_ns(partition->shard->io) >= partition->compaction.rest_ns) {
         return true;
     }
     return 100 * dirty.bytes >= percent * (dirty.clean_bytes + dirty.bytes) ||
@@ -124,28 +124,30 @@ static void tombstones_age(struct partition *partition)
     }
     /* `retaining_since_ms` is when the tombstones below `retaining_to` began their retention time.
      * Start that wait over if compacted segments were lost or the clock moved backward. */
-    if (partition->retaining_to > partition->cleaned_to ||
-        partition->retaining_since_ms > clock_now_ms(partition) + CLOCK_STEP_MS_MAX) {
-        partition->tombstones_end = partition->cleaned_to;
-        partition->retaining_to = 0;
-        partition->retaining_since_ms = 0;
-        partition->retained_to = 0;
+    if (partition->compaction.retaining_to > partition->cleaned.end ||
+        partition->compaction.retaining_since_ms > clock_now_ms(partition) + CLOCK_STEP_MS_MAX) {
+        partition->compaction.tombstones_end = partition->cleaned.end;
+        partition->compaction.retaining_to = 0;
+        partition->compaction.retaining_since_ms = 0;
+        partition->compaction.retained_to = 0;
     }
-    if (partition->retaining_to > partition->retained_to &&
-        (has_passed(partition, partition->retaining_since_ms, retention_ms) ||
+    if (partition->compaction.retaining_to > partition->compaction.retained_to &&
+        (has_passed(partition, partition->compaction.retaining_since_ms, retention_ms) ||
          MUTANT(tombstones_not_retained))) {
-        partition->retained_to = partition->retaining_to;
+        partition->compaction.retained_to = partition->compaction.retaining_to;
     }
-    int64_t end = MIN(partition->tombstones_end, partition->cleaned_to);
+    int64_t end = MIN(partition->compaction.tombstones_end, partition->cleaned.end);
     if (partition->is_replicated && end > 0) {
-        end = replica_purge_limit(partition->replica, end, retention_ms);
+        end = replica_purge_limit(partition->replica, end, retention_ms,
+                                  &partition->shard->cleaner.wake_ns);
     }
-    if (partition->retaining_to <= partition->retained_to && end > partition->retained_to) {
-        partition->retaining_to = end;
-        partition->retaining_since_ms = clock_now_ms(partition);
+    if (partition->compaction.retaining_to <= partition->compaction.retained_to &&
+        end > partition->compaction.retained_to) {
+        partition->compaction.retaining_to = end;
+        partition->compaction.retaining_since_ms = clock_now_ms(partition);
         partition->shard->needs_check = true;
     }
-    partition_purge_below(partition, partition->retained_to);
+    partition_purge_below(partition, partition->compaction.retained_to);
 }
 
 /* Return whether to compact just to remove the tombstones below offset @horizon. Always false if
@@ -154,7 +156,7 @@ static void tombstones_age(struct partition *partition)
 static bool purge_is_worth_it(const struct partition *partition, int64_t horizon)
 {
     return partition->options.compaction.tombstone_retention_ms != PYR_FOREVER &&
-           horizon > partition->purged_to;
+           horizon > partition->cleaned.purged_to;
 }
 
 /* Return whether at least half of the log's records are keyless records that compaction may drop
@@ -162,14 +164,14 @@ static bool purge_is_worth_it(const struct partition *partition, int64_t horizon
  * since the last compaction. */
 static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 {
-    ASSERT(partition->keyless_end <= partition->offset_committed);
+    ASSERT(partition->cleaned.keyless_end <= partition->offset_committed);
 
-    int64_t done = MIN(end, partition->keyless_end);
-    int64_t before = MAX(partition->keyless_done, partition->offset_start);
+    int64_t done = MIN(end, partition->cleaned.keyless_end);
+    int64_t before = MAX(partition->cleaned.keyless_done, partition->offset_start);
     int64_t had = partition->offset_end - partition->offset_start;
     /* Number of records in the log. This overestimates if compaction dropped some before the last
      * restart. */
-    int64_t held = had - (int64_t)partition->records_compacted;
+    int64_t held = had - (int64_t)partition->compaction.records_dropped;
     return partition->options.is_compacted && done > before && 2 * (done - before) >= held;
 }
 
@@ -179,7 +181,7 @@ static bool keyless_is_worth_it(const struct partition *partition, int64_t end)
 static uint64_t map_bytes(const struct partition *partition, int64_t limit)
 {
     uint64_t records =
-        limit > partition->cleaned_to ? (uint64_t)(limit - partition->cleaned_to) : 0;
+        limit > partition->cleaned.end ? (uint64_t)(limit - partition->cleaned.end) : 0;
     return records < COMPACT_MAP_BYTES / 128 ? 128 * records : COMPACT_MAP_BYTES;
 }
 
@@ -188,67 +190,42 @@ const char *shard_compaction_error(const struct shard *shard)
     return shard->cleaner.error.message;
 }
 
-void partition_purge_below(struct partition *partition, int64_t offset)
-{
-    ASSERT(offset <= partition->offset_committed);
-
-    if (offset > partition->purge_wanted) {
-        partition->purge_wanted = offset;
-    }
-}
-
-void partition_drop_keyless(struct partition *partition, int64_t offset)
-{
-    ASSERT(offset <= partition->offset_committed);
-
-    if (offset > partition->keyless_end) {
-        partition->shard->needs_check = true;
-        partition->keyless_end = offset;
-    }
-}
-
 static void compaction_start(struct partition *partition)
 {
-    ASSERT(!partition->compact);
+    ASSERT(!partition->compaction.job);
 
     int64_t limit = compaction_limit(partition);
     if (partition->is_replicated) {
         limit = replica_compaction_limit(partition->replica, limit);
         /* Skip the compaction if, below `limit`, there are no tombstones or keyless records to
          * drop and no uncompacted segments. */
-        bool may_purge = limit > 0 && limit >= partition->cleaned_to &&
-                         (purge_is_worth_it(partition, partition->purge_durable) ||
+        bool may_purge = limit > 0 && limit >= partition->cleaned.end &&
+                         (purge_is_worth_it(partition, partition->checkpoint.durable.purge) ||
                           keyless_is_worth_it(partition, limit));
         if (!may_purge &&
-            segment_log_segment_of(partition->segments, limit) <= partition->cleaned_to) {
+            segment_log_segment_of(partition->segments, limit) <= partition->cleaned.end) {
             return;
         }
     }
     const struct segment_compact_options options = {
-        .offset_clean = partition->cleaned_to,
+        .offset_clean = partition->cleaned.end,
         .offset_limit = limit,
-        .purge_horizon = partition->purge_durable,
-        .keyless_end = partition->keyless_end,
+        .purge_horizon = partition->checkpoint.durable.purge,
+        .keyless_end = partition->cleaned.keyless_end,
         .map_bytes = map_bytes(partition, limit),
         .seed = io_random_seed(partition->shard->io),
         .is_forced = true,
     };
     struct segment_compact *compact = NULL;
     enum pyr_err err = segment_compact_create(partition->segments, &options, &compact, NULL);
-    partition->keyless_done = MIN(limit, partition->keyless_end);
-    if (err == PYR_OK) {
-        partition->purged_to = partition->purge_durable;
-    }
-    partition->compact = compact;
-    partition->compaction_charged = 0;
-    partition->compaction_start_ns = io_now_mono_ns(partition->shard->io);
+    cleaned_on_start(partition, limit, err, compact != NULL);
+    partition->compaction.job = compact;
+    partition->compaction.charged_bytes = 0;
+    partition->compaction.start_ns = io_now_mono_ns(partition->shard->io);
     if (compact) {
         partition->shard->cleaner.logs[partition->shard->cleaner.running++] = partition;
     }
     partition->shard->needs_check |= err != PYR_OK;
-    if (compact && options.offset_limit > partition->thinned_to) {
-        partition->thinned_to = options.offset_limit;
-    }
 }
 
 /* Count against the rate limit the bytes that the running compaction has processed since the last
@@ -257,9 +234,9 @@ static void compaction_charge(struct partition *partition)
 {
     struct shard *shard = partition->shard;
     struct shard_cleaner *cleaner = &shard->cleaner;
-    uint64_t bytes =
-        segment_compact_report(partition->compact).work_bytes - partition->compaction_charged;
-    partition->compaction_charged += bytes;
+    uint64_t bytes = segment_compact_report(partition->compaction.job).work_bytes -
+                     partition->compaction.charged_bytes;
+    partition->compaction.charged_bytes += bytes;
     shard->counters.compaction_work_bytes += bytes;
     uint64_t rate = shard->options.compaction_bytes_per_s;
     if (rate > 0 && !MUTANT(compaction_unthrottled)) {
@@ -275,22 +252,21 @@ static void compaction_charge(struct partition *partition)
 static void compaction_end(struct partition *partition, bool is_done)
 {
     struct shard_cleaner *cleaner = &partition->shard->cleaner;
-    struct segment_compact_report report = segment_compact_report(partition->compact);
+    struct segment_compact_report report = segment_compact_report(partition->compaction.job);
     struct pyr_error error;
-    enum pyr_err err = segment_compact_error(partition->compact, &error);
+    enum pyr_err err = segment_compact_error(partition->compaction.job, &error);
     if (err != PYR_OK) {
         partition->shard->counters.compaction_errors++;
         cleaner->error = error;
-        partition->compaction_failed_ms = clock_now_ms(partition);
+        cleaned_on_end(partition, &report, err);
         shard_report_job(partition->shard, partition, "compaction", error.message);
-        partition->is_index_damaged = report.is_index_damaged;
         if (report.offset_damaged >= 0) {
             partition_report_damage(partition, report.offset_damaged);
         }
     } else if (is_done) {
         shard_report_job(partition->shard, partition, "compaction", NULL);
-        partition->cleaned_to = MAX(report.offset_end, partition->cleaned_to);
-        partition->tombstones_end = report.tombstones_end;
+        cleaned_on_end(partition, &report, err);
+        partition->compaction.tombstones_end = report.tombstones_end;
         tombstones_age(partition);
     }
     uint32_t index = 0;
@@ -302,11 +278,11 @@ static void compaction_end(struct partition *partition, bool is_done)
     partition->shard->counters.compaction_removed_bytes +=
         report.bytes_before > report.bytes_after ? report.bytes_before - report.bytes_after : 0;
     uint64_t now_ns = io_now_mono_ns(partition->shard->io);
-    partition->compaction_rest_ns =
-        now_ns + HURRY_REST_FACTOR * (now_ns - partition->compaction_start_ns);
-    partition->records_compacted += report.records_dropped;
-    segment_compact_destroy(partition->compact);
-    partition->compact = NULL;
+    partition->compaction.rest_ns =
+        now_ns + HURRY_REST_FACTOR * (now_ns - partition->compaction.start_ns);
+    partition->compaction.records_dropped += report.records_dropped;
+    segment_compact_destroy(partition->compaction.job);
+    partition->compaction.job = NULL;
     partition->shard->progress++;
     partition->shard->needs_check = true;
 }
@@ -317,7 +293,7 @@ static bool compaction_plan(struct partition *partition, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FREE);
 
-    if (!partition->compact || partition->works[WORK_COMPACT]) {
+    if (!partition->compaction.job || partition->works[WORK_COMPACT]) {
         return false;
     }
     compaction_charge(partition);
@@ -326,17 +302,15 @@ static bool compaction_plan(struct partition *partition, struct work *work)
     if (is_throttled && !must_stop) {
         return false;
     }
-    enum segment_compact_step step = segment_compact_next(partition->compact);
+    enum segment_compact_step step = segment_compact_next(partition->compaction.job);
     if (must_stop && step != SEGMENT_COMPACT_DONE) {
         compaction_end(partition, false);
         return false;
     }
     switch (step) {
     case SEGMENT_COMPACT_RUN:
-        work->kind = WORK_COMPACT;
-        work->partition = partition;
-        work->as.compact = partition->compact;
-        partition->works[WORK_COMPACT] = true;
+        work_assign(work, WORK_COMPACT, partition);
+        work->as.compact = partition->compaction.job;
         return true;
     case SEGMENT_COMPACT_WAIT:
         return false;
@@ -355,7 +329,7 @@ void compaction_stop(struct partition *partition)
 {
     ASSERT(!partition->works[WORK_COMPACT]);
 
-    if (partition->compact) {
+    if (partition->compaction.job) {
         compaction_end(partition, false);
     }
 }
@@ -372,9 +346,7 @@ static uint64_t segment_bytes_min(const struct shard *shard)
 static void limit_active_segment(struct partition *partition, uint64_t clean_bytes)
 {
     const struct partition_options *options = &partition->options;
-    uint64_t bytes = clean_bytes / COMPACT_SEGMENT_SHARE;
-    bytes =
-        bytes > segment_bytes_min(partition->shard) ? bytes : segment_bytes_min(partition->shard);
+    uint64_t bytes = MAX(clean_bytes / COMPACT_SEGMENT_SHARE, segment_bytes_min(partition->shard));
     if ((options->segment_bytes > 0 && options->segment_bytes < bytes) ||
         MUTANT(compaction_never_rolls)) {
         bytes = options->segment_bytes;
@@ -402,23 +374,23 @@ static void limit_active_segment(struct partition *partition, uint64_t clean_byt
 /* Return whether a compaction of @partition is due. If it needs a checkpoint first, request one. */
 static bool compaction_is_due(struct partition *partition)
 {
-    if (partition->compact ||
-        (partition->compaction_failed_ms > 0 &&
-         !has_passed(partition, partition->compaction_failed_ms, COMPACT_RETRY_MS))) {
+    if (partition->compaction.job ||
+        (partition->cleaned.failed_ms > 0 &&
+         !has_passed(partition, partition->cleaned.failed_ms, COMPACT_RETRY_MS))) {
         return false;
     }
     int64_t limit = compaction_limit(partition);
     if (compaction_is_worth_it(partition, limit) || keyless_is_worth_it(partition, limit) ||
-        purge_is_worth_it(partition, partition->purge_durable)) {
+        purge_is_worth_it(partition, partition->checkpoint.durable.purge)) {
         return true;
     }
     int64_t end = cleanable_end(partition);
     bool has_rolled =
-        segment_log_end(partition->segments).segment > partition->recovery_segment_durable;
+        segment_log_end(partition->segments).segment > partition->checkpoint.durable.segment;
     if (((has_rolled &&
           (compaction_is_worth_it(partition, end) || keyless_is_worth_it(partition, end))) ||
          purge_is_worth_it(partition, checkpoint_purge_offset(partition))) &&
-        partition->shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
+        partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
         shard_checkpoint_request(partition->shard);
     }
     uint64_t lag_ms = partition->options.compaction.min_lag_ms;
@@ -436,22 +408,23 @@ static void compactions_check(struct shard *shard)
 {
     struct shard_cleaner *cleaner = &shard->cleaner;
     cleaner->position = shard->position_end;
-    cleaner->checkpoints = shard->checkpoints;
+    cleaner->checkpoints = shard->checkpoint.count;
     cleaner->wake_ns = IO_TIME_NEVER;
     shard->counters.compaction_backlog_bytes = 0;
     for (struct partition *at = shard->partitions; at; at = at->next) {
-        uint64_t due_ns = at->compaction_due_ns;
-        at->compaction_due_ns = 0;
+        uint64_t due_ns = at->compaction.due_ns;
+        at->compaction.due_ns = 0;
         if (!at->options.is_compacted || at->is_deleting) {
             continue;
         }
-        struct segment_dirty dirty = segment_compact_dirty(at->segments, at->cleaned_to, INT64_MAX);
+        struct segment_dirty dirty =
+            segment_compact_dirty(at->segments, at->cleaned.end, INT64_MAX);
         shard->counters.compaction_backlog_bytes += dirty.bytes;
         limit_active_segment(at, dirty.clean_bytes);
-        cache_evict_below(&at->cached, at->cleaned_to);
+        cache_evict_below(&at->cached, at->cleaned.end);
         tombstones_age(at);
         if (compaction_is_due(at)) {
-            at->compaction_due_ns = due_ns > 0 ? due_ns : io_now_mono_ns(shard->io) + 1;
+            at->compaction.due_ns = due_ns > 0 ? due_ns : io_now_mono_ns(shard->io) + 1;
             cleaner->has_waiting = true;
         }
     }
@@ -463,15 +436,15 @@ static void compactions_start(struct shard *shard)
     while (shard->cleaner.has_waiting && shard->cleaner.running < COMPACTIONS_MAX) {
         struct partition *oldest = NULL;
         for (struct partition *at = shard->partitions; at; at = at->next) {
-            bool is_due = at->compaction_due_ns > 0 && !at->is_deleting && at->options.is_compacted;
-            bool is_older = !oldest || at->compaction_due_ns < oldest->compaction_due_ns;
+            bool is_due = at->compaction.due_ns > 0 && !at->is_deleting && at->options.is_compacted;
+            bool is_older = !oldest || at->compaction.due_ns < oldest->compaction.due_ns;
             oldest = is_due && is_older ? at : oldest;
         }
         if (!oldest) {
             shard->cleaner.has_waiting = false;
             return;
         }
-        oldest->compaction_due_ns = 0;
+        oldest->compaction.due_ns = 0;
         compaction_start(oldest);
     }
 }
@@ -496,7 +469,7 @@ void shard_compaction_step(struct shard *shard, bool is_check_due)
     }
     /* Also look for logs to compact after each checkpoint and each segment's worth of writes. Under
      * heavy writes, the periodic check alone would let too much uncompacted data pile up. */
-    if (is_check_due || cleaner->checkpoints != shard->checkpoints ||
+    if (is_check_due || cleaner->checkpoints != shard->checkpoint.count ||
         shard->position_end - cleaner->position >= segment_bytes_min(shard)) {
         compactions_check(shard);
     }

@@ -42,4 +42,10 @@ void shard_scrub_step(struct shard *shard);
  * from the shard. */
 void scrub_skip_log(struct partition *partition);
 
+/** Make the scrub continue at @position. */
+void scrub_set_position(struct shard *shard, struct scrub_position position);
+
+/** Make the search for expired segments skip @partition, which is being removed. */
+void retention_skip_log(const struct partition *partition);
+
 #endif /* CLEANUP_INTERNAL_H */

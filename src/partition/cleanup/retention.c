@@ -41,8 +41,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
                        partition->name, offset, partition->offset_committed);
     }
     if (offset > partition->offset_start) {
-        partition->offset_start = offset;
-        partition->record_start = offset;
+        partition_advance_start(partition, offset, offset);
         shard_checkpoint_request(partition->shard);
     }
     return PYR_OK;
@@ -50,9 +49,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
 
 int64_t retention_limit(uint64_t limit)
 {
-    int64_t taken = limit < (uint64_t)INT64_MAX ? (int64_t)limit : INT64_MAX;
-
-    return taken;
+    return (int64_t)MIN(limit, (uint64_t)INT64_MAX);
 }
 
 int64_t retention_age_ms(uint64_t limit_ms)
@@ -70,11 +67,11 @@ int64_t retention_age_ms(uint64_t limit_ms)
  * time. */
 static bool has_only_clock_records(const struct partition *partition, int64_t offset)
 {
-    ASSERT(partition->clock_only_start <= partition->clock_only_end);
-    ASSERT(partition->clock_only_end <= partition->offset_end);
+    ASSERT(partition->clock.idle_start <= partition->clock.idle_end);
+    ASSERT(partition->clock.idle_end <= partition->offset_end);
 
-    return partition->clock_only_end == partition->offset_end &&
-           offset >= partition->clock_only_start;
+    return partition->clock.idle_end == partition->offset_end &&
+           offset >= partition->clock.idle_start;
 }
 
 /* Return the time at which the next segment expires or rolls by age, or INT64_MAX if none will.
@@ -98,11 +95,11 @@ static int64_t next_expiry_ms(const struct partition *partition)
         /* Ages are measured from clock records (control batches that store the time). The log has
          * none yet, so one is due now. */
         wanted_ms =
-            partition->clock_ms == 0
+            partition->clock.newest_ms == 0
                 ? 0
                 : segment_retention_due_ms(partition->segments, partition->offset_start,
                                            retention_age_ms(partition->options.retention_ms),
-                                           partition->clock_ms);
+                                           partition->clock.newest_ms);
     }
     int64_t base = 0;
     int64_t roll_ms = segment_roll_due_ms(partition->segments, &base);
@@ -137,7 +134,7 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
     ASSERT(limit <= partition->offset_committed);
 
     const struct segment_retention retention = {
-        .clock_ms = partition->clock_ms,
+        .clock_ms = partition->clock.newest_ms,
         .age_max_ms = retention_age_ms(partition->options.retention_ms),
         .bytes_max = partition->options.retention_bytes,
         .offset_limit = limit};
@@ -163,8 +160,8 @@ static void propose_log_start(struct partition *partition, int64_t start)
 
 void shard_set_agreed_clock(struct shard *shard, int64_t offset_ms)
 {
-    shard->needs_check |= offset_ms != shard->agreed_offset_ms;
-    shard->agreed_offset_ms = offset_ms;
+    shard->needs_check |= offset_ms != shard->retention.agreed_offset_ms;
+    shard->retention.agreed_offset_ms = offset_ms;
 }
 
 uint32_t shard_retention_delayed_count(const struct shard *shard)
@@ -174,7 +171,8 @@ uint32_t shard_retention_delayed_count(const struct shard *shard)
 
 static bool retention_is_delayed(struct partition *partition)
 {
-    return partition->shard->agreed_offset_ms == 0 && partition->options.retention_ms > 0 &&
+    return partition->shard->retention.agreed_offset_ms == 0 &&
+           partition->options.retention_ms > 0 &&
            (!partition->is_replicated || replica_can_propose(partition->replica)) &&
            io_now_wall_ms(partition->shard->io) - clock_now_ms(partition) > CLOCK_STEP_MS_MAX;
 }
@@ -223,6 +221,21 @@ static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
                                                       : now_ns + RETENTION_CHECK_MAX_NS;
 }
 
+static void removal_apply(struct shard *shard, struct work *work)
+{
+    struct partition *partition = work->partition;
+    struct pyr_error error;
+    enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, &error);
+    shard_report_job(shard, partition, "deleting old segments",
+                     err == PYR_OK ? NULL : error.message);
+    if (err != PYR_OK) {
+        /* The segment removal is retried when the log start advances or the log is reopened. */
+        partition->has_removal = false;
+        return;
+    }
+    shard->progress++;
+}
+
 /* Prepare a job that removes the segments below the durable start offset. Returns false if there
  * are none. */
 static bool retention_plan_removal(struct partition *partition, struct work *work)
@@ -236,9 +249,8 @@ static bool retention_plan_removal(struct partition *partition, struct work *wor
         partition->has_removal = false;
         return false;
     }
-    work->kind = WORK_REMOVE;
-    work->partition = partition;
-    partition->works[WORK_REMOVE] = true;
+    work_assign(work, WORK_REMOVE, partition);
+    work->apply = removal_apply;
     return true;
 }
 
@@ -259,12 +271,13 @@ static struct work *removal_slot(struct shard *shard)
  * is free, so that a shard with thousands of logs does not scan them in every step. */
 static void removals_start(struct shard *shard)
 {
-    if (!shard->removal_next && shard->has_removals) {
-        shard->removal_next = shard->partitions;
-        shard->has_removals = false;
+    if (!shard->retention.removal_next && shard->retention.has_removals) {
+        shard->retention.removal_next = shard->partitions;
+        shard->retention.has_removals = false;
     }
-    for (; shard->removal_next; shard->removal_next = shard->removal_next->next) {
-        struct partition *at = shard->removal_next;
+    for (; shard->retention.removal_next;
+         shard->retention.removal_next = shard->retention.removal_next->next) {
+        struct partition *at = shard->retention.removal_next;
         bool is_due = at->has_removal && !at->is_deleting;
         struct work *work = is_due ? removal_slot(shard) : NULL;
         if (is_due && !work) {
@@ -273,18 +286,22 @@ static void removals_start(struct shard *shard)
         if (work && retention_plan_removal(at, work)) {
             work_start(work, shard->loop);
         }
-        shard->has_removals |= at->has_removal;
+        shard->retention.has_removals |= at->has_removal;
+    }
+}
+
+void retention_skip_log(const struct partition *partition)
+{
+    if (partition->shard->retention.removal_next == partition) {
+        partition->shard->retention.removal_next = partition->next;
     }
 }
 
 void shard_retention_step(struct shard *shard)
 {
     uint64_t now_ns = io_now_mono_ns(shard->io);
-    bool is_due = now_ns >= shard->retention_due_ns;
+    bool is_due = shard_check_begin(shard, now_ns);
     if (is_due) {
-        uint64_t left = shard->partition_count / RETENTION_LOGS_PER_INTERVAL;
-        left = MIN(left, RETENTION_SKIPS_MAX);
-        shard->retention_due_ns = now_ns + (1 + left) * RETENTION_CHECK_NS;
         shard->counters.retention_delayed_count = 0;
     }
     shard_compaction_step(shard, is_due);
@@ -295,7 +312,7 @@ void shard_retention_step(struct shard *shard)
             uint64_t log_due_ns = check_due_ns(at, now_ns);
             due_ns = MIN(log_due_ns, due_ns);
         }
-        shard->has_removals |= at->has_removal;
+        shard->retention.has_removals |= at->has_removal;
     }
     removals_start(shard);
     if (is_due) {

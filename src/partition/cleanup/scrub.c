@@ -11,7 +11,7 @@
  * replica repairs it from its peers (partition/replica/repair.c).
  *
  * Logs are visited in log id order, so a pass can resume after a restart
- * (partition/cleanup/hints.h) and finishes even if the store is never open for long. The scrub
+ * (partition/cleanup/progress_file.h) and finishes even if the store is never open for long. The scrub
  * starts a minute after startup.
  */
 #include <stdio.h>
@@ -19,12 +19,6 @@
 #include "base/assert.h"
 #include "partition/cleanup/internal.h"
 #include "partition/replica/replica.h"
-
-/* The timer only wakes the event loop; shard_step() does the work. */
-static void scrub_timer_fire(struct io_timer *timer)
-{
-    (void)timer;
-}
 
 static void scrub_schedule(struct shard *shard, uint64_t due_ns)
 {
@@ -40,8 +34,6 @@ void shard_scrub_start(struct shard *shard)
     ASSERT(!shard->scrub.partition);
 
     struct shard_scrub *scrub = &shard->scrub;
-    scrub->timer.fire = scrub_timer_fire;
-    scrub->timer.deadline_ns = IO_TIME_NEVER;
     scrub->due_ns = IO_TIME_NEVER;
     if (shard->options.scrub_bytes_per_s > 0) {
         uint64_t wait_ns = shard->options.scrub_interval_ns;
@@ -54,9 +46,7 @@ void shard_scrub_stop(struct shard *shard)
 {
     ASSERT(!shard->scrub.is_running);
 
-    if (shard->scrub.timer.fire) {
-        io_timer_stop(shard->loop, &shard->scrub.timer);
-    }
+    io_timer_stop(shard->loop, &shard->scrub.timer);
     segment_scrub_deinit(&shard->scrub.inner, shard->io);
 }
 
@@ -64,7 +54,8 @@ void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *re
 {
     *ret_report = shard->scrub.report;
     ret_report->bytes = shard->counters.scrub_bytes;
-    ret_report->damages = shard->counters.scrub_corruptions;
+ret_report->damages = shard->counters.scrub_corruptions;
+ret_report->repairs = shard->repairs;
 }
 
 /* -- A pass -- */
@@ -87,6 +78,12 @@ static struct partition *next_log_by_id(struct shard *shard,
     return first;
 }
 
+void scrub_set_position(struct shard *shard, struct scrub_position position)
+{
+    shard->scrub.position = position;
+    shard->scrub.has_position = true;
+}
+
 /* Record the scrub position, to be saved so that a restart resumes there. No scrub job may be
  * running. */
 static void save_position(struct shard *shard)
@@ -94,9 +91,8 @@ static void save_position(struct shard *shard)
     ASSERT(shard->scrub.partition);
     ASSERT(!shard->scrub.is_running);
 
-    shard->hints.position.log = shard->scrub.partition->id;
-    shard->hints.position.offset = shard->scrub.inner.offset;
-    shard->hints.has_position = true;
+    scrub_set_position(
+        shard, (struct scrub_position){shard->scrub.partition->id, shard->scrub.inner.offset});
 }
 
 static void pass_start(struct shard *shard, uint64_t now_ns)
@@ -113,7 +109,7 @@ static void pass_start(struct shard *shard, uint64_t now_ns)
     scrub->is_in_pass = true;
     scrub->pass_due_ns = now_ns + shard->options.scrub_interval_ns;
     const struct scrub_position *position =
-        shard->hints.has_position ? &shard->hints.position : NULL;
+        shard->scrub.has_position ? &shard->scrub.position : NULL;
     scrub->partition = next_log_by_id(shard, position ? &position->log : NULL, true);
     if (scrub->partition) {
         bool is_there = position && log_id_equal(&scrub->partition->id, &position->log);
@@ -132,8 +128,8 @@ static void pass_end(struct shard *shard, uint64_t now_ns)
     segment_scrub_deinit(&scrub->inner, shard->io);
     scrub->is_in_pass = false;
     scrub->report.passes++;
-    shard->hints.has_position = false;
-    shard->hints.is_stale = shard->hints.may_exist;
+    shard->scrub.has_position = false;
+    shard->progress_file.is_stale |= shard->progress_file.may_exist;
     /* Delay the next pass, so that a scrub with nothing to read does not busy-loop. */
     uint64_t soonest_ns = now_ns + SCRUB_YIELD_NS;
     scrub_schedule(shard, MAX(scrub->pass_due_ns, soonest_ns));
@@ -163,8 +159,8 @@ static bool scrub_must_yield(const struct shard *shard)
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         busy += shard->works[index].state != WORK_STATE_FREE;
     }
-    return 2 * busy > SHARD_JOBS_MAX || shard->is_flush_requested || shard->is_disk_full ||
-           shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING;
+    return 2 * busy > SHARD_JOBS_MAX || shard->flush.is_requested || shard->is_disk_full ||
+           shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING;
 }
 
 static void scrub_record_error(struct partition *partition,
@@ -175,22 +171,19 @@ static void scrub_record_error(struct partition *partition,
 
     struct shard_scrub *scrub = &partition->shard->scrub;
     struct shard_scrub_report *report = &scrub->report;
-    partition->shard->counters.scrub_corruptions += err == PYR_ERR_CORRUPT;
-    report->errors += err == PYR_ERR_IO;
+    if (err == PYR_ERR_CORRUPT) {
+        partition->shard->counters.scrub_corruptions++;
+        partition->scrub.damages++;
+    } else {
+        report->errors++;
+        partition->scrub.errors++;
+    }
     if (report->first[0] == '\0') {
         (void)snprintf(report->first, sizeof report->first, "log '%s': %s", partition->name,
                        error->message);
     }
-    partition->scrub.damages += err == PYR_ERR_CORRUPT;
-    partition->scrub.errors += err == PYR_ERR_IO;
-    if (partition->scrub.damage_segment < 0) {
-        partition->scrub.damage_segment = scrub->inner.segment;
-        partition->scrub.damage_offset = scrub->inner.offset_corrupt;
-    }
     partition->shard->progress++;
-    if (scrub->inner.offset_corrupt >= 0) {
-        partition_report_damage(partition, scrub->inner.offset_corrupt);
-    }
+    partition_report_scrub_damage(partition, scrub->inner.segment, scrub->inner.offset_corrupt);
 }
 
 /* Record the result of a scrub step and schedule the next one. */
@@ -253,11 +246,9 @@ void shard_scrub_step(struct shard *shard)
     struct work *work = shard_work_free(shard);
     ASSERT(work);
     ASSERT(!scrub->partition->works[WORK_SCRUB]);
-    work->kind = WORK_SCRUB;
+    work_assign(work, WORK_SCRUB, scrub->partition);
     work->apply = scrub_apply;
-    work->partition = scrub->partition;
     work->as.scrub = &scrub->inner;
-    scrub->partition->works[WORK_SCRUB] = true;
     scrub->is_running = true;
     scrub->step_ns = now_ns;
     work_start(work, shard->loop);

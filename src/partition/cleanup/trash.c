@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A deleted log is kept for a grace period. The elapsed time is measured on the monotonic clock, so
- * a wall clock jump never removes data early. It is saved to disk (hints.h), so that the count
+ * a wall clock jump never removes data early. It is saved to disk (progress_file.h), so that the count
  * continues after a restart.
  */
 #include "partition/cleanup/trash.h"
@@ -115,7 +115,7 @@ bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id
 
 struct bytes_mut deleted_state_encode(const struct partition *partition)
 {
-    ASSERT(partition->checkpoint_target == partition->offset_end);
+    ASSERT(partition->checkpoint.target == partition->offset_end);
 
     struct io *io = partition->shard->io;
     struct log_state state;
@@ -189,7 +189,7 @@ struct deleted *deleted_add(struct shard *shard, const char *name, const struct 
     deleted->id = *id;
     (void)snprintf(deleted->name, sizeof deleted->name, "%s", name);
     deleted->since_ns = io_now_mono_ns(shard->io);
-    deleted->checkpoint = shard->checkpoints + 1;
+    deleted->checkpoint = shard->checkpoint.count + 1;
     /* All WAL entries of the deleted log precede this position. */
     deleted->position = shard->position_end;
     deleted->next = shard->deleted;
@@ -427,7 +427,7 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
     ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(deleted->is_removing);
 
-    work->state = WORK_STATE_FREE;
+    work_release(work);
     deleted->is_removing = false;
     if (work->as.clear.error == 0) {
         shard_report_job(shard, NULL, "removing deleted logs", NULL);
@@ -444,18 +444,13 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
     deleted->since_ns = now_ns + TRASH_RETRY_NS;
 }
 
-/* The timer only wakes the event loop; shard_step() does the work. */
-static void deleted_timer_fire(struct io_timer *timer)
-{
-    (void)timer;
-}
-
 /* Return whether the checkpoint and the WAL no longer mention the log. */
 static bool deleted_is_forgotten(struct shard *shard, const struct deleted *deleted)
 {
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    return shard->checkpoints >= deleted->checkpoint && usage.position_oldest >= deleted->position;
+    return shard->checkpoint.count >= deleted->checkpoint &&
+           usage.position_oldest >= deleted->position;
 }
 
 /* Return the deleted log that is next in line to have its files removed. Returns NULL if the
@@ -482,10 +477,9 @@ static void trash_remove_start(struct shard *shard, struct deleted *deleted, str
     deleted_name_format(deleted->name, &deleted->id, name);
     ASSERT(deleted_is_forgotten(shard, deleted)); /* DEL-2 */
 
-    work->kind = WORK_CLEAR;
+    work_assign(work, WORK_CLEAR, NULL);
     work->run = trash_remove_run;
     work->apply = trash_remove_apply;
-    work->partition = NULL;
     work->as.clear =
         (struct deleted_clear){.io = shard->io, .parent = shard->dir->path, .deleted = deleted};
     dir_path(shard->dir, name, work->as.clear.path);
@@ -511,12 +505,11 @@ void shard_deleted_step(struct shard *shard)
         return;
     }
     if (now_ns >= due_ns) {
-        if (!is_forgotten && shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
+        if (!is_forgotten && shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
             shard_checkpoint_request(shard);
         }
         due_ns = now_ns + TRASH_POLL_NS;
     }
-    shard->deleted_timer.fire = deleted_timer_fire;
     if (!shard->deleted_timer.is_started || shard->deleted_timer.deadline_ns > due_ns) {
         io_timer_start(shard->loop, &shard->deleted_timer, due_ns);
     }

@@ -16,7 +16,6 @@
 #include "base/assert.h"
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
-#include "partition/state/state.h"
 #include "record/batch.h"
 
 enum pyr_err partition_reserve(struct partition *partition,
@@ -27,13 +26,8 @@ enum pyr_err partition_reserve(struct partition *partition,
     struct shard *shard = partition->shard;
     ASSERT(bytes > 0);
 
-    enum pyr_err err = shard_health(shard, reterr);
-    if (err == PYR_OK) {
-        err = partition_check(partition, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(shard_health(shard, reterr));
+    TRY(partition_check(partition, reterr));
     if (bytes > (size_t)BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "a batch of %zu bytes is above the limit of %" PRId64, bytes,
@@ -45,16 +39,14 @@ enum pyr_err partition_reserve(struct partition *partition,
     }
 
     if (clock_is_due(partition)) {
-        err = clock_append_record(partition, reterr);
+        enum pyr_err err = clock_append_record(partition, reterr);
         if (err != PYR_OK) {
             shard_flush_request(shard);
             return err;
         }
     }
-    err = uncommitted_check(partition, bytes, 1, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(uncommitted_check(partition, bytes, 1, reterr));
+    enum pyr_err err = PYR_OK;
     size_t space_bytes = 0;
     uint8_t *space = cache_reserve(&shard->cache, &partition->cached, bytes, &space_bytes, &err);
     if (!space) {
@@ -117,33 +109,25 @@ enum pyr_err append_to_wal(struct partition *partition,
                            struct pyr_error *reterr)
 {
     struct wal_entry entry = {.kind = WAL_ENTRY_APPEND,
-                              .log = partition->id,
                               .offset = first->base_offset,
                               .epoch = first->epoch,
-                              .number = partition->entry_number + 1,
                               .parts = {batches},
                               .checked_bytes = BATCH_HEADER_BYTES,
                               .commit_lag = append_commit_lag(partition, first->base_offset)};
-    uint64_t position = 0;
-    enum pyr_err err = bypass_is_eligible(partition, batches.count)
-                           ? bypass_append(partition, entry, offset_end, &position, reterr)
-                           : PYR_ERR_UNSUPPORTED;
-    if (err == PYR_ERR_UNSUPPORTED && first->bytes < batches.count) {
-        return err;
+    enum pyr_err err = PYR_ERR_UNSUPPORTED;
+    if (bypass_is_eligible(partition, batches.count)) {
+        err = bypass_append(partition, entry, offset_end, reterr);
     }
-    if (err == PYR_ERR_UNSUPPORTED) {
-        err = wal_append(partition->shard->wal, &entry,
-                         append_durability(partition, entry.epoch, since_ns), &position, reterr);
+    if (err == PYR_ERR_UNSUPPORTED && first->bytes == batches.count) {
+        struct wal_need need = append_durability(partition, entry.epoch, since_ns);
+        err = partition_wal_append(partition, &entry, need, reterr);
     }
-    if (err != PYR_OK) {
-        partition->appends_waited += err == PYR_ERR_BUSY;
-        shard_checkpoint_on_wal_full(partition->shard, err);
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
+    if (err == PYR_OK) {
+        pending_push(partition, offset_end);
+    } else if (err == PYR_ERR_BUSY) {
+        partition->appends_waited++;
     }
-    partition->entry_number++;
-    partition->position_end = position;
-    return PYR_OK;
+    return err;
 }
 
 enum pyr_err partition_append(struct partition *partition,
@@ -156,10 +140,9 @@ enum pyr_err partition_append(struct partition *partition,
     struct cache_chunk *chunk = partition->cached.last;
     ASSERT(chunk && chunk->is_reserved);
 
-    if (shard->pending_count == SHARD_PENDING_MAX) {
+    if (pending_check(shard, reterr) != PYR_OK) {
         partition->appends_waited++;
-        return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
-                       SHARD_PENDING_MAX);
+        return PYR_ERR_BUSY;
     }
     struct bytes_mut batch = {chunk->data + chunk->bytes_used, bytes};
     struct batch_header header = batch_header_of((struct bytes){batch.data, bytes});
@@ -170,21 +153,9 @@ enum pyr_err partition_append(struct partition *partition,
     batch_set_offset_and_epoch(batch, offset, partition->epoch);
     header.base_offset = offset;
     header.epoch = partition->epoch;
-    TRY(append_to_wal(partition, (struct bytes){batch.data, bytes}, &header, offset_end, since_ns,
-                      reterr));
-    partition->epoch_last = partition->epoch;
-    cache_commit(&shard->cache, &partition->cached, bytes, offset, offset_end);
-    shard_pending_push(shard, partition, partition->position_end, offset_end);
-    if (!partition->is_replicated) {
-        /* A replicated log is written to segments only after commit. */
-        shard_dirty(shard, partition);
-    }
-    partition->appends++;
-    partition->appends_bytes += bytes;
-    if (partition->state) {
-        partition_state_append(partition->state, (struct bytes){batch.data, bytes}, &header);
-    }
-    partition_commit_appended(partition, offset_end);
+    const struct bytes stored = {batch.data, bytes};
+    TRY(append_to_wal(partition, stored, &header, offset_end, since_ns, reterr));
+    partition_commit_appended(partition, stored, &header);
     *ret_offset = offset;
     return PYR_OK;
 }

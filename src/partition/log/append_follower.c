@@ -19,7 +19,6 @@
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/state/clock_record.h"
-#include "partition/state/state.h"
 #include "record/batch.h"
 
 /* Check that the first batch of @data can be appended next. */
@@ -123,17 +122,10 @@ static size_t commit_batch(struct partition *partition, struct bytes space)
         ASSERT(next == space.data); /* The space was reserved for the whole run. */
     }
     const struct bytes batch = {space.data, header.bytes};
-    cache_commit(cache, &partition->cached, batch.count, header.base_offset,
-                 batch_offset_end(&header));
     if (clock_read(batch, &header, &clock_ms)) {
         clock_follow(partition, clock_ms);
     }
-    partition->appends++;
-    partition->appends_bytes += batch.count;
-    if (partition->state) {
-        partition_state_append(partition->state, batch, &header);
-    }
-    partition_commit_appended(partition, batch_offset_end(&header));
+    partition_commit_appended(partition, batch, &header);
     return batch.count;
 }
 
@@ -150,11 +142,8 @@ static enum pyr_err append_batches(struct partition *partition,
 
     struct shard *shard = partition->shard;
     size_t space_bytes = 0;
-    enum pyr_err err =
-        uncommitted_check(partition, batches.count, UNCOMMITTED_FOLLOWER_SLACK, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(uncommitted_check(partition, batches.count, UNCOMMITTED_FOLLOWER_SLACK, reterr));
+    enum pyr_err err = PYR_OK;
     uint8_t *space =
         cache_reserve(&shard->cache, &partition->cached, batches.count, &space_bytes, &err);
     if (!space) {
@@ -168,13 +157,11 @@ static enum pyr_err append_batches(struct partition *partition,
         return err;
     }
     memcpy(space, batches.data, batches.count);
-    partition->epoch_last = first->epoch;
-    if (first->epoch == partition->epoch) {
-        uncommitted_release_turn(partition);
-    }
-    shard_pending_push(shard, partition, partition->position_end, offset_end);
     for (size_t done = 0; done < batches.count;) {
         done += commit_batch(partition, (struct bytes){space + done, batches.count - done});
+    }
+    if (first->epoch == partition->epoch) {
+        uncommitted_release_turn(partition);
     }
     return PYR_OK;
 }
@@ -210,14 +197,12 @@ enum pyr_err partition_append_follower(struct partition *partition,
     TRY(shard_health(shard, reterr));
     TRY(partition_check(partition, reterr));
     bool tries_run = true;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && *ret_bytes < batches.count) {
+    while (*ret_bytes < batches.count) {
         struct bytes rest = {batches.data + *ret_bytes, batches.count - *ret_bytes};
         struct batch_header header;
-        if (shard->pending_count == SHARD_PENDING_MAX) {
+        if (pending_check(shard, reterr) != PYR_OK) {
             partition->appends_waited++;
-            return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
-                           SHARD_PENDING_MAX);
+            return PYR_ERR_BUSY;
         }
         size_t run = tries_run ? append_run(partition, rest, since_ns) : 0;
         tries_run = run > 0;
@@ -225,14 +210,11 @@ enum pyr_err partition_append_follower(struct partition *partition,
             *ret_bytes += run;
             continue;
         }
-        err = check_next_batch(partition, rest, &header, reterr);
-        if (err == PYR_OK) {
-            struct bytes batch = {rest.data, header.bytes};
-            err = append_batches(partition, batch, &header, batch_offset_end(&header), since_ns,
-                                 reterr);
-            tries_run = batch_is_control(&header);
-        }
-        *ret_bytes += err == PYR_OK ? header.bytes : 0;
+        TRY(check_next_batch(partition, rest, &header, reterr));
+        struct bytes batch = {rest.data, header.bytes};
+        TRY(append_batches(partition, batch, &header, batch_offset_end(&header), since_ns, reterr));
+        tries_run = batch_is_control(&header);
+        *ret_bytes += header.bytes;
     }
-    return err;
+    return PYR_OK;
 }

@@ -28,13 +28,13 @@ int64_t bypass_position(const struct partition *partition)
  * not, bring the next checkpoint forward, unless the segment is nearly full. */
 static bool has_recovery_point(struct partition *partition, size_t bytes)
 {
-    if (partition->recovery_offset_durable > segment_log_end(partition->segments).segment ||
+    if (partition->checkpoint.durable.end > segment_log_end(partition->segments).segment ||
         MUTANT(bypass_without_checkpoint)) {
         return true;
     }
     if (segment_bypass_space(partition->segments) >= 4 * BYPASS_CHECKPOINT_BYTES &&
-        partition->shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
-        partition->shard->bypass_missed_bytes += bytes;
+        partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+        partition->shard->checkpoint.bypass_missed_bytes += bytes;
     }
     return false;
 }
@@ -54,14 +54,13 @@ static struct bytes cached_tail(const struct partition *partition, size_t count)
 enum pyr_err bypass_append(struct partition *partition,
                            struct wal_entry entry,
                            int64_t offset_end,
-                           uint64_t *ret_position,
                            struct pyr_error *reterr)
 {
     const struct bytes batches = entry.parts[0];
     const struct bypass_run run = {.position = bypass_position(partition),
                                    .bytes = batches.count,
                                    .offset_end = offset_end,
-                                   .clock_ms = partition->clock_ms};
+                                   .clock_ms = partition->clock.newest_ms};
     size_t head = segment_bypass_head(run.position);
     size_t blocks = segment_bypass_blocks(run.position, run.bytes);
     if (blocks == 0 || !has_recovery_point(partition, run.bytes)) {
@@ -84,15 +83,14 @@ enum pyr_err bypass_append(struct partition *partition,
     entry.parts[0] = (struct bytes){batches.data, head};
     entry.parts[1] = (struct bytes){batches.data + head + blocks, run.bytes - head - blocks};
     struct shard *shard = partition->shard;
-    enum pyr_err err = wal_append(shard->wal, &entry, (struct wal_need){WAL_NEED_DURABLE_NOW, 0},
-                                  ret_position, reterr);
+    enum pyr_err err =
+        partition_wal_append(partition, &entry, (struct wal_need){WAL_NEED_DURABLE_NOW, 0}, reterr);
     if (err != PYR_OK) {
         io_close(shard->io, file);
         return err;
     }
     segment_bypass_add(partition->segments, run.position - (int64_t)lead, run.bytes + lead);
-    partition->bypass_pending = *ret_position;
-    shard->bypassed_bytes += blocks;
+    shard->checkpoint.bypassed_bytes += blocks;
     return PYR_OK;
 }
 

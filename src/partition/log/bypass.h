@@ -37,7 +37,6 @@ struct partition;
 MUST_CHECK enum pyr_err bypass_append(struct partition *partition,
                                       struct wal_entry entry,
                                       int64_t offset_end,
-                                      uint64_t *ret_position,
                                       struct pyr_error *reterr);
 
 /** Return whether @bytes of batches are worth a call of bypass_append(). */

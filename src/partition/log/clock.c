@@ -28,14 +28,14 @@
 #include "record/control.h"
 
 /* Return whether the last segment, which ends at @end, holds just one clock record (a control batch
- * that sets the log's time). Such a segment is so small that it can be read from partition->tail,
+ * that sets the log's time). Such a segment is so small that it can be read from partition->flush.tail,
  * the in-memory copy of its last disk block. */
 static bool is_single_clock_record(const struct partition *partition, const struct segment_end *end)
 {
-    ASSERT(partition->tail_bytes < BLOCK_BYTES);
+    ASSERT(partition->flush.tail_bytes < BLOCK_BYTES);
     ASSERT(end->offset >= end->segment);
 
-    struct bytes batch = {partition->tail, partition->tail_bytes};
+    struct bytes batch = {partition->flush.tail, partition->flush.tail_bytes};
     struct batch_header header;
     int64_t clock_ms = 0;
     return end->offset - end->segment == 1 && end->bytes <= CONTROL_BATCH_BYTES_MAX &&
@@ -51,24 +51,24 @@ static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
 
-    bool has_none = partition->clock_ms == 0 || accepts_step;
-    partition->clock_mono_ns = io_now_mono_ns(io);
-    partition->clock_base_ms = has_none ? io_now_wall_ms(io) : partition->clock_ms;
+    bool has_none = partition->clock.newest_ms == 0 || accepts_step;
+    partition->clock.mono_ns = io_now_mono_ns(io);
+    partition->clock.base_ms = has_none ? io_now_wall_ms(io) : partition->clock.newest_ms;
 }
 
 void clock_start(struct partition *partition, bool accepts_step)
 {
-    ASSERT(partition->clock_ms >= 0);
+    ASSERT(partition->clock.newest_ms >= 0);
 
     clock_set_base(partition, accepts_step);
     /* Retention measures age by clock records, which are control batches that store the time. If
      * the last segment holds only one such record, note that it has no data to expire, so that
      * retention appends no more of them. Missing this case only costs one extra clock record. */
     struct segment_end end = segment_log_end(partition->segments);
-    if (partition->clock_only_end == 0 && partition->clock_ms > 0 &&
+    if (partition->clock.idle_end == 0 && partition->clock.newest_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {
-        partition->clock_only_start = end.segment;
-        partition->clock_only_end = end.offset;
+        partition->clock.idle_start = end.segment;
+        partition->clock.idle_end = end.offset;
     }
 }
 
@@ -79,37 +79,36 @@ static bool is_jump(int64_t step_ms)
 
 int64_t clock_now_ms(struct partition *partition)
 {
-    ASSERT(partition->clock_ms >= 0);
+    ASSERT(partition->clock.newest_ms >= 0);
 
     struct io *io = partition->shard->io;
     uint64_t mono_ns = io_now_mono_ns(io);
-    ASSERT(mono_ns >= partition->clock_mono_ns);
+    ASSERT(mono_ns >= partition->clock.mono_ns);
     int64_t wall_ms = io_now_wall_ms(io);
     int64_t expected_ms =
-        partition->clock_base_ms + (int64_t)((mono_ns - partition->clock_mono_ns) / 1000000);
+        partition->clock.base_ms + (int64_t)((mono_ns - partition->clock.mono_ns) / 1000000);
     /* Following the agreed time to before the newest clock record would stop the clock. Logs
      * without a retention time ignore it, so that a jump expires no group offsets or deleted
      * topics. */
-    int64_t agreed_ms = partition->shard->agreed_offset_ms + (int64_t)(mono_ns / 1000000);
-    if (partition->options.retention_ms > 0 && partition->shard->agreed_offset_ms != 0 &&
-        agreed_ms > partition->clock_ms && is_jump(agreed_ms - expected_ms)) {
-        partition->clock_base_ms = agreed_ms;
-        partition->clock_mono_ns = mono_ns;
+    int64_t agreed_ms = partition->shard->retention.agreed_offset_ms + (int64_t)(mono_ns / 1000000);
+    if (partition->options.retention_ms > 0 && partition->shard->retention.agreed_offset_ms != 0 &&
+        agreed_ms > partition->clock.newest_ms && is_jump(agreed_ms - expected_ms)) {
+        partition->clock.base_ms = agreed_ms;
+        partition->clock.mono_ns = mono_ns;
         expected_ms = agreed_ms;
     }
-    partition->is_clock_held = is_jump(wall_ms - expected_ms);
-    if (!partition->is_clock_held || MUTANT(clock_believes_wall)) {
-        partition->clock_base_ms = wall_ms;
-        partition->clock_mono_ns = mono_ns;
+    partition->clock.is_held = is_jump(wall_ms - expected_ms);
+    if (!partition->clock.is_held || MUTANT(clock_believes_wall)) {
+        partition->clock.base_ms = wall_ms;
+        partition->clock.mono_ns = mono_ns;
         expected_ms = wall_ms;
     }
-    return MAX(expected_ms, partition->clock_ms);
+    return MAX(expected_ms, partition->clock.newest_ms);
 }
 
 int64_t partition_now_ms(struct partition *partition)
 {
-    int64_t now_ms = clock_now_ms(partition);
-    return now_ms;
+    return clock_now_ms(partition);
 }
 
 bool clock_is_due(struct partition *partition)
@@ -117,28 +116,17 @@ bool clock_is_due(struct partition *partition)
     const struct partition_options *options = &partition->options;
     bool has_lag = options->compaction.min_lag_ms > 0 || options->compaction.max_lag_ms > 0;
     bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
-                   options->segment_age_ms > 0 || partition->clock_ms > 0;
-    return has_use && clock_now_ms(partition) - partition->clock_ms > CLOCK_RECORD_INTERVAL_MS;
+                   options->segment_age_ms > 0 || partition->clock.newest_ms > 0;
+    return has_use &&
+           clock_now_ms(partition) - partition->clock.newest_ms > CLOCK_RECORD_INTERVAL_MS;
 }
 
 static enum pyr_err append_wal_record(struct partition *partition, struct pyr_error *reterr)
 {
-    struct shard *shard = partition->shard;
-    const struct wal_entry entry = {.kind = WAL_ENTRY_CLOCK,
-                                    .log = partition->id,
-                                    .offset = clock_now_ms(partition),
-                                    .number = partition->entry_number + 1};
-    uint64_t position = 0;
-    enum pyr_err err = wal_append(
-        shard->wal, &entry, append_durability(partition, partition->epoch, 0), &position, reterr);
-    if (err != PYR_OK) {
-        shard_checkpoint_on_wal_full(shard, err);
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
-    partition->entry_number++;
-    partition->clock_ms = entry.offset;
-    shard->position_end = position;
+    struct wal_entry entry = {.kind = WAL_ENTRY_CLOCK, .offset = clock_now_ms(partition)};
+    struct wal_need need = append_durability(partition, partition->epoch, 0);
+    TRY(partition_wal_append(partition, &entry, need, reterr));
+    partition->clock.newest_ms = entry.offset;
     return PYR_OK;
 }
 
@@ -168,7 +156,7 @@ enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *
         partition_unreserve(partition);
         return err;
     }
-    partition->clock_ms = now_ms;
+    partition->clock.newest_ms = now_ms;
     clock_note_idle(partition, offset);
     return PYR_OK;
 }
@@ -176,11 +164,11 @@ enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *
 void clock_note_idle(struct partition *partition, int64_t offset)
 {
     ASSERT(offset < partition->offset_end);
-    ASSERT(partition->clock_only_end <= offset);
+    ASSERT(partition->clock.idle_end <= offset);
 
-    partition->clock_only_start =
-        offset == partition->clock_only_end ? partition->clock_only_start : offset;
-    partition->clock_only_end = partition->offset_end;
+    partition->clock.idle_start =
+        offset == partition->clock.idle_end ? partition->clock.idle_start : offset;
+    partition->clock.idle_end = partition->offset_end;
 }
 
 void clock_follow(struct partition *partition, int64_t clock_ms)
@@ -188,8 +176,8 @@ void clock_follow(struct partition *partition, int64_t clock_ms)
     ASSERT(clock_ms >= 0);
     ASSERT(partition->is_replicated);
 
-    if (clock_ms > partition->clock_ms) {
-        partition->clock_ms = clock_ms;
+    if (clock_ms > partition->clock.newest_ms) {
+        partition->clock.newest_ms = clock_ms;
         clock_set_base(partition, false);
     }
 }
@@ -199,12 +187,9 @@ void clock_rewind(struct partition *partition, int64_t clock_ms)
     ASSERT(clock_ms >= 0);
     ASSERT(partition->is_replicated);
 
-    if (clock_ms < partition->clock_ms) {
-        int64_t written_ms = partition->clock_written_ms;
-        int64_t synced_ms = partition->clock_synced_ms;
-        partition->clock_ms = clock_ms;
-        partition->clock_written_ms = MIN(written_ms, clock_ms);
-        partition->clock_synced_ms = MIN(synced_ms, clock_ms);
+    if (clock_ms < partition->clock.newest_ms) {
+        partition->clock.newest_ms = clock_ms;
+        flush_rewind_clock(partition, clock_ms);
         clock_set_base(partition, false);
     }
 }
@@ -215,26 +200,31 @@ void clock_reset(struct partition *partition, int64_t clock_ms)
     ASSERT(partition->offset_written == partition->offset_end);
     ASSERT(partition->is_replicated);
 
-    partition->clock_ms = clock_ms;
-    partition->clock_written_ms = clock_ms;
-    partition->clock_synced_ms = clock_ms;
+    partition->clock.newest_ms = clock_ms;
+    partition->clock.idle_start = 0;
+    partition->clock.idle_end = 0;
     clock_set_base(partition, false);
 }
 
 void clock_on_truncate(struct partition *partition)
 {
     ASSERT(partition->is_replicated);
-    ASSERT(partition->clock_written_ms <= partition->clock_ms);
+    ASSERT(partition->flush.clock_written_ms <= partition->clock.newest_ms);
 
-    int64_t clock_ms = partition->clock_written_ms;
+    /* At worst, forgetting the idle range costs one more clock record. */
+    if (partition->clock.idle_end > partition->offset_end) {
+        partition->clock.idle_start = 0;
+        partition->clock.idle_end = 0;
+    }
+    int64_t clock_ms = partition->flush.clock_written_ms;
     for (struct cache_chunk *chunk = cache_unwritten(&partition->cached); chunk;
          chunk = chunk->next) {
         struct bytes unwritten = {chunk->data + chunk->bytes_written,
                                   chunk->bytes_used - chunk->bytes_written};
         clock_ms = clock_after_batches(unwritten, clock_ms);
     }
-    if (clock_ms < partition->clock_ms && !MUTANT(truncate_keeps_clock)) {
-        partition->clock_ms = clock_ms;
+    if (clock_ms < partition->clock.newest_ms && !MUTANT(truncate_keeps_clock)) {
+        partition->clock.newest_ms = clock_ms;
         clock_set_base(partition, false);
     }
 }

@@ -18,30 +18,15 @@
 #include "partition/log/internal.h"
 
 enum pyr_err append_state_entry(struct partition *partition,
-                                const struct wal_entry *entry,
+                                struct wal_entry *entry,
                                 int64_t offset_end,
                                 struct pyr_error *reterr)
 {
     ASSERT(wal_kind_is_state(entry->kind));
-    ASSERT(entry->number == partition->entry_number + 1); /* PAR-5 */
 
-    struct shard *shard = partition->shard;
-    if (shard->pending_count == SHARD_PENDING_MAX) {
-        return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
-                       SHARD_PENDING_MAX);
-    }
-    const struct wal_need need = {.kind = WAL_NEED_DURABLE_NOW};
-    uint64_t position = 0;
-    enum pyr_err err = wal_append(shard->wal, entry, need, &position, reterr);
-    if (err != PYR_OK) {
-        shard_checkpoint_on_wal_full(shard, err);
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
-    partition->entry_number++;
-    partition->position_end = position;
-    partition->epoch = entry->kind == WAL_ENTRY_PROMISE ? entry->epoch : partition->epoch;
-    shard_pending_push(shard, partition, position, offset_end);
+    TRY(pending_check(partition->shard, reterr));
+    TRY(partition_wal_append(partition, entry, (struct wal_need){WAL_NEED_DURABLE_NOW, 0}, reterr));
+    pending_push(partition, offset_end);
     return PYR_OK;
 }
 
@@ -61,11 +46,9 @@ enum pyr_err partition_promise(struct partition *partition, int32_t epoch, struc
                        " is stale: this replica is already in epoch %" PRId32,
                        partition->name, epoch, partition->epoch);
     }
-    const struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
-                                    .log = partition->id,
-                                    .epoch = epoch,
-                                    .number = partition->entry_number + 1,
-                                    .commit_lag = wal_commit_lag(0, 0)};
+    struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
+                              .epoch = epoch,
+                              .commit_lag = wal_commit_lag(0, 0)};
     return append_state_entry(partition, &entry, partition->offset_end, reterr);
 }
 
@@ -81,9 +64,7 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
      * currentTerm). A checkpoint may already hold this epoch; replaying the entry is harmless,
      * because recovery keeps the highest epoch that it finds. */
     struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
-                              .log = partition->id,
                               .epoch = partition->epoch,
-                              .number = 1,
                               .commit_lag = wal_commit_lag(0, 0)};
     uint8_t assignment[sizeof(uint32_t)];
     if (partition->is_inline) {

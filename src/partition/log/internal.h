@@ -39,6 +39,9 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
 /** Compute, after WAL replay, where @partition ended before its damaged segment was dropped. */
 void lost_tail_finish(struct partition *partition);
 
+/** Stop waiting for the log to reach its previous end. */
+void lost_tail_forget(struct partition *partition);
+
 /** Free the tracking state. */
 void lost_tail_free(struct partition *partition);
 
@@ -67,7 +70,7 @@ MUST_CHECK enum pyr_err append_to_wal(struct partition *partition,
  * it to the shard's queue of entries that are not yet durable. @offset_end is the log end after the
  * entry. On PYR_ERR_BUSY, PYR_ERR_DISK_FULL or PYR_ERR_FAILED nothing has changed. */
 MUST_CHECK enum pyr_err append_state_entry(struct partition *partition,
-                                           const struct wal_entry *entry,
+                                           struct wal_entry *entry,
                                            int64_t offset_end,
                                            struct pyr_error *reterr);
 
@@ -116,5 +119,22 @@ void clock_rewind(struct partition *partition, int64_t clock_ms);
 /** Set the time that retention uses as "now" for this log to @clock_ms. Call this after the log's
  * contents were discarded by a reset. */
 void clock_reset(struct partition *partition, int64_t clock_ms);
+
+/** Record an attempt to start a compaction up to @limit. */
+void cleaned_on_start(struct partition *partition, int64_t limit, enum pyr_err err, bool has_work);
+
+/** Record a compaction that has completed or failed. */
+void cleaned_on_end(struct partition *partition,
+                    const struct segment_compact_report *report,
+                    enum pyr_err err);
+
+/** Let a compaction that failed on damaged data run again. */
+void cleaned_on_repair(struct partition *partition);
+
+/** Record that the log was emptied. */
+void cleaned_on_reset(struct partition *partition);
+
+/** Adopt the compaction progress of segments that were copied from a peer. */
+void cleaned_on_install(struct partition *partition, int64_t cleaned_to, int64_t purged_to);
 
 #endif /* LOG_INTERNAL_H */

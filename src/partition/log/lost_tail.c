@@ -77,7 +77,7 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
      * to vote for shorter logs, which might lack committed data. A truncation ends that
      * restriction, because it comes from an elected leader, which has all committed data. */
     if (!partition->lost_tail) {
-        partition->previous_log_end = (struct quorum_position){0};
+        lost_tail_forget(partition);
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {
         epochs_truncate(&partition->lost_tail->epochs, offset);
     }
@@ -90,6 +90,11 @@ void lost_tail_on_reset(struct partition *partition, struct quorum_position posi
     if (partition->lost_tail) {
         epochs_reset(&partition->lost_tail->epochs, position);
     }
+}
+
+void lost_tail_forget(struct partition *partition)
+{
+    partition->previous_log_end = (struct quorum_position){0};
 }
 
 void lost_tail_free(struct partition *partition)
@@ -108,8 +113,8 @@ void lost_tail_finish(struct partition *partition)
     lost_tail_free(partition);
     if (quorum_position_compare(partition->previous_log_end, current_end) <= 0) {
         /* WAL replay restored everything that was dropped as damaged. */
-        partition->previous_log_end = (struct quorum_position){0};
+        lost_tail_forget(partition);
     }
-    partition->is_previous_end_unsaved = true;
+    partition->checkpoint.is_previous_end_unsaved = true;
     shard_checkpoint_request(partition->shard);
 }

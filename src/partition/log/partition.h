@@ -161,11 +161,6 @@ struct segment_install;
  * this after segment_install_apply(). */
 void partition_install(struct partition *partition, const struct segment_install *install);
 
-/** Advance the start offset of the replicated @partition to @start, which must be committed.
- * @record_start is the same position in the offsets that users see, which skip control batches.
- * Unreplicated logs use partition_delete_before() instead. */
-void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start);
-
 /** Return the offset up to which the log's current contents are on stable storage. */
 int64_t partition_durable_end(const struct partition *partition);
 
@@ -258,5 +253,13 @@ MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 int64_t *cleaned_to,
                                                 struct partition_view *ret_view,
                                                 struct pyr_error *reterr);
+
+/** Allow compaction to drop tombstones below @offset, once the older records of their keys are
+ * gone. */
+void partition_purge_below(struct partition *partition, int64_t offset);
+
+/** Allow compaction to drop records without a key below @offset. The setting lasts until the
+ * partition is closed. */
+void partition_drop_keyless(struct partition *partition, int64_t offset);
 
 #endif /* LOG_PARTITION_H */

@@ -24,7 +24,7 @@ void partition_count_lookup(const struct partition *partition,
         outcome = USAGE_OUTCOME_HIT;
     } else if (!partition->options.is_cached) {
         outcome = USAGE_OUTCOME_DISABLED;
-    } else if (offset < partition->cleaned_to) {
+    } else if (offset < partition->cleaned.end) {
         outcome = USAGE_OUTCOME_COMPACTED;
     } else if (offset >= partition->cached.evicted_first &&
                offset < partition->cached.evicted_end) {
@@ -98,8 +98,8 @@ void partition_view_release(struct partition *partition, struct partition_view *
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment)
 {
-    return (struct compaction_marks){partition->cleaned_to,
-                                     segment->info.is_cleaned ? partition->purged_to : 0};
+    return (struct compaction_marks){partition->cleaned.end,
+                                     segment->info.is_cleaned ? partition->cleaned.purged_to : 0};
 }
 
 bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int64_t *cleaned_to)

@@ -36,12 +36,12 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     ASSERT(state->tail.count < BLOCK_BYTES);
-    partition->tail_bytes = (uint32_t)state->tail.count;
+    partition->flush.tail_bytes = (uint32_t)state->tail.count;
     if (state->tail.count == 0) {
         return PYR_OK;
     }
-    ASSERT(partition->tail);
-    memcpy(partition->tail, state->tail.data, state->tail.count);
+    ASSERT(partition->flush.tail);
+    memcpy(partition->flush.tail, state->tail.data, state->tail.count);
     dir_path(partition->shard->dir, partition->name, dir);
     if (!segment_path(path, dir, state->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
@@ -65,7 +65,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
                                      .digest = state->digest};
     if (is_torn && state->is_replicated && count == state->tail.count &&
         segment_tail_is_intact(io, dir, &identity, &end)) {
-        memcpy(partition->tail, found, count);
+        memcpy(partition->flush.tail, found, count);
         is_torn = false;
     }
     if (is_torn) {
@@ -142,8 +142,8 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     }
     partition->is_inline = state->is_inline;
     partition->cached.is_small = state->is_inline;
-    partition->tail = state->is_inline ? NULL : io_alloc(shard->io, BLOCK_BYTES, 16);
-    if (!partition->tail && !state->is_inline) {
+    partition->flush.tail = state->is_inline ? NULL : io_alloc(shard->io, BLOCK_BYTES, 16);
+    if (!partition->flush.tail && !state->is_inline) {
         io_free(shard->io, partition);
         return NULL;
     }
@@ -157,30 +157,31 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->epoch_durable = state->promised_epoch;
     partition->entry_number = state->entry_number;
     partition->entry_checkpointed = state->entry_number;
-    partition->clock_ms = state->clock_ms;
-    partition->clock_written_ms = state->clock_ms;
-    partition->clock_synced_ms = state->clock_ms;
+    partition->clock.newest_ms = state->clock_ms;
+    partition->flush.clock_written_ms = state->clock_ms;
+    partition->flush.clock_synced_ms = state->clock_ms;
     partition->offset_start = state->offset_start;
     partition->record_start = state->record_start;
-    partition->cleaned_to = state->cleaned_to;
-    partition->retaining_to = state->retaining_to;
-    partition->retaining_since_ms = state->retaining_since_ms;
-    partition->purge_wanted = state->purged_to;
-    partition->purge_written = state->purged_to;
-    partition->purge_durable = state->purged_to;
-    partition->purged_to = state->purged_to;
-    partition->recovery_segment_written = state->segment_base;
-    partition->recovery_segment_durable = state->segment_base;
-    partition->start_written = state->offset_start;
-    partition->start_durable = state->offset_start;
+    partition->cleaned.end = state->cleaned_to;
+    partition->compaction.retaining_to = state->retaining_to;
+    partition->compaction.retaining_since_ms = state->retaining_since_ms;
+    partition->cleaned.purge_wanted = state->purged_to;
+    partition->checkpoint.written.purge = state->purged_to;
+    partition->checkpoint.durable.purge = state->purged_to;
+    partition->cleaned.purged_to = state->purged_to;
+    partition->checkpoint.written.segment = state->segment_base;
+    partition->checkpoint.durable.segment = state->segment_base;
+    partition->checkpoint.written.start = state->offset_start;
+    partition->checkpoint.durable.start = state->offset_start;
     peer_acks_store(partition, state->peer_acks);
     partition->previous_log_end = state->previous_log_end;
-    partition->relaxed_ack = (struct partition_relaxed_ack){.is_wanted = state->has_relaxed_acks,
-                                                            .is_written = state->has_relaxed_acks,
-                                                            .is_saved = state->has_relaxed_acks};
+    partition->checkpoint.relaxed_ack =
+        (struct partition_relaxed_ack){.is_wanted = state->has_relaxed_acks,
+                                       .is_written = state->has_relaxed_acks,
+                                       .is_saved = state->has_relaxed_acks};
     partition->has_removal = true; /* Opening may have marked segments for removal. */
-    partition->scrub.damage_segment = -1;
-    partition->scrub.damage_offset = -1;
+    partition->damage_segment = -1;
+    partition->damage_offset = -1;
     return partition;
 }
 
@@ -194,17 +195,17 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
     char path[PATH_BYTES_MAX];
     size_t count = 0;
 
-    partition->tail_bytes = end.bytes % BLOCK_BYTES;
-    if (partition->tail_bytes == 0) {
+    partition->flush.tail_bytes = end.bytes % BLOCK_BYTES;
+    if (partition->flush.tail_bytes == 0) {
         return PYR_OK;
     }
     dir_path(partition->shard->dir, partition->name, dir);
     if (!segment_path(path, dir, end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
     }
-    struct bytes_mut tail = {partition->tail, partition->tail_bytes};
-    int error = io_path_read(io, path, tail, (int64_t)end.bytes - partition->tail_bytes, &count);
-    if (error != 0 || count != partition->tail_bytes) {
+    struct bytes_mut tail = {partition->flush.tail, partition->flush.tail_bytes};
+    int error = io_path_read(io, path, tail, (int64_t)end.bytes - partition->flush.tail_bytes, &count);
+    if (error != 0 || count != partition->flush.tail_bytes) {
         return err_set_errno(reterr, error != 0 ? error : EIO, "cannot read the end of '%s'", path);
     }
     return PYR_OK;
@@ -233,25 +234,25 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
     }
-    partition->cleaned_to = MIN(partition->cleaned_to, left.offset_end);
-    if (partition->purged_to > partition->cleaned_to) {
-        partition->purge_wanted = partition->cleaned_to;
-        partition->purge_written = partition->cleaned_to;
-        partition->purge_durable = partition->cleaned_to;
-        partition->purged_to = partition->cleaned_to;
+    partition->cleaned.end = MIN(partition->cleaned.end, left.offset_end);
+    if (partition->cleaned.purged_to > partition->cleaned.end) {
+        partition->cleaned.purge_wanted = partition->cleaned.end;
+        partition->checkpoint.written.purge = partition->cleaned.end;
+        partition->checkpoint.durable.purge = partition->cleaned.end;
+        partition->cleaned.purged_to = partition->cleaned.end;
     }
     partition->offset_start = left.offset_start;
-    partition->start_written = left.offset_start;
-    partition->start_durable = left.offset_start;
-    partition->recovery_segment_written = left.offset_end;
-    partition->recovery_segment_durable = left.offset_end;
+    partition->checkpoint.written.start = left.offset_start;
+    partition->checkpoint.durable.start = left.offset_start;
+    partition->checkpoint.written.segment = left.offset_end;
+    partition->checkpoint.durable.segment = left.offset_end;
     struct pyr_error ignored; /* The original error is more informative. */
     TRY(partition_segments_open(partition, &left, ret_found, &ignored));
     int64_t record_end = segment_log_record_offset(partition->segments, left.offset_end);
     partition->record_start = MIN(left.record_start, record_end);
-    partition->clock_ms = segment_log_clock(partition->segments);
-    partition->clock_written_ms = partition->clock_ms;
-    partition->clock_synced_ms = partition->clock_ms;
+    partition->clock.newest_ms = segment_log_clock(partition->segments);
+    partition->flush.clock_written_ms = partition->clock.newest_ms;
+    partition->flush.clock_synced_ms = partition->clock.newest_ms;
     return partition_tail_read(partition, reterr);
 }
 
@@ -407,7 +408,7 @@ void log_load_run(struct log_load *load)
         segment_log_close(partition->segments);
         lost_tail_free(partition);
         io_free(io, partition->peer_acks);
-        io_free(io, partition->tail);
+        io_free(io, partition->flush.tail);
         io_free(io, partition);
         return;
     }
@@ -608,6 +609,6 @@ void log_unload(struct shard *shard, struct partition *partition)
     segment_log_close(partition->segments);
     lost_tail_free(partition);
     io_free(shard->io, partition->peer_acks);
-    io_free(shard->io, partition->tail);
+    io_free(shard->io, partition->flush.tail);
     io_free(shard->io, partition);
 }

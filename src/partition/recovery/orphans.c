@@ -148,7 +148,7 @@ static enum pyr_err orphan_restore(struct shard *shard,
     enum pyr_err err = log_load_now(shard, &state, report, &partition, reterr);
     io_free(shard->io, body.data);
     if (err == PYR_OK) {
-        partition->has_state_file = true;
+        partition->checkpoint.has_state_file = true;
     }
     return err;
 }

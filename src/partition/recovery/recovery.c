@@ -85,8 +85,8 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     }
     partition->epoch_last = header.epoch;
     int64_t clock_ms = 0;
-    if (clock_read(batch, &header, &clock_ms) && clock_ms > partition->clock_ms) {
-        partition->clock_ms = clock_ms;
+    if (clock_read(batch, &header, &clock_ms) && clock_ms > partition->clock.newest_ms) {
+        partition->clock.newest_ms = clock_ms;
     }
 }
 
@@ -103,8 +103,8 @@ static enum pyr_err recover_cache(struct partition *partition,
     enum pyr_err err = PYR_OK;
     uint8_t *space =
         cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
-    while (!space && err == PYR_ERR_BUSY && shard->dirty_first) {
-        enum pyr_err flush_err = flush_now(shard, shard->dirty_first, reterr);
+    while (!space && err == PYR_ERR_BUSY && dirty_first(shard)) {
+        enum pyr_err flush_err = flush_now(shard, dirty_first(shard), reterr);
         if (flush_err == PYR_ERR_DISK_FULL) {
             break;
         }
@@ -502,8 +502,8 @@ static enum pyr_err recover_entry(struct shard *shard,
         peer_acks_store(partition, entry->entry.parts[0]);
         break;
     case WAL_ENTRY_CLOCK:
-        if (entry->entry.offset > partition->clock_ms && !MUTANT(clock_not_replayed)) {
-            partition->clock_ms = entry->entry.offset;
+        if (entry->entry.offset > partition->clock.newest_ms && !MUTANT(clock_not_replayed)) {
+            partition->clock.newest_ms = entry->entry.offset;
         }
         break;
     case WAL_ENTRY_PROMISE:

@@ -101,7 +101,7 @@ void compaction_on_progress(struct replica *replica, const struct peer_msg *msg)
         message.kind = CONSENSUS_REPAIR_RESPONSE;
         message.promised_epoch = consensus->promised_epoch_durable;
         message.config_end = consensus->config_end;
-        message.as.repair.cleaned_to = replica->partition->cleaned_to;
+        message.as.repair.cleaned_to = replica->partition->cleaned.end;
         replica_send_to(replica, &msg->envelope.from, &message, (struct bytes){0});
         return;
     }
@@ -114,7 +114,10 @@ void compaction_on_progress(struct replica *replica, const struct peer_msg *msg)
 }
 
 /* Return @wanted, or the offset up to which the slowest peer has compacted, if that is lower. */
-static int64_t peers_cleaned_to(struct replica *replica, int64_t wanted, uint64_t interval_ns)
+static int64_t peers_cleaned_to(struct replica *replica,
+                                int64_t wanted,
+                                uint64_t interval_ns,
+                                uint64_t *wake_ns)
 {
     const struct consensus *consensus = &replica->consensus;
     struct shard *shard = replica->partition->shard;
@@ -135,9 +138,7 @@ static int64_t peers_cleaned_to(struct replica *replica, int64_t wanted, uint64_
             repair_send_request(replica, id,
                                 (struct consensus_repair){.offset = REPAIR_PROGRESS_OFFSET});
         }
-        if (replica->compaction_query_ns + interval_ns < shard->cleaner.wake_ns) {
-            shard->cleaner.wake_ns = replica->compaction_query_ns + interval_ns;
-        }
+        *wake_ns = MIN(replica->compaction_query_ns + interval_ns, *wake_ns);
         if (stream->unanswered_count <= QUERIES_PER_RETENTION && stream->cleaned_to < limit) {
             limit = stream->cleaned_to; /* CMP-5 */
         }
@@ -145,7 +146,10 @@ static int64_t peers_cleaned_to(struct replica *replica, int64_t wanted, uint64_
     return limit;
 }
 
-int64_t replica_purge_limit(struct replica *replica, int64_t wanted, uint64_t retention_ms)
+int64_t replica_purge_limit(struct replica *replica,
+                            int64_t wanted,
+                            uint64_t retention_ms,
+                            uint64_t *wake_ns)
 {
     if (!replica || replica->is_stopping || replica->is_config_unknown) {
         return 0;
@@ -157,8 +161,6 @@ int64_t replica_purge_limit(struct replica *replica, int64_t wanted, uint64_t re
 
     uint64_t interval_ms = retention_ms / QUERIES_PER_RETENTION;
     uint64_t interval_ns = MIN(interval_ms, UINT32_MAX) * NS_PER_MS;
-    if (interval_ns < replica->consensus.timeout_ns) {
-        interval_ns = replica->consensus.timeout_ns;
-    }
-    return peers_cleaned_to(replica, MIN(last, wanted), interval_ns);
+    interval_ns = MAX(interval_ns, replica->consensus.timeout_ns);
+    return peers_cleaned_to(replica, MIN(last, wanted), interval_ns, wake_ns);
 }

@@ -118,16 +118,16 @@ static enum pyr_err rollback_error(const struct replica *replica,
     ASSERT(effect->kind == CONSENSUS_EFFECT_ROLLBACK_DETECTED);
     ASSERT(consensus->role == CONSENSUS_STOPPED);
 
-    if (effect->epoch > consensus->state_at_start.epoch) {
+    if (effect->epoch > consensus->rollback.state_at_start.epoch) {
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "log '%s': this disk has lost acknowledged writes: node %" PRId32
                        " saw this replica in epoch %" PRId32 ", but the disk has epoch %" PRId32,
-                       name, node, effect->epoch, consensus->state_at_start.epoch);
+                       name, node, effect->epoch, consensus->rollback.state_at_start.epoch);
     }
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "log '%s': this disk has lost acknowledged writes: node %" PRId32
                    " saw it acknowledge offset %" PRId64 ", but its log ends at %" PRId64,
-                   name, node, effect->offset, consensus->state_at_start.end);
+                   name, node, effect->offset, consensus->rollback.state_at_start.end);
 }
 
 static void run_send(struct replica *replica, const struct replica_effect *effect)
@@ -253,7 +253,7 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
         ASSERT(err == PYR_OK);
         /* Remember the leader's commit offset. It may cover batches that are still waiting to be
          * appended here, and the leader does not send it again while the log is idle. */
-        consensus->leader_commit = MAX(committed, consensus->leader_commit);
+        consensus_note_leader_commit(consensus, committed);
     }
 }
 

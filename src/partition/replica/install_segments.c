@@ -159,7 +159,7 @@ static void checkpoint_await(struct replica_install *install)
     struct shard *shard = install->replica->partition->shard;
 
     install->checkpoints =
-        shard->checkpoints + (shard->checkpoint_state == SHARD_CHECKPOINT_IDLE ? 1 : 2);
+        shard->checkpoint.count + (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE ? 1 : 2);
     shard_checkpoint_request(shard);
 }
 
@@ -422,7 +422,7 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     /* Wait until any repair of a damaged local segment (repair.c) has finished. While it uses that
      * segment, the local segments cannot be replaced with those copied from the leader. */
     if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair ||
-        replica->partition->shard->checkpoints < install->checkpoints) {
+        replica->partition->shard->checkpoint.count < install->checkpoints) {
         return false; /* CMP-2 */
     }
     const struct digest_entry *end = &install->files.manifest.end;
@@ -512,7 +512,7 @@ static bool repair_may_commit(struct replica_install *install)
 
     bool has_snapshot = replica->state.is_known ? replica_snapshot_covers(replica, end)
                                                 : replica->snapshot_offset >= end; /* CMP-4 */
-    return has_snapshot && replica->partition->shard->checkpoints >= install->checkpoints;
+    return has_snapshot && replica->partition->shard->checkpoint.count >= install->checkpoints;
 }
 
 /* Return whether the log still needs the segments that @install is staging. */
@@ -537,7 +537,7 @@ static void staging_step(struct replica_install *install, bool is_due)
     if (install->is_canceled || install->err != PYR_OK || !is_needed(install)) {
         install_abandon(install);
     } else if (install->state == INSTALL_STARTING) {
-        if (!partition->compact && !partition->works[WORK_APPEND]) {
+        if (!partition->compaction.job && !partition->works[WORK_APPEND]) {
             install->is_canceled = install->is_repair && !repair_init(install);
             (install->is_canceled ? install_abandon : request_send)(install);
         }
@@ -572,7 +572,7 @@ static void switching_step(struct replica_install *install, bool is_due)
         replica->partition->has_install_file = false;
         install_destroy(replica);
     } else if (install->state == INSTALL_APPLIED) {
-        if (replica->partition->shard->checkpoints >= install->checkpoints) {
+        if (replica->partition->shard->checkpoint.count >= install->checkpoints) {
             job_start(install, INSTALL_FINISHING);
         }
     } else {

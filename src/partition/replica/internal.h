@@ -69,7 +69,7 @@ enum turn_state {
     TURN_RUNNING,
 };
 
-/* A replica's permission to act on a consensus timeout; see turns.c. */
+/* A replica's permission to act on a consensus timeout; see timeout_queue.c. */
 struct replica_turn {
     enum turn_state state;
     bool is_retry; /* The replica's last turn has not succeeded. */
@@ -213,7 +213,7 @@ static inline bool replica_accepts_events(const struct replica *replica)
            !replica->is_stopping && !replica->is_config_unknown;
 }
 
-/* -- turns.c -- */
+/* -- timeout_queue.c -- */
 
 /** Return whether @replica, which is not waiting for a turn, may act on its expired consensus
  * timeout now. Otherwise it starts to wait, and is stepped when its turn comes. */

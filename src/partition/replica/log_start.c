@@ -40,7 +40,7 @@ bool replica_can_propose(const struct replica *replica)
     }
     const struct consensus *consensus = &replica->consensus;
     return consensus_accepts_proposals(consensus) &&
-           replica->partition->offset_committed > consensus->epoch_start_offset;
+           replica->partition->offset_committed > consensus->leadership.epoch_start;
 }
 
 /* Return the offset that all voters have reached. A voter with unknown progress counts as 0. */
@@ -223,6 +223,7 @@ void replica_start_step(struct replica *replica)
         return;
     }
     partition_advance_start(partition, start, record_start);
+    shard_checkpoint_request(partition->shard);
     report_first_offset(replica);
     replica->counts.starts++;
 }

@@ -32,10 +32,12 @@ bool replica_is_caught_up(const struct replica *replica)
     const struct consensus *consensus = &replica->consensus;
     int64_t committed = replica->partition->offset_committed;
 
-    bool is_leader = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
-                     consensus->committed > consensus->epoch_start_offset;
+    bool is_leader = consensus->role == CONSENSUS_LEADER &&
+                     consensus->leadership.epoch_start >= 0 &&
+                     consensus->committed > consensus->leadership.epoch_start;
     bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
-                   consensus->leader_commit > 0 && consensus->leader_commit <= committed &&
+                   consensus->follower.leader_commit > 0 &&
+                   consensus->follower.leader_commit <= committed &&
                    epochs_before(&consensus->epochs, committed) == consensus->promised_epoch;
     return is_leader || follows;
 }

@@ -109,7 +109,7 @@ static const struct membership_row *unsettled_joint_config(const struct replica 
 {
     const struct consensus *consensus = &replica->consensus;
     ASSERT(row == membership_newest(&replica->membership));
-    ASSERT(consensus->is_checking_rollback);
+    ASSERT(consensus->rollback.is_checking);
 
     const struct membership_row *joint = row - 1;
     if (row == replica->membership.rows || row->is_joint || !joint->is_joint) {
@@ -165,7 +165,7 @@ bool config_has_changed(const struct replica *replica)
     ASSERT(replica->configured <= replica->membership.changes);
 
     bool has_changed = replica->configured != replica->membership.changes ||
-                       (consensus->queries_removed_voters && !consensus->is_checking_rollback);
+                       (consensus->queries_removed_voters && !consensus->rollback.is_checking);
     return has_changed && !replica_has_deferred(replica) && consensus->role != CONSENSUS_STOPPED;
 }
 
@@ -185,7 +185,7 @@ struct consensus_event config_event(struct replica *replica)
         event.config_next = row->is_joint ? &row->next : NULL;
         event.offset_end = row->offset_end;
     }
-    const struct membership_row *left = row && replica->consensus.is_checking_rollback
+    const struct membership_row *left = row && replica->consensus.rollback.is_checking
                                             ? unsettled_joint_config(replica, row)
                                             : NULL;
     if (left) {
@@ -247,7 +247,8 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
-    if (replica->partition->is_previous_end_unsaved) { /* See partition/log/lost_tail.c. */
+    if (replica->partition->checkpoint
+            .is_previous_end_unsaved) { /* See partition/log/lost_tail.c. */
         replica->is_config_unknown = true;
         replica->state_retry_ns = io_now_mono_ns(replica->partition->shard->io) +
                                   replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
@@ -297,10 +298,8 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
         err_wrap(reterr, "log '%s'", partition->name);
         return err;
     }
-    /* `previous_log_end` is where the log ended before its corrupt tail was dropped. Clear it if
-     * the consensus state machine has cleared its own copy. */
-    if (replica->consensus.previous_log_end.end == 0) {
-        partition->previous_log_end = (struct quorum_position){0};
+    if (replica->consensus.rollback.previous_log_end.end == 0) {
+        lost_tail_forget(partition);
     }
     replica->counts.forced_reconfigurations++;
     replica->counts.missing += (uint64_t)*ret_missing;

@@ -26,15 +26,15 @@
 /* Return whether @replica may still lack writes that it acknowledged before a crash. */
 static bool may_be_recovering(const struct replica *replica)
 {
-    bool is_sure = replica_accepts_events(replica) && !replica->consensus.is_checking_rollback;
-    return replica->consensus.possible_log_end.end > 0 &&
+    bool is_sure = replica_accepts_events(replica) && !replica->consensus.rollback.is_checking;
+    return replica->consensus.recovery.possible_log_end.end > 0 &&
            (!is_sure || consensus_is_recovering(&replica->consensus));
 }
 
 void relaxed_ack_update(struct replica *replica, bool is_stopping)
 {
     struct partition *partition = replica->partition;
-    struct partition_relaxed_ack *relaxed_ack = &partition->relaxed_ack;
+    const struct partition_relaxed_ack *relaxed_ack = &partition->checkpoint.relaxed_ack;
     bool is_wanted = partition->options.policy != PARTITION_POLICY_ALWAYS && !is_stopping;
     ASSERT(partition->is_replicated);
     ASSERT(relaxed_ack->is_wanted || !relaxed_ack->is_saved);
@@ -42,12 +42,7 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
     if (is_wanted == relaxed_ack->is_wanted || (!is_wanted && may_be_recovering(replica))) {
         return;
     }
-    relaxed_ack->is_wanted = is_wanted;
-    /* HST-1: the acknowledge-before-fsync setting has changed, so it must be saved in a new
-     * checkpoint. */
-    relaxed_ack->is_written = false;
-    relaxed_ack->is_saved = false;
-    shard_checkpoint_request(partition->shard);
+    checkpoint_set_relaxed_ack(partition, is_wanted);
 }
 
 int64_t replica_relaxed_ack_end(const struct replica *replica)
@@ -72,7 +67,8 @@ bool relaxed_ack_report(struct replica *replica)
     ASSERT(!replica_has_deferred(replica));
     ASSERT(end <= partition->offset_end); /* MEM-1 */
 
-    bool is_saved = partition->relaxed_ack.is_saved || MUTANT(relaxed_ack_flag_unsaved); /* HST-1 */
+    bool is_saved =
+        partition->checkpoint.relaxed_ack.is_saved || MUTANT(relaxed_ack_flag_unsaved); /* HST-1 */
     if (partition->options.policy == PARTITION_POLICY_ALWAYS || !is_saved ||
         end <= consensus->buffered || end <= consensus->durable) {
         return false;

@@ -35,6 +35,7 @@
 #include <inttypes.h>
 
 #include "base/checksum.h"
+#include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "partition/shard/internal.h"
@@ -175,6 +176,17 @@ void partition_report_damage(struct partition *partition, int64_t offset)
         replica->damage = offset;
         replica->repair_ns = 0;
         replica_schedule(replica);
+    }
+}
+
+void partition_report_scrub_damage(struct partition *partition, int64_t segment, int64_t offset)
+{
+    if (partition->damage_segment < 0) {
+        partition->damage_segment = segment;
+        partition->damage_offset = offset;
+    }
+    if (offset >= 0) {
+        partition_report_damage(partition, offset);
     }
 }
 
@@ -320,11 +332,9 @@ static void repair_record_success(struct replica *replica)
     replica->repair_ns = 0; /* Clear the retry delay, which applies only after a failed repair. */
     /* Retry loading the producer state, which the damage may have blocked. */
     replica->state_retry_ns = 0;
-    partition->compaction_failed_ms = 0;
-    partition->is_index_damaged = false;
-    partition->shard->needs_check = true;
-    partition->shard->scrub.report.repairs++;
-    partition->scrub.damage_segment = -1;
+    cleaned_on_repair(partition);
+    partition->shard->repairs++;
+    partition->damage_segment = -1;
     if (replica->options.changed) {
         replica->options.changed(replica->options.ctx);
     }
@@ -359,7 +369,7 @@ static void repair_on_seek_done(struct replica *replica)
     if (repair->repaired_end > 0) {
         repair_record_success(replica);
     }
-    if (!is_found && replica->partition->is_index_damaged) {
+    if (!is_found && replica->partition->cleaned.is_index_damaged) {
         /* Compaction cannot wait for a restart to rebuild the index, so replace the segment. */
         repair->offset = replica->damage;
         repair->is_compacted = true;

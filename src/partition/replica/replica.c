@@ -47,15 +47,15 @@ static bool is_quiescent(const struct replica *replica)
     ASSERT(consensus->committed <= replica->partition->offset_end);
 
     if (consensus->role == CONSENSUS_FOLLOWER) {
-        return consensus->leader != QUORUM_NO_MEMBER && !consensus->is_vote_pending &&
+        return consensus->leader != QUORUM_NO_MEMBER && !consensus->vote.is_pending &&
                !consensus_is_recovering(consensus) &&
-               consensus->committed >= consensus->leader_commit &&
+               consensus->committed >= consensus->follower.leader_commit &&
                consensus->promised_epoch_durable == consensus->promised_epoch;
     }
-    bool is_quiescent = consensus->role == CONSENSUS_LEADER && consensus->epoch_start_offset >= 0 &&
-                        consensus->successor == QUORUM_NO_MEMBER &&
-                        consensus->set.half_count == 1 &&
-                        consensus->committed == replica->partition->offset_end;
+    bool is_quiescent =
+        consensus->role == CONSENSUS_LEADER && consensus->leadership.epoch_start >= 0 &&
+        consensus->leadership.successor == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
+        consensus->committed == replica->partition->offset_end;
     uint64_t contact_ns[QUORUM_MEMBERS_MAX] = {0};
     for (int32_t peer = 0; is_quiescent && peer < consensus->peer_count; peer++) {
         if (peer != consensus->peer &&
@@ -183,7 +183,7 @@ static void core_init(struct replica *replica, uint32_t rows)
         .checks_rollback = true,
         .has_other_nodes = options->has_peers,
         .previous_log_end = partition->previous_log_end,
-        .is_recovering = partition->relaxed_ack.is_wanted,
+        .is_recovering = partition->checkpoint.relaxed_ack.is_wanted,
     };
     replica_epochs_fill(partition, &start.epochs);
     consensus_init(&replica->consensus, &start);
@@ -335,6 +335,7 @@ void replica_close(struct replica *replica)
     replica_unreserve(replica);
     effects_drop(replica);
     replica_state_free(replica);
+    replica->partition->state = NULL;
     replica->partition->replica = NULL;
     if (list_is_linked(&replica->schedule_link)) {
         list_remove(&replica->schedule_link);
@@ -479,7 +480,8 @@ static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
     const struct consensus *consensus = &replica->consensus;
 
     return consensus->epochs.offset_end == 0 && consensus->number > 0 &&
-           now_ns < consensus->started_ns + ELECTION_STEPS * replica->options.leader_grace_ns &&
+           now_ns <
+               consensus->rollback.started_ns + ELECTION_STEPS * replica->options.leader_grace_ns &&
            !replica->options.is_down(replica->options.ctx, consensus_peer(consensus, 0));
 }
 

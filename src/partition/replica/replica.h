@@ -60,7 +60,7 @@ struct peer_msg {
 };
 
 /* How many of a shard's replicas may be in an election or a rollback check at a time, and how many
- * of its leaders may run their periodic check per interval; see turns.c. */
+ * of its leaders may run their periodic check per interval; see timeout_queue.c. */
 enum { REPLICA_ELECTION_TURNS = 128, REPLICA_LEADER_TURNS = 512 };
 
 struct replica_options {
@@ -334,7 +334,7 @@ struct replica_request {
      * counts from this time. */
     uint64_t since_ns;
     /* If is_strict is true, a batch from a producer that the log does not know is refused if it
-     * could be a duplicate or out of order. For resume_position, see struct producer_batch. */
+     * could be a duplicate or out of order. For resume_position, see struct batch_sequence. */
     bool is_strict;
     bool is_restored; /* The batch has passed batch_validate_restored(), and may have gaps. */
     int64_t resume_position;
@@ -380,7 +380,7 @@ struct replica_response {
 
 /**
  * Append a batch if it meets the conditions in @request and passes the idempotent producer checks.
- * The caller has built the batch, of size @bytes, in space from replica_reserve(), and guarantees
+ * The caller has built the batch @data at the start of the space from replica_reserve(), and guarantees
  * that it passes batch_verify().
  *
  * On PYR_OK, *@ret_response holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER
@@ -390,7 +390,7 @@ struct replica_response {
  * loading the producer state.
  */
 MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
-                                          size_t bytes,
+                                          struct bytes data,
                                           const struct replica_request *request,
                                           struct replica_response *ret_response,
                                           struct pyr_error *reterr);
@@ -399,7 +399,7 @@ MUST_CHECK enum pyr_err replica_append_if(struct replica *replica,
  * REPLICA_APPENDED, the batch may be appended, and the other fields are not set. Errors are those
  * of replica_append_if(). */
 MUST_CHECK enum pyr_err replica_check_producer(struct replica *replica,
-                                               const struct producer_batch *batch,
+                                               const struct batch_sequence *batch,
                                                struct replica_response *ret_response,
                                                struct pyr_error *reterr);
 
@@ -586,12 +586,18 @@ int64_t replica_compaction_limit(struct replica *replica, int64_t wanted);
 
 /** Return the offset, at most @wanted, below which tombstones may begin their retention time of
  * @retention_ms; 0 if @replica is NULL. Asks the peers that are not known to have compacted that
- * far, and schedules the next check for compaction work. */
-int64_t replica_purge_limit(struct replica *replica, int64_t wanted, uint64_t retention_ms);
+ * far, and lowers *@wake_ns to the time of the next query. */
+int64_t replica_purge_limit(struct replica *replica,
+                            int64_t wanted,
+                            uint64_t retention_ms,
+                            uint64_t *wake_ns);
 
 /** Report that @offset of @partition is unreadable. If the log is replicated, the local replica
  * fetches the damaged batches again from other replicas. */
 void partition_report_damage(struct partition *partition, int64_t offset);
+
+/** Like partition_report_damage(), for the scrub. @offset is -1 if all of @segment is suspect. */
+void partition_report_scrub_damage(struct partition *partition, int64_t segment, int64_t offset);
 
 struct log_read;
 

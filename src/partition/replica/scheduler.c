@@ -74,18 +74,11 @@ static bool step_replicas(struct list *list, uint32_t blocked_max)
     return true;
 }
 
-/* The timer only wakes the event loop; shard_replicas_step() does the work. */
-static void step_timer_fire(struct io_timer *timer)
-{
-    (void)timer;
-}
-
 void shard_replicas_step(struct shard *shard)
 {
     bool has_more = step_replicas(&shard->blocked, FAILED_RETRIES_MAX);
     has_more |= step_replicas(&shard->scheduled, UINT32_MAX);
     if (has_more) {
-        shard->step_timer.fire = step_timer_fire;
         io_timer_start(shard->loop, &shard->step_timer, io_now_mono_ns(shard->io));
     }
 }

@@ -530,7 +530,6 @@ void replica_state_free(struct replica *replica)
     ASSERT(replica_snapshot_is_idle(replica));
     ASSERT(!replica->partition->state || replica->partition->state == &replica->state);
 
-    replica->partition->state = NULL;
     save_free(replica->partition->shard->io, replica->saving);
     replica->saving = NULL;
     partition_state_clear(&replica->state);

@@ -29,7 +29,7 @@ static enum pyr_err check_can_validate(const struct replica *replica, struct pyr
 
     TRY(propose_check(replica, reterr));
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    if (replica->partition->offset_committed <= consensus->epoch_start_offset) {
+    if (replica->partition->offset_committed <= consensus->leadership.epoch_start) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': the new leader has not committed its first batch yet; retry",
                        replica->partition->name);
@@ -146,7 +146,7 @@ static struct replica_response response_appended(const struct replica *replica,
  * appends a control batch that uses up the producer sequence numbers of @batch, so that the
  * producer's next batch leaves no gap. */
 static enum pyr_err append_refusal(struct replica *replica,
-                                   const struct producer_batch *batch,
+                                   const struct batch_sequence *batch,
                                    enum condition_reason reason,
                                    struct replica_response *ret_response,
                                    struct pyr_error *reterr)
@@ -165,42 +165,26 @@ static enum pyr_err append_refusal(struct replica *replica,
     return PYR_OK;
 }
 
-/* Parse the batch, @bytes long, that was written into the space reserved at the end of the log's
- * cache. Check that a client may append it. */
-static enum pyr_err batch_read(const struct replica *replica,
-                               size_t bytes,
-                               bool is_restored,
-                               struct producer_batch *ret_batch,
-                               struct pyr_error *reterr)
+/* Check that a client may append @batch, and read its header. */
+static enum pyr_err check_header(struct bytes batch,
+                                 bool is_restored,
+                                 struct batch_header *ret_header,
+                                 struct pyr_error *reterr)
 {
-    const struct cache_chunk *chunk = replica->partition->cached.last;
-    ASSERT(cache_is_reserved(&replica->partition->cached));
-    ASSERT(bytes <= chunk->bytes_max - chunk->bytes_used);
-
-    struct batch_header header;
-    struct bytes batch = {chunk->data + chunk->bytes_used, bytes};
-    enum pyr_err err = batch_header_read(batch, &header, reterr);
-    if (err == PYR_OK && header.bytes != bytes) {
-        err = err_set(reterr, PYR_ERR_INVALID,
-                      "the batch header declares %" PRIu32 " bytes, but the batch has %zu",
-                      header.bytes, bytes);
+    TRY(batch_header_read(batch, ret_header, reterr));
+    if (ret_header->bytes != batch.count) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the batch header declares %" PRIu32 " bytes, but the batch has %zu",
+                       ret_header->bytes, batch.count);
     }
-    if (err == PYR_OK && !is_restored) {
-        err = batch_check_produced(&header, reterr);
+    if (!is_restored) {
+        TRY(batch_check_produced(ret_header, reterr));
     }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", replica->partition->name);
-        return err;
-    }
-    header.base_offset = replica->partition->offset_end;
-    *ret_batch = (struct producer_batch){.id = PRODUCER_NO_ID};
-    (void)partition_state_parse_producer(
-        &header, ret_batch); /* If the batch has no producer id, the id stays PRODUCER_NO_ID. */
     return PYR_OK;
 }
 
 static enum pyr_err validate_batch(struct replica *replica,
-                                   const struct producer_batch *batch,
+                                   const struct batch_sequence *batch,
                                    const struct replica_request *request,
                                    struct condition_response *ret_result,
                                    struct pyr_error *reterr)
@@ -231,19 +215,26 @@ static enum pyr_err validate_batch(struct replica *replica,
 }
 
 enum pyr_err replica_append_if(struct replica *replica,
-                               size_t bytes,
+                               struct bytes data,
                                const struct replica_request *request,
                                struct replica_response *ret_response,
                                struct pyr_error *reterr)
 {
-    ASSERT(bytes > 0);
+    ASSERT(data.count > 0);
 
-    struct producer_batch batch;
+    struct batch_header header;
+    struct batch_sequence batch = {.id = PRODUCER_NO_ID};
     struct condition_response result = {.action = CONDITION_RESPONSE};
     struct replica_proposal proposal;
     TRY(propose_reserved(replica, reterr));
     TRY(check_can_validate(replica, reterr));
-    TRY(batch_read(replica, bytes, request->is_restored, &batch, reterr));
+    enum pyr_err err = check_header(data, request->is_restored, &header, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "log '%s'", replica->partition->name);
+        return err;
+    }
+    header.base_offset = replica->partition->offset_end;
+    (void)partition_state_parse_producer(&header, &batch);
     batch.is_strict = request->is_strict;
     batch.resume_position = request->resume_position;
     TRY(validate_batch(replica, &batch, request, &result, reterr));
@@ -260,13 +251,13 @@ enum pyr_err replica_append_if(struct replica *replica,
     case CONDITION_APPEND:
         break;
     }
-    TRY(replica_append(replica, bytes, request->since_ns, &proposal, reterr));
+    TRY(replica_append(replica, data.count, request->since_ns, &proposal, reterr));
     *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
     return PYR_OK;
 }
 
 enum pyr_err replica_check_producer(struct replica *replica,
-                                    const struct producer_batch *batch,
+                                    const struct batch_sequence *batch,
                                     struct replica_response *ret_response,
                                     struct pyr_error *reterr)
 {

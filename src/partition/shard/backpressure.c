@@ -88,8 +88,8 @@ enum pyr_err uncommitted_check(struct partition *partition,
     }
     partition->appends_waited++;
     inline_request_dir(partition);
-    shard->is_flush_requested = true;
-    shard->is_cache_short |=
+    shard->flush.is_requested = true;
+    shard->inline_logs.is_cache_short |=
         shard->cache.bytes_unwritten + bytes > (is_old ? all_max / 2 : all_max);
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s': %zu bytes are waiting to be committed or flushed", partition->name,
@@ -113,7 +113,7 @@ bool uncommitted_grow_cache(struct partition *partition, size_t bytes)
     }
     uint64_t most = shard->options.cache_bytes_max + CACHE_GROWTH_BYTES_MAX;
     wanted = MIN(wanted, most);
-    if (partition->is_dirty || wanted <= cache->bytes_max) {
+    if (list_is_linked(&partition->flush.link) || wanted <= cache->bytes_max) {
         /* Growing the cache is pointless: a flush will free space, or the WAL is the bottleneck. */
         return false;
     }

@@ -20,25 +20,49 @@ void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
     if (err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL) {
         struct wal_usage usage;
         wal_usage(shard->wal, &usage);
-        shard->is_checkpoint_requested |= usage.files_used > 1;
+        shard->checkpoint.is_requested |= usage.files_used > 1;
     }
 }
 
 void shard_checkpoint_request(struct shard *shard)
 {
-    shard->is_checkpoint_requested = true;
+    shard->checkpoint.is_requested = true;
+}
+
+void checkpoint_cover(struct partition *partition)
+{
+    partition->checkpoint.target = partition->offset_end;
+    partition->checkpoint.entry_number = partition->entry_number;
+}
+
+void checkpoint_on_install(struct partition *partition, int64_t offset)
+{
+    partition->checkpoint.written.purge = offset;
+    partition->checkpoint.durable.purge = offset;
+}
+
+void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted)
+{
+    struct partition_relaxed_ack *relaxed_ack = &partition->checkpoint.relaxed_ack;
+    relaxed_ack->is_wanted = is_wanted;
+    /* HST-1: the acknowledge-before-fsync setting has changed, so it must be saved in a new
+     * checkpoint. */
+    relaxed_ack->is_written = false;
+    relaxed_ack->is_saved = false;
+    shard_checkpoint_request(partition->shard);
 }
 
 /* Return whether a checkpoint was requested or the WAL is more than half full. Bytes that bypassed
  * the WAL count too, because recovery reads them. */
 static bool checkpoint_is_due(const struct shard *shard)
 {
-    if (shard->is_checkpoint_requested || shard->bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES) {
+    if (shard->checkpoint.is_requested ||
+        shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES) {
         return true;
     }
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    uint64_t files = usage.files_used + shard->bypassed_bytes / usage.file_bytes;
+    uint64_t files = usage.files_used + shard->checkpoint.bypassed_bytes / usage.file_bytes;
     if (shard->is_space_low && usage.files_used > 2) {
         return true; /* Recycle WAL files instead of creating more. */
     }
@@ -47,34 +71,34 @@ static bool checkpoint_is_due(const struct shard *shard)
 
 static void checkpoint_start(struct shard *shard)
 {
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_IDLE);
+    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_IDLE);
 
-    shard->is_checkpoint_requested = false;
-    shard->bypassed_bytes = 0;
-    shard->bypass_missed_bytes = 0;
+    shard->checkpoint.is_requested = false;
+    shard->checkpoint.bypassed_bytes = 0;
+    shard->checkpoint.bypass_missed_bytes = 0;
     /* The checkpoint can cover the whole WAL: anything after the shard's last append was written by
      * the WAL for its own use and changes no log. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
-    shard->checkpoint_position = MAX(usage.position_end, shard->position_end);
+    shard->checkpoint.position = MAX(usage.position_end, shard->position_end);
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
-        partition->checkpoint_target = partition->offset_end;
-        partition->checkpoint_number = partition->entry_number;
-        partition->relaxed_ack.was_wanted = partition->relaxed_ack.is_wanted; /* HST-2 */
+        checkpoint_cover(partition);
+        partition->checkpoint.relaxed_ack.was_wanted =
+            partition->checkpoint.relaxed_ack.is_wanted; /* HST-2 */
     }
-    shard->checkpoint_next = shard->partitions;
-    shard->checkpoint_state = SHARD_CHECKPOINT_FLUSHING;
+    shard->checkpoint.next = shard->partitions;
+    shard->checkpoint.state = SHARD_CHECKPOINT_FLUSHING;
 }
 
 /* Return the offset to sync @partition up to: the offset that the running checkpoint must cover,
  * capped at the commit offset. */
 static int64_t sync_target(const struct partition *partition)
 {
-    ASSERT(partition->checkpoint_target <= partition->offset_end);
+    ASSERT(partition->checkpoint.target <= partition->offset_end);
     ASSERT(partition->offset_written <= flush_end(partition));
 
     int64_t end = flush_end(partition);
-    return MIN(partition->checkpoint_target, end);
+    return MIN(partition->checkpoint.target, end);
 }
 
 /* Return whether the running checkpoint can cover @partition: its segments are synced up to
@@ -82,9 +106,9 @@ static int64_t sync_target(const struct partition *partition)
 static bool log_is_ready(const struct partition *partition)
 {
     ASSERT(partition->offset_synced <= partition->offset_written);
-    ASSERT(partition->checkpoint_target <= partition->offset_end);
+    ASSERT(partition->checkpoint.target <= partition->offset_end);
 
-    if (partition->offset_synced >= partition->checkpoint_target) {
+    if (partition->offset_synced >= partition->checkpoint.target) {
         return true;
     }
     return !partition->wants_dir && partition->offset_synced == partition->offset_written &&
@@ -98,9 +122,12 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
     if (!work) {
         return false;
     }
-    int64_t target = sync_target(partition);
-    bool is_planned = partition->offset_written < target ? flush_plan_append(partition, work)
-                                                         : flush_plan_sync(partition, work);
+    bool is_planned = false;
+    if (partition->offset_written < sync_target(partition)) {
+        is_planned = flush_plan_append(partition, work);
+    } else {
+        is_planned = flush_plan_sync(partition, work);
+    }
     if (is_planned) {
         work_start(work, shard->loop);
     }
@@ -111,20 +138,20 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
  * Returns whether all logs are. */
 static bool checkpoint_flush(struct shard *shard)
 {
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
+    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING);
 
     /* Skip the logs that are already synced far enough for the checkpoint. A later commit can give
      * a skipped log more data to sync, so recheck all logs on reaching the end of the list. */
-    while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
-        shard->checkpoint_next = shard->checkpoint_next->next;
+    while (shard->checkpoint.next && log_is_ready(shard->checkpoint.next)) {
+        shard->checkpoint.next = shard->checkpoint.next->next;
     }
-    if (!shard->checkpoint_next) {
-        shard->checkpoint_next = shard->partitions;
-        while (shard->checkpoint_next && log_is_ready(shard->checkpoint_next)) {
-            shard->checkpoint_next = shard->checkpoint_next->next;
+    if (!shard->checkpoint.next) {
+        shard->checkpoint.next = shard->partitions;
+        while (shard->checkpoint.next && log_is_ready(shard->checkpoint.next)) {
+            shard->checkpoint.next = shard->checkpoint.next->next;
         }
     }
-    struct partition *partition = shard->checkpoint_next;
+    struct partition *partition = shard->checkpoint.next;
     for (uint32_t looked = 0; partition && looked < CHECKPOINT_LOOK_AHEAD; looked++) {
         if (!log_is_ready(partition) && !checkpoint_advance(shard, partition) &&
             !shard_work_free(shard)) {
@@ -132,7 +159,7 @@ static bool checkpoint_flush(struct shard *shard)
         }
         partition = partition->next;
     }
-    return !shard->checkpoint_next;
+    return !shard->checkpoint.next;
 }
 
 /* Return the batches of @chunk from *@offset up to @target, and advance *@offset. */
@@ -156,7 +183,7 @@ static struct bytes cached_part(const struct cache_chunk *chunk, int64_t target,
  * synced segments. Also copy them to @data, if it is not NULL. */
 static size_t copy_cached_batches(const struct partition *partition, uint8_t *data)
 {
-    ASSERT(partition->checkpoint_target <= partition->offset_end);
+    ASSERT(partition->checkpoint.target <= partition->offset_end);
     ASSERT(log_is_ready(partition));
 
     if (MUTANT(checkpoint_forgets_tail)) {
@@ -165,13 +192,13 @@ static size_t copy_cached_batches(const struct partition *partition, uint8_t *da
     int64_t offset = partition->offset_synced;
     size_t bytes = 0;
     for (const struct cache_chunk *chunk = partition->cached.first; chunk; chunk = chunk->next) {
-        struct bytes part = cached_part(chunk, partition->checkpoint_target, &offset);
+        struct bytes part = cached_part(chunk, partition->checkpoint.target, &offset);
         if (data && part.count > 0) {
             memcpy(data + bytes, part.data, part.count);
         }
         bytes += part.count;
     }
-    ASSERT(offset >= partition->checkpoint_target); /* SHD-1 */
+    ASSERT(offset >= partition->checkpoint.target); /* SHD-1 */
     return bytes;
 }
 
@@ -185,14 +212,6 @@ size_t checkpoint_entry_write(const struct partition *partition,
     size_t cached = copy_cached_batches(partition, data + bytes - state->cached_bytes);
     ASSERT(cached == state->cached_bytes);
     return bytes;
-}
-
-/* Return the log start offset to store in the checkpoint, capped at @end, the end of the synced
- * data. */
-static int64_t entry_start_offset(const struct partition *partition, const struct segment_end *end)
-{
-    ASSERT(end->offset <= partition->offset_end);
-    return MIN(partition->offset_start, end->offset);
 }
 
 /* Return where the log ended before recovery dropped a damaged tail, or zero once the segments
@@ -211,18 +230,18 @@ static struct quorum_position entry_previous_end(const struct partition *partiti
 
 int64_t checkpoint_purge_offset(const struct partition *partition)
 {
-    ASSERT(partition->purge_durable <= partition->purge_written);
-    ASSERT(partition->purged_to <= partition->purge_durable);
-    ASSERT(partition->cleaned_to <= partition->offset_end);
+    ASSERT(partition->checkpoint.durable.purge <= partition->checkpoint.written.purge);
+    ASSERT(partition->cleaned.purged_to <= partition->checkpoint.durable.purge);
+    ASSERT(partition->cleaned.end <= partition->offset_end);
 
     const struct cache_chunk *chunk = partition->cached.first;
     while (chunk && chunk->bytes_used == 0) {
         chunk = chunk->next;
     }
-    int64_t line = MUTANT(purge_unsaved) ? INT64_MAX : partition->purge_wanted;
-    line = MIN(line, partition->cleaned_to);
+    int64_t line = MUTANT(purge_unsaved) ? INT64_MAX : partition->cleaned.purge_wanted;
+    line = MIN(line, partition->cleaned.end);
     line = chunk && chunk->offset_first < line ? chunk->offset_first : line;
-    return MAX(line, partition->purge_written);
+    return MAX(line, partition->checkpoint.written.purge);
 }
 
 /* Fill @state with the log's checkpoint entry, as of the end of its synced data. A replicated log
@@ -235,32 +254,34 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     struct segment_end end = segment_log_synced(partition->segments);
     int64_t record_end = end.offset - end.internal_count;
     ASSERT(log_is_ready(partition)); /* SHD-1 */
-    ASSERT(partition->tail_bytes == end.bytes % BLOCK_BYTES);
+    ASSERT(partition->flush.tail_bytes == end.bytes % BLOCK_BYTES);
 
     *state = (struct log_state){
         .id = partition->id,
         .promised_epoch = partition->epoch,
         .epoch_last = end.epoch,
-        .offset_start = entry_start_offset(partition, &end),
+        .offset_start = MIN(partition->offset_start, end.offset),
         .record_start = MIN(partition->record_start, record_end),
         .offset_end = end.offset,
         .internal_count = end.internal_count,
         .segment_base = end.segment,
         .segment_position = end.bytes,
-        .tail = {partition->tail, partition->tail_bytes},
+        .tail = {partition->flush.tail, partition->flush.tail_bytes},
         .digest = end.digest,
-        .entry_number = partition->checkpoint_number,
-        .clock_ms = partition->is_replicated ? partition->clock_synced_ms : partition->clock_ms,
-        .cleaned_to = partition->cleaned_to,
-        .retaining_to = partition->retaining_to,
-        .retaining_since_ms = partition->retaining_since_ms,
+        .entry_number = partition->checkpoint.entry_number,
+        .clock_ms = partition->is_replicated ? partition->flush.clock_synced_ms
+                                             : partition->clock.newest_ms,
+        .cleaned_to = partition->cleaned.end,
+        .retaining_to = partition->compaction.retaining_to,
+        .retaining_since_ms = partition->compaction.retaining_since_ms,
         .purged_to = checkpoint_purge_offset(partition),
         .is_replicated = partition->is_replicated,
         .is_inline = partition->is_inline,
         .assignment_epoch = partition->assignment_epoch,
         .has_assignment_epoch = partition->is_replicated,
-        .inline_committed = MIN(partition->offset_committed, partition->checkpoint_target),
-        .has_relaxed_acks = partition->relaxed_ack.is_wanted || partition->relaxed_ack.was_wanted,
+        .inline_committed = MIN(partition->offset_committed, partition->checkpoint.target),
+        .has_relaxed_acks = partition->checkpoint.relaxed_ack.is_wanted ||
+                            partition->checkpoint.relaxed_ack.was_wanted,
         .peer_acks = {partition->peer_acks, partition->peer_acks_bytes},
         .previous_log_end = entry_previous_end(partition, &end),
         .cached_bytes = copy_cached_batches(partition, NULL)};
@@ -270,7 +291,8 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     state->epoch_count = (uint32_t)epoch_count;
 }
 
-enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_body)
+/* Encode the entries of all logs. The caller must free ret_body->data with io_free(). */
+static enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_body)
 {
     size_t bytes = checkpoint_header_bytes();
     struct log_state state;
@@ -286,12 +308,13 @@ enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_bo
     size_t position = checkpoint_header_bytes();
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         checkpoint_entry_fill(partition, &state);
-        partition->start_written = state.offset_start;
-        partition->recovery_segment_written = state.segment_base;
-        partition->recovery_offset_written = state.offset_end;
-        partition->purge_written = state.purged_to;
-        partition->is_previous_end_written = partition->is_previous_end_unsaved;
-        partition->relaxed_ack.is_written = partition->relaxed_ack.is_wanted;
+        partition->checkpoint.written.start = state.offset_start;
+        partition->checkpoint.written.segment = state.segment_base;
+        partition->checkpoint.written.end = state.offset_end;
+        partition->checkpoint.written.purge = state.purged_to;
+        partition->checkpoint.is_previous_end_written =
+            partition->checkpoint.is_previous_end_unsaved;
+        partition->checkpoint.relaxed_ack.is_written = partition->checkpoint.relaxed_ack.is_wanted;
         position += checkpoint_entry_write(partition, &state, data + position);
     }
     ASSERT(position == bytes);
@@ -301,16 +324,16 @@ enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_bo
 
 static void checkpoint_retry_later(struct shard *shard)
 {
-    ASSERT(shard->checkpoint_state != SHARD_CHECKPOINT_IDLE);
+    ASSERT(shard->checkpoint.state != SHARD_CHECKPOINT_IDLE);
 
-    shard->checkpoint_state = SHARD_CHECKPOINT_IDLE;
-    shard->is_checkpoint_requested = true;
-    shard->checkpoint_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
+    shard->checkpoint.state = SHARD_CHECKPOINT_IDLE;
+    shard->checkpoint.is_requested = true;
+    shard->checkpoint.retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
 }
 
 static void checkpoint_write(struct shard *shard)
 {
-    ASSERT(shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING);
+    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING);
 
     struct bytes_mut body;
     if (checkpoint_body_build(shard, &body) != PYR_OK) {
@@ -319,32 +342,34 @@ static void checkpoint_write(struct shard *shard)
     }
     struct pyr_error error;
     struct bytes given = {body.data, body.count};
-    enum pyr_err err = wal_checkpoint_begin(shard->wal, given, shard->checkpoint_position, &error);
+    enum pyr_err err = wal_checkpoint_begin(shard->wal, given, shard->checkpoint.position, &error);
     io_free(shard->io, body.data);
     if (err != PYR_OK) {
         checkpoint_retry_later(shard);
         return;
     }
-    shard->checkpoint_state = SHARD_CHECKPOINT_WRITING;
+    shard->checkpoint.state = SHARD_CHECKPOINT_WRITING;
 }
 
 /* Record in each log that the state saved in the completed checkpoint is now durable. */
-static void retention_checkpoint_done(struct shard *shard)
+static void mark_logs_durable(struct shard *shard)
 {
     for (struct partition *at = shard->partitions; at; at = at->next) {
-        at->recovery_segment_durable = at->recovery_segment_written;
-        at->recovery_offset_durable = at->recovery_offset_written;
-        at->purge_durable = at->purge_written;
-        at->is_previous_end_unsaved = at->is_previous_end_unsaved && !at->is_previous_end_written;
-        at->relaxed_ack.is_saved = at->relaxed_ack.is_written;
-        if (at->start_written > at->start_durable) {
-            at->start_durable = at->start_written;
-            segment_log_set_start(at->segments, at->start_durable);
+        at->checkpoint.durable.segment = at->checkpoint.written.segment;
+        at->checkpoint.durable.end = at->checkpoint.written.end;
+        at->checkpoint.durable.purge = at->checkpoint.written.purge;
+        at->checkpoint.is_previous_end_unsaved =
+            at->checkpoint.is_previous_end_unsaved && !at->checkpoint.is_previous_end_written;
+        at->checkpoint.relaxed_ack.is_saved = at->checkpoint.relaxed_ack.is_written;
+        if (at->checkpoint.written.start > at->checkpoint.durable.start) {
+            at->checkpoint.durable.start = at->checkpoint.written.start;
+            segment_log_set_start(at->segments, at->checkpoint.durable.start);
             at->has_removal = true;
         }
-        if (at->has_state_file) { /* The checkpoint replaces the log's deleted.state file. */
+        if (at->checkpoint
+                .has_state_file) { /* The checkpoint replaces the log's deleted.state file. */
             segment_removal_add_deleted_state(at->segments);
-            at->has_state_file = false;
+            at->checkpoint.has_state_file = false;
             at->has_removal = true;
         }
     }
@@ -355,21 +380,21 @@ void shard_checkpoint_step(struct shard *shard)
     if (shard->failure.code != PYR_OK) {
         return;
     }
-    if (shard->checkpoint_state == SHARD_CHECKPOINT_IDLE) {
-        bool must_wait = shard->checkpoint_retry_ns != 0 &&
-                         io_now_mono_ns(shard->io) < shard->checkpoint_retry_ns;
+    if (shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
+        bool must_wait = shard->checkpoint.retry_ns != 0 &&
+                         io_now_mono_ns(shard->io) < shard->checkpoint.retry_ns;
         if (must_wait || !checkpoint_is_due(shard)) {
             return;
         }
-        shard->checkpoint_retry_ns = 0;
+        shard->checkpoint.retry_ns = 0;
         checkpoint_start(shard);
     }
     bool is_paused = shard->is_disk_full && io_now_mono_ns(shard->io) < shard->disk_retry_ns;
-    if (shard->checkpoint_state == SHARD_CHECKPOINT_FLUSHING && !is_paused &&
+    if (shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING && !is_paused &&
         checkpoint_flush(shard)) {
         checkpoint_write(shard);
     }
-    if (shard->checkpoint_state == SHARD_CHECKPOINT_WRITING &&
+    if (shard->checkpoint.state == SHARD_CHECKPOINT_WRITING &&
         !wal_checkpoint_is_running(shard->wal)) {
         struct pyr_error error;
         enum pyr_err err = wal_checkpoint_result(shard->wal, &error);
@@ -384,10 +409,10 @@ void shard_checkpoint_step(struct shard *shard)
             return;
         }
         shard_disk_has_space(shard);
-        shard->checkpoint_state = SHARD_CHECKPOINT_IDLE;
-        shard->checkpoints++;
-        retention_checkpoint_done(shard);
-        shard->has_removals = true;
+        shard->checkpoint.state = SHARD_CHECKPOINT_IDLE;
+        shard->checkpoint.count++;
+        mark_logs_durable(shard);
+        shard->retention.has_removals = true;
         shard->progress++;
     }
 }

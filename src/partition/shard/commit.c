@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Advances the commit offset.
+ * Maintains the start, end, durable and commit offsets of a log.
  *
  * An unreplicated log commits according to its sync policy: with `always` once data is on stable
  * storage, and with `batch` or `os` once it is appended. A replicated log commits only when its
@@ -51,13 +51,76 @@ void partition_commit_durable(struct partition *partition, int64_t offset_end)
     commit_advance(partition);
 }
 
-void partition_commit_appended(struct partition *partition, int64_t offset_end)
+void partition_commit_appended(struct partition *partition,
+                               struct bytes batch,
+                               const struct batch_header *header)
+{
+    ASSERT(header->base_offset == partition->offset_end);
+
+    partition->offset_end = batch_offset_end(header);
+    partition->epoch_last = header->epoch;
+    cache_commit(&partition->shard->cache, &partition->cached, batch.count, header->base_offset,
+                 partition->offset_end);
+    if (!partition->is_replicated) {
+        shard_dirty(partition->shard, partition);
+    }
+    partition->appends++;
+    partition->appends_bytes += batch.count;
+    if (partition->state) {
+        partition_state_append(partition->state, batch, header);
+    }
+    commit_advance(partition);
+}
+
+/* Return the epoch of the log's last batch, from the cache or else the segments. */
+static int32_t epoch_before_end(const struct partition *partition)
 {
     ASSERT(partition->offset_written <= partition->offset_end);
-    ASSERT(offset_end >= partition->offset_end);
 
-    partition->offset_end = offset_end;
-    commit_advance(partition);
+    const struct cache_chunk *chunk = partition->cached.last;
+    int32_t epoch = segment_log_end(partition->segments).epoch;
+    if (!chunk || partition->offset_written == partition->offset_end) {
+        return epoch;
+    }
+    ASSERT(chunk->offset_end == partition->offset_end);
+    for (struct batch_iter iter = {.rest = {chunk->data, chunk->bytes_used}};
+         batch_iter_next(&iter);) {
+        epoch = iter.header.epoch;
+    }
+    return epoch;
+}
+
+
+void partition_commit_truncated(struct partition *partition, int64_t offset)
+{
+    cache_truncate(&partition->shard->cache, &partition->cached, offset);
+    partition->offset_end = offset;
+    partition->offset_durable = MIN(offset, partition->offset_durable);
+    partition->epoch_last = epoch_before_end(partition);
+}
+
+void partition_commit_reset(struct partition *partition,
+                            struct quorum_position end,
+                            int64_t durable)
+{
+    ASSERT(end.end >= partition->offset_committed); /* PAR-3 */
+    ASSERT(!cache_is_reserved(&partition->cached));
+
+    cache_clear(&partition->shard->cache, &partition->cached);
+    partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
+    partition->commit_cursor = (struct cache_cursor){0};
+    partition->offset_end = end.end;
+    partition->offset_committed = end.end;
+    partition->offset_durable = durable;
+    partition->epoch_last = end.epoch;
+}
+
+void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start)
+{
+    ASSERT(start <= partition->offset_committed);
+
+    partition->offset_start = MAX(start, partition->offset_start);
+    partition->record_start = MAX(record_start, partition->record_start);
 }
 
 void partition_commit_written(struct partition *partition)
@@ -120,20 +183,15 @@ void commit_write_entry(struct partition *partition)
     if (partition->replica) {
         partition->hooks->collect_peer_acks(partition->replica);
     }
-    const struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
-                                    .log = partition->id,
-                                    .offset = partition->is_inline ? partition->offset_committed
-                                                                   : partition->offset_written,
-                                    .number = partition->entry_number + 1,
-                                    .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
-                                    .commit_lag = wal_commit_lag(0, 0)};
+    struct wal_entry entry = {.kind = WAL_ENTRY_COMMIT,
+                              .offset = partition->is_inline ? partition->offset_committed
+                                                             : partition->offset_written,
+                              .parts = {{partition->peer_acks, partition->peer_acks_bytes}},
+                              .commit_lag = wal_commit_lag(0, 0)};
     /* No caller waits for this WAL entry, which records the commit offset. The next WAL write or a
      * timer syncs it. */
     const struct wal_need need = {WAL_NEED_DURABLE_BY,
                                   io_now_mono_ns(shard->io) + shard->options.buffer_time_ns};
-    uint64_t position = 0;
-    if (wal_append(shard->wal, &entry, need, &position, NULL) == PYR_OK) {
-        partition->entry_number++;
-        shard->position_end = position;
-    } /* If wal_append() fails, no harm is done: a later WAL write records the commit offset. */
+    /* A failure does no harm: a later entry records the commit offset. */
+    (void)!partition_wal_append(partition, &entry, need, NULL);
 }

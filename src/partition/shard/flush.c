@@ -25,35 +25,36 @@
 
 void shard_flush_request(struct shard *shard)
 {
-    shard->is_flush_requested = true;
-    shard->is_cache_short = true;
+    shard->flush.is_requested = true;
+    shard->inline_logs.is_cache_short = true;
 }
 
-/* The timer only wakes the event loop; shard_step() does the work. */
-static void flush_timer_fire(struct io_timer *timer)
+struct partition *dirty_first(const struct shard *shard)
 {
-    (void)timer;
+    struct list_node *node = list_first(&shard->flush.dirty);
+    return node ? container_of(node, struct partition, flush.link) : NULL;
 }
 
-void shard_flush_timer(struct shard *shard)
+/* Set the timer to when the next flush is due. */
+static void shard_flush_timer(struct shard *shard)
 {
+    const struct partition *first = dirty_first(shard);
     uint64_t deadline_ns = IO_TIME_NEVER;
-    if (shard->dirty_first) {
-        deadline_ns = shard->dirty_first->dirty_since_ns + shard->options.buffer_time_ns;
-        uint64_t quiet_ns = shard->appended_ns + FLUSH_QUIET_NS;
-        bool is_sooner = shard->dirty_first->is_large && quiet_ns < deadline_ns;
-        deadline_ns = is_sooner ? quiet_ns : deadline_ns;
+    if (first) {
+        deadline_ns = first->flush.since_ns + shard->options.buffer_time_ns;
+    }
+    if (first && first->flush.is_large) {
+        deadline_ns = MIN(shard->flush.appended_ns + FLUSH_QUIET_NS, deadline_ns);
     }
     if (shard->is_disk_full) {
         /* The disk is full, so postpone all flushes until the next retry. */
         deadline_ns = shard->disk_retry_ns;
     }
-    shard->flush_timer.fire = flush_timer_fire;
     if (deadline_ns == IO_TIME_NEVER) {
-        io_timer_stop(shard->loop, &shard->flush_timer);
+        io_timer_stop(shard->loop, &shard->flush.timer);
         return;
     }
-    io_timer_start(shard->loop, &shard->flush_timer, deadline_ns);
+    io_timer_start(shard->loop, &shard->flush.timer, deadline_ns);
 }
 
 /* -- The dirty list -- */
@@ -62,43 +63,19 @@ void shard_flush_timer(struct shard *shard)
  * moves to the front. An unreplicated log becomes dirty on append, and a replicated log on commit
  * (PAR-9). */
 
-void dirty_unlink(struct partition *partition)
+static void dirty_unlink(struct partition *partition)
 {
-    struct shard *shard = partition->shard;
-    ASSERT(partition->is_dirty);
-
-    if (partition->dirty_prev) {
-        partition->dirty_prev->dirty_next = partition->dirty_next;
-    } else {
-        shard->dirty_first = partition->dirty_next;
+    if (list_is_linked(&partition->flush.link)) {
+        list_remove(&partition->flush.link);
     }
-    if (partition->dirty_next) {
-        partition->dirty_next->dirty_prev = partition->dirty_prev;
-    } else {
-        shard->dirty_last = partition->dirty_prev;
-    }
-    partition->dirty_prev = NULL;
-    partition->dirty_next = NULL;
-    partition->is_dirty = false;
 }
 
 static void dirty_link(struct partition *partition, bool is_front)
 {
-    struct shard *shard = partition->shard;
-    ASSERT(!partition->is_dirty);
-
-    partition->is_dirty = true;
-    partition->dirty_prev = is_front ? NULL : shard->dirty_last;
-    partition->dirty_next = is_front ? shard->dirty_first : NULL;
-    if (partition->dirty_prev) {
-        partition->dirty_prev->dirty_next = partition;
+    if (is_front) {
+        list_push_front(&partition->shard->flush.dirty, &partition->flush.link);
     } else {
-        shard->dirty_first = partition;
-    }
-    if (partition->dirty_next) {
-        partition->dirty_next->dirty_prev = partition;
-    } else {
-        shard->dirty_last = partition;
+        list_push_back(&partition->shard->flush.dirty, &partition->flush.link);
     }
 }
 
@@ -110,16 +87,16 @@ void shard_dirty(struct shard *shard, struct partition *partition)
         inline_on_commit(partition);
         return;
     }
-    if (!partition->is_dirty) {
-        partition->dirty_since_ns = io_now_mono_ns(shard->io);
+    if (!list_is_linked(&partition->flush.link)) {
+        partition->flush.since_ns = io_now_mono_ns(shard->io);
         dirty_link(partition, false);
-        if (shard->dirty_first == partition) {
+        if (dirty_first(shard) == partition) {
             shard_flush_timer(shard);
         }
     }
     bool is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
-    if (is_large && !partition->is_large) {
-        partition->is_large = true;
+    if (is_large && !partition->flush.is_large) {
+        partition->flush.is_large = true;
         dirty_unlink(partition);
         dirty_link(partition, true);
     }
@@ -237,17 +214,17 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
  * because a later control batch may not be committed yet. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
-    ASSERT(partition->clock_written_ms <= partition->clock_ms);
+    ASSERT(partition->flush.clock_written_ms <= partition->clock.newest_ms);
 
     if (!partition->is_replicated) {
-        return partition->clock_ms;
+        return partition->clock.newest_ms;
     }
     struct bytes first = parts->spans[0];
     struct batch_header header = batch_header_of(first);
     /* Check only the first batch for a timestamp. A control batch that stores the time is always
      * first in @parts, because parts_acquire() starts a new write at each one. */
     first.count = header.bytes;
-    return clock_after_batches(first, partition->clock_written_ms);
+    return clock_after_batches(first, partition->flush.clock_written_ms);
 }
 
 static void parts_release(struct work_parts *parts)
@@ -297,9 +274,7 @@ static bool plan_write(struct partition *partition, struct work *work)
         on_plan_error(partition->shard, err, &error);
         return false;
     }
-    work->kind = WORK_APPEND;
-    work->partition = partition;
-    partition->works[WORK_APPEND] = true;
+    work_assign(work, WORK_APPEND, partition);
     return true;
 }
 
@@ -334,16 +309,21 @@ void flush_roll_idle(struct partition *partition)
         return;
     }
     int64_t base = 0;
-    bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock_ms;
+    bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock.newest_ms;
     /* The active segment has no timestamp if it was written before the log first recorded the
      * wall-clock time. Retention then takes its age from the start time of the next segment, so
      * roll now to create that segment. */
-    is_due |= partition->clock_ms > 0 && segment_log_clock(partition->segments) == 0 &&
+    is_due |= partition->clock.newest_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
     work->parts.ends_at_clock_record = false;
-    if (is_due ? plan_write(partition, work)
-               : has_unsynced_roll(partition) && flush_plan_sync(partition, work)) {
+    bool is_planned = false;
+    if (is_due) {
+        is_planned = plan_write(partition, work);
+    } else if (has_unsynced_roll(partition)) {
+        is_planned = flush_plan_sync(partition, work);
+    }
+    if (is_planned) {
         work_start(work, partition->shard->loop);
     }
 }
@@ -367,10 +347,8 @@ bool flush_plan_sync(struct partition *partition, struct work *work)
         }
         return false;
     }
-    work->parts.clock_ms = partition->clock_written_ms;
-    work->kind = WORK_SYNC;
-    work->partition = partition;
-    partition->works[WORK_SYNC] = true;
+    work->parts.clock_ms = partition->flush.clock_written_ms;
+    work_assign(work, WORK_SYNC, partition);
     return true;
 }
 
@@ -380,9 +358,7 @@ static bool flush_plan_prepare(struct partition *partition, struct work *work)
         !segment_prepare_plan(partition->segments, &work->as.prepare)) {
         return false;
     }
-    work->kind = WORK_PREPARE;
-    work->partition = partition;
-    partition->works[WORK_PREPARE] = true;
+    work_assign(work, WORK_PREPARE, partition);
     return true;
 }
 
@@ -437,23 +413,21 @@ static void append_apply(struct partition *partition, struct work *work)
     /* clock_written_ms is the newest wall-clock time stored in the segments, for retention. A job
      * that wrote nothing must not advance it: the job's batches will go into the next segment. */
     if (bytes > 0) {
-        partition->clock_written_ms = work->parts.clock_ms;
+        partition->flush.clock_written_ms = work->parts.clock_ms;
     }
     ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
-    partition->is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
-    partition->flush_continues = false;
-    if (partition->is_dirty) {
-        dirty_unlink(partition);
-    }
+    partition->flush.is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
+    partition->flush.continues = false;
+    dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
         /* After a partial flush, keep the old dirty_since_ns so that the remaining data is flushed
          * at once. */
-        partition->dirty_since_ns =
-            is_cut_short ? partition->dirty_since_ns : io_now_mono_ns(shard->io);
+        partition->flush.since_ns =
+            is_cut_short ? partition->flush.since_ns : io_now_mono_ns(shard->io);
         /* If only part of the cached data was written, put the log first in the list of logs to
          * flush. The first log's deadline sets the flush timer. */
-        partition->flush_continues = is_cut_short;
-        dirty_link(partition, is_cut_short || partition->is_large);
+        partition->flush.continues = is_cut_short;
+        dirty_link(partition, is_cut_short || partition->flush.is_large);
     }
     shard_disk_has_space(shard);
     partition_commit_written(partition);
@@ -489,29 +463,15 @@ static void sync_apply(struct partition *partition, struct work *work)
         shard_fail(shard, &error);
         return;
     }
-    memcpy(partition->tail, work->tail, work->tail_bytes);
-    partition->tail_bytes = work->tail_bytes;
+    memcpy(partition->flush.tail, work->tail, work->tail_bytes);
+    partition->flush.tail_bytes = work->tail_bytes;
     partition->offset_synced = segment_log_synced(partition->segments).offset;
-    partition->clock_synced_ms = work->parts.clock_ms;
+    partition->flush.clock_synced_ms = work->parts.clock_ms;
     ASSERT(partition->offset_synced <= partition->offset_written);
     partition_commit_written(partition);
     shard_disk_has_space(shard);
     shard->progress++;
     shard_flush_timer(shard);
-}
-
-static void removal_apply(struct partition *partition, struct work *work)
-{
-    struct pyr_error error;
-    enum pyr_err err = segment_removal_apply(partition->segments, &work->as.removal, &error);
-    shard_report_job(partition->shard, partition, "deleting old segments",
-                     err == PYR_OK ? NULL : error.message);
-    if (err != PYR_OK) {
-        /* The segment removal is retried when the log start advances or the log is reopened. */
-        partition->has_removal = false;
-        return;
-    }
-    partition->shard->progress++;
 }
 
 void flush_apply(struct work *work)
@@ -520,8 +480,7 @@ void flush_apply(struct work *work)
     ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(partition->works[work->kind]);
 
-    partition->works[work->kind] = false;
-    work->state = WORK_STATE_FREE;
+    work_release(work);
     switch (work->kind) {
     case WORK_APPEND:
         append_apply(partition, work);
@@ -532,21 +491,50 @@ void flush_apply(struct work *work)
     case WORK_PREPARE:
         segment_prepare_apply(partition->segments, &work->as.prepare);
         return;
-    case WORK_REMOVE:
-        removal_apply(partition, work);
-        return;
     case WORK_COMPACT:
         return; /* compaction_plan() handles the result. */
+    case WORK_REMOVE:
     case WORK_SCRUB:
         work->apply(partition->shard, work);
         return;
     case WORK_CLEAR:
-    case WORK_HINTS:
+    case WORK_PROGRESS_FILE:
     case WORK_CREATE:
     case WORK_KINDS:
         break;
     }
     ASSERT(false);
+}
+
+/* -- Other changes to the segments -- */
+
+bool flush_allocate(struct partition *partition)
+{
+    partition->flush.tail = io_alloc(partition->shard->io, BLOCK_BYTES, 16);
+    return partition->flush.tail != NULL;
+}
+
+void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_ms)
+{
+    dirty_unlink(partition);
+    partition->offset_written = offset;
+    partition->offset_synced = offset;
+    partition->flush = (struct partition_flush){.clock_written_ms = clock_ms,
+                                                .clock_synced_ms = clock_ms,
+                                                .tail = partition->flush.tail};
+}
+
+void flush_on_install(struct partition *partition, int64_t offset)
+{
+    if (partition->offset_synced <= offset) {
+        partition->flush.tail_bytes = 0;
+    }
+}
+
+void flush_rewind_clock(struct partition *partition, int64_t clock_ms)
+{
+    partition->flush.clock_written_ms = MIN(partition->flush.clock_written_ms, clock_ms);
+    partition->flush.clock_synced_ms = MIN(partition->flush.clock_synced_ms, clock_ms);
 }
 
 /* -- Scheduling -- */
@@ -555,14 +543,15 @@ void flush_apply(struct work *work)
  * start when it ends. */
 static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(shard->appended_seen <= shard->position_end);
+    ASSERT(shard->flush.appended_seen <= shard->position_end);
 
-    if (shard->appended_seen == shard->position_end) {
+    if (shard->flush.appended_seen == shard->position_end) {
         return;
     }
-    shard->appended_seen = shard->position_end;
-    shard->appended_ns = now_ns;
-    if (shard->dirty_first->is_large) {
+    shard->flush.appended_seen = shard->position_end;
+    shard->flush.appended_ns = now_ns;
+    const struct partition *first = dirty_first(shard);
+    if (first && first->flush.is_large) {
         shard_flush_timer(shard);
     }
 }
@@ -571,12 +560,12 @@ static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
 static bool flush_should_yield(const struct partition *partition, uint64_t now_ns)
 {
     const struct shard *shard = partition->shard;
-    ASSERT(shard->appended_ns <= now_ns);
+    ASSERT(shard->flush.appended_ns <= now_ns);
 
     uint64_t burst_ns = shard->cache.bytes_unwritten / FLUSH_BURST_BYTES_PER_US * NS_PER_US;
     return partition->offset_end >= partition->offset_awaited &&
-           now_ns < shard->appended_ns + FLUSH_QUIET_NS &&
-           now_ns < partition->dirty_since_ns + burst_ns &&
+           now_ns < shard->flush.appended_ns + FLUSH_QUIET_NS &&
+           now_ns < partition->flush.since_ns + burst_ns &&
            shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_YIELD_SHARE;
 }
 
@@ -586,11 +575,11 @@ static bool flush_is_due(struct shard *shard, const struct partition *partition,
         return now_ns >= shard->disk_retry_ns;
     }
     bool is_under_pressure = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
-    bool is_worth = partition->is_large && !flush_should_yield(partition, now_ns);
-    bool must_continue = partition->flush_continues && !partition->is_large;
-    return is_worth || must_continue || is_under_pressure || shard->is_flush_requested ||
+    bool is_worth = partition->flush.is_large && !flush_should_yield(partition, now_ns);
+    bool must_continue = partition->flush.continues && !partition->flush.is_large;
+    return is_worth || must_continue || is_under_pressure || shard->flush.is_requested ||
            shard->is_stopping || !partition->options.is_cached ||
-           now_ns >= partition->dirty_since_ns + shard->options.buffer_time_ns;
+           now_ns >= partition->flush.since_ns + shard->options.buffer_time_ns;
 }
 
 struct work *shard_work_free(struct shard *shard)
@@ -608,18 +597,17 @@ struct work *shard_work_free(struct shard *shard)
  * follow oldest first. The search therefore stops at the first small log that is not due. */
 static struct partition *flush_next(struct shard *shard, uint64_t now_ns)
 {
-    struct partition *partition = shard->dirty_first;
-    while (partition) {
+    LIST_FOREACH (node, &shard->flush.dirty) {
+        struct partition *partition = container_of(node, struct partition, flush.link);
         bool is_due = flush_is_due(shard, partition, now_ns);
         if (is_due && !partition->works[WORK_APPEND] &&
             !segment_log_is_installing(partition->segments) &&
             partition->offset_written < write_end(partition)) {
             return partition;
         }
-        if (!is_due && !partition->is_large) {
+        if (!is_due && !partition->flush.is_large) {
             return NULL;
         }
-        partition = partition->dirty_next;
     }
     return NULL;
 }
@@ -666,7 +654,8 @@ static void flush_finish_all(struct shard *shard)
     for (size_t index = 0; index < SHARD_JOBS_MAX; index++) {
         struct work *work = &shard->works[index];
         if (work->state == WORK_STATE_FINISHED &&
-            (work->kind == WORK_CLEAR || work->kind == WORK_HINTS || work->kind == WORK_CREATE)) {
+            (work->kind == WORK_CLEAR || work->kind == WORK_PROGRESS_FILE ||
+             work->kind == WORK_CREATE)) {
             work->apply(shard, work);
         } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {
             flush_finish(shard, work);
@@ -684,8 +673,8 @@ static void flush_finish_all(struct shard *shard)
 void shard_flush_step(struct shard *shard)
 {
     flush_finish_all(shard);
-    if (shard->failure.code != PYR_OK || !shard->dirty_first) {
-        shard->is_flush_requested = false;
+    if (shard->failure.code != PYR_OK || !dirty_first(shard)) {
+        shard->flush.is_requested = false;
         return;
     }
 
@@ -702,7 +691,7 @@ void shard_flush_step(struct shard *shard)
         }
     }
     if (shard->cache.bytes_unwritten == 0) {
-        shard->is_flush_requested = false;
+        shard->flush.is_requested = false;
     }
 }
 
@@ -719,12 +708,8 @@ enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct 
         }
         work_run_now(work);
         flush_apply(work);
-        if (shard->failure.code != PYR_OK) {
-            return shard_health(shard, reterr);
-        }
-        if (shard->is_disk_full) {
-            return err_set(reterr, PYR_ERR_DISK_FULL, "%s", shard->disk_full_reason);
-        }
+        TRY(shard_health(shard, reterr));
+        TRY(shard_space(shard, reterr));
     }
     return PYR_OK;
 }

@@ -18,42 +18,40 @@
 #include "base/assert.h"
 #include "partition/shard/internal.h"
 
-/* The timer only wakes the event loop; shard_step() does the work. */
-static void idle_timer_fire(struct io_timer *timer)
-{
-    (void)timer;
-}
-
 void shard_idle_start(struct shard *shard)
 {
     ASSERT(!shard->idle_timer.is_started);
 
-    shard->retention_due_ns = io_now_mono_ns(shard->io) + RETENTION_CHECK_NS;
+    shard->check_due_ns = io_now_mono_ns(shard->io) + RETENTION_CHECK_NS;
     shard_check_soon(shard);
-}
-
-void shard_idle_stop(struct shard *shard)
-{
-    io_timer_stop(shard->loop, &shard->idle_timer);
 }
 
 /* Wake the shard at @due_ns at the latest. */
 static void idle_wake(struct shard *shard, uint64_t due_ns)
 {
-    ASSERT(due_ns >= shard->retention_due_ns);
+    ASSERT(due_ns >= shard->check_due_ns);
 
     struct io_timer *timer = &shard->idle_timer;
     bool is_over = shard->is_stopping || shard->failure.code != PYR_OK;
     if (is_over || (timer->is_started && timer->deadline_ns <= due_ns)) {
         return;
     }
-    timer->fire = idle_timer_fire;
     io_timer_start(shard->loop, timer, due_ns);
 }
 
 void shard_check_soon(struct shard *shard)
 {
-    idle_wake(shard, shard->retention_due_ns);
+    idle_wake(shard, shard->check_due_ns);
+}
+
+bool shard_check_begin(struct shard *shard, uint64_t now_ns)
+{
+    if (now_ns < shard->check_due_ns) {
+        return false;
+    }
+    uint64_t skips = MIN(shard->partition_count / RETENTION_LOGS_PER_INTERVAL, RETENTION_SKIPS_MAX);
+    shard->check_due_ns = now_ns + (1 + skips) * RETENTION_CHECK_NS;
+    return true;
 }
 
 void shard_check_done(struct shard *shard, uint64_t due_ns)
@@ -63,12 +61,12 @@ void shard_check_done(struct shard *shard, uint64_t due_ns)
     shard->idle_progress = shard->progress;
     if (shard->cleaner.running > 0 || shard->needs_check) {
         /* Poll: a compaction may be waiting for the rate limit or for a reader. */
-        due_ns = shard->retention_due_ns;
+        due_ns = shard->check_due_ns;
     }
     shard->needs_check = false;
     io_timer_stop(shard->loop, &shard->idle_timer);
     if (due_ns != IO_TIME_NEVER) {
-        idle_wake(shard, MAX(due_ns, shard->retention_due_ns));
+        idle_wake(shard, MAX(due_ns, shard->check_due_ns));
     }
 }
 
@@ -82,8 +80,7 @@ void shard_idle_step(struct shard *shard)
     }
     /* Keep a timer set while a checkpoint is pending. If the checkpoint fails, nothing else wakes
      * the shard to retry. */
-    if (shard->is_checkpoint_requested || shard->checkpoint_state != SHARD_CHECKPOINT_IDLE) {
-        bool is_later = shard->checkpoint_retry_ns > shard->retention_due_ns;
-        idle_wake(shard, is_later ? shard->checkpoint_retry_ns : shard->retention_due_ns);
+    if (shard->checkpoint.is_requested || shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
+        idle_wake(shard, MAX(shard->checkpoint.retry_ns, shard->check_due_ns));
     }
 }

@@ -14,7 +14,8 @@ bool inline_is_allowed(const struct shard *shard,
 {
     uint32_t from = shard->options.inline_from;
     return options->is_replicated && from > 0 && shard->partition_count + 1 >= from &&
-           shard->inline_count < shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES &&
+           shard->inline_logs.count + shard->creating_inline_count <
+               shard->options.cache_bytes_max / CACHE_SHARE / BLOCK_BYTES &&
            sizeof(uint32_t) + strlen(name) <= WAL_STATE_PAYLOAD_BYTES_MAX;
 }
 
@@ -34,17 +35,10 @@ bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_st
     return true;
 }
 
-/* The timer only wakes the event loop; shard_step() does the work. */
-static void timer_fire(struct io_timer *timer)
-{
-    (void)timer;
-}
-
 static void inline_wake(struct shard *shard, uint64_t due_ns)
 {
-    struct io_timer *timer = &shard->inline_timer;
+    struct io_timer *timer = &shard->inline_logs.timer;
     if (!timer->is_started || due_ns < timer->deadline_ns) {
-        timer->fire = timer_fire;
         io_timer_start(shard->loop, timer, due_ns);
     }
 }
@@ -100,12 +94,10 @@ static void create_apply(struct shard *shard, struct work *work)
 {
     struct partition *partition = work->partition;
     const struct pyr_error *error = &work->as.create;
-    work->state = WORK_STATE_FREE;
-    partition->works[WORK_CREATE] = false;
-    partition->tail = error->code == PYR_OK ? io_alloc(shard->io, BLOCK_BYTES, 16) : NULL;
-    if (!partition->tail) {
-        list_push_back(&shard->inline_creations, &partition->inline_link);
-        shard->inline_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
+    work_release(work);
+    if (error->code != PYR_OK || !flush_allocate(partition)) {
+        list_push_back(&shard->inline_logs.creations, &partition->inline_link);
+        shard->inline_logs.retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
         if (error->code == PYR_ERR_DISK_FULL) {
             shard_disk_full(shard, error);
         } else if (error->code != PYR_OK && error->code != PYR_ERR_NO_MEMORY) {
@@ -116,7 +108,7 @@ static void create_apply(struct shard *shard, struct work *work)
     partition->is_inline = false;
     partition->wants_dir = false;
     partition->cached.is_small = false;
-    shard->inline_count--;
+    shard->inline_logs.count--;
     if (partition->offset_committed > 0) {
         shard_dirty(shard, partition);
     }
@@ -134,7 +126,7 @@ void inline_request_dir(struct partition *partition)
     if (list_is_linked(&partition->inline_link)) {
         list_remove(&partition->inline_link);
     }
-    list_push_back(&partition->shard->inline_creations, &partition->inline_link);
+    list_push_back(&partition->shard->inline_logs.creations, &partition->inline_link);
     inline_wake(partition->shard, 0);
 }
 
@@ -149,6 +141,18 @@ enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error
 
 /* -- Scheduling -- */
 
+void inline_count_log(struct partition *partition, bool is_added)
+{
+    if (is_added) {
+        partition->shard->inline_logs.count++;
+        return;
+    }
+    partition->shard->inline_logs.count--;
+    if (list_is_linked(&partition->inline_link)) {
+        list_remove(&partition->inline_link);
+    }
+}
+
 void inline_on_commit(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -157,9 +161,9 @@ void inline_on_commit(struct partition *partition)
     }
     if (!partition->wants_dir && !shard->is_recovering &&
         !list_is_linked(&partition->inline_link)) {
-        partition->dirty_since_ns = io_now_mono_ns(shard->io);
-        list_push_back(&shard->inline_commits, &partition->inline_link);
-        inline_wake(shard, partition->dirty_since_ns + shard->options.buffer_time_ns);
+        partition->inline_commit_ns = io_now_mono_ns(shard->io);
+        list_push_back(&shard->inline_logs.commits, &partition->inline_link);
+        inline_wake(shard, partition->inline_commit_ns + shard->options.buffer_time_ns);
     }
 }
 
@@ -192,7 +196,7 @@ int64_t inline_end_ms(const struct partition *partition)
 /* Request directories for a few inline logs, so that their part of the cache can be flushed. */
 static void free_cache_space(struct shard *shard)
 {
-    uint32_t count = shard->inline_count > 0 ? 0 : SHARD_JOBS_MAX;
+    uint32_t count = shard->inline_logs.count > 0 ? 0 : SHARD_JOBS_MAX;
     for (struct partition *at = shard->partitions; at && count < SHARD_JOBS_MAX; at = at->next) {
         if (at->is_inline && at->offset_committed > 0) {
             inline_request_dir(at);
@@ -203,27 +207,25 @@ static void free_cache_space(struct shard *shard)
 
 void shard_inline_step(struct shard *shard)
 {
-    if (shard->is_cache_short) {
-        shard->is_cache_short = false;
+    if (shard->inline_logs.is_cache_short) {
+        shard->inline_logs.is_cache_short = false;
         free_cache_space(shard);
     }
-    if (shard->inline_count == 0 || shard->failure.code != PYR_OK) {
+    if (shard->inline_logs.count == 0 || shard->failure.code != PYR_OK) {
         return;
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
-    LIST_FOREACH (node, &shard->inline_creations) {
+    LIST_FOREACH (node, &shard->inline_logs.creations) {
         struct work *work = shard_work_free(shard);
         if (!work) {
             break;
         }
-        if (now_ns < shard->inline_retry_ns) {
-            inline_wake(shard, shard->inline_retry_ns);
+        if (now_ns < shard->inline_logs.retry_ns) {
+            inline_wake(shard, shard->inline_logs.retry_ns);
             break;
         }
         list_remove(node);
-        work->kind = WORK_CREATE;
-        work->partition = container_of(node, struct partition, inline_link);
-        work->partition->works[WORK_CREATE] = true;
+        work_assign(work, WORK_CREATE, container_of(node, struct partition, inline_link));
         work->run = create_run;
         work->apply = create_apply;
         work_start(work, shard->loop);
@@ -232,9 +234,9 @@ void shard_inline_step(struct shard *shard)
         return;
     }
     /* Other logs record their commit offset and their peers' positions after each flush. */
-    LIST_FOREACH (node, &shard->inline_commits) {
+    LIST_FOREACH (node, &shard->inline_logs.commits) {
         struct partition *partition = container_of(node, struct partition, inline_link);
-        uint64_t due_ns = partition->dirty_since_ns + shard->options.buffer_time_ns;
+        uint64_t due_ns = partition->inline_commit_ns + shard->options.buffer_time_ns;
         if (now_ns < due_ns) {
             inline_wake(shard, due_ns);
             break;

@@ -63,4 +63,7 @@ int64_t inline_end_ms(const struct partition *partition);
 /** Start the directory creations, and write the commit offsets, that are due. */
 void shard_inline_step(struct shard *shard);
 
+/** Record that the inline @partition was added to its shard, or removed from it. */
+void inline_count_log(struct partition *partition, bool is_added);
+
 #endif /* SHARD_INLINE_LOG_H */

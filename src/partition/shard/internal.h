@@ -40,6 +40,12 @@ struct shard_orphans {
     size_t count;
 };
 
+/* The scrub position. Logs are scrubbed in id order. */
+struct scrub_position {
+    struct log_id log;
+    int64_t offset; /* The next offset for the scrub to verify. */
+};
+
 /* State of the scrub, a background scan of the stored logs for corruption. */
 struct shard_scrub {
     struct segment_scrub inner;
@@ -51,36 +57,18 @@ struct shard_scrub {
     uint64_t pass_due_ns; /* Earliest start of the next scrub pass. */
     struct io_timer timer;
     struct shard_scrub_report report;
-};
-
-/* The scrub position. Logs are scrubbed in id order. */
-struct scrub_position {
-    struct log_id log;
-    int64_t offset; /* The next offset for the scrub to verify. */
-};
-
-/* State of the hints file (partition/cleanup/hints.h). It saves two things across restarts: how far
- * the background corruption scan has got, and how long each deleted log has waited for removal. */
-struct shard_hints {
-    bool may_exist; /* The file may exist. */
-    /* The file that saves the progress of the background corruption scan must be rewritten: either
-     * the last write failed, or the scan that the file describes has since finished. */
-    bool is_stale;
-    /* A deleted log is kept for a while so that it can be restored, and a file records how long
-     * each has waited. True if that file may still list a log that has since been restored or
-     * permanently removed. */
-    bool may_list_live_logs;
-    /* A job is saving the scrub's progress and how long each deleted log has awaited removal. */
-    bool is_running;
-    /* When to next write the file that saves two things across restarts: how far the background
-     * corruption scan has come, and how long each deleted log has waited for removal. 0 if there is
-     * nothing to save. */
-    uint64_t due_ns;
-    struct io_timer timer;
-
-    /* `position` holds the scrub's progress, loaded at startup or set by the current pass. */
-    bool has_position;
+    bool has_position; /* A pass is in progress, or was when the shard last closed. */
     struct scrub_position position;
+};
+
+/* See cleanup/progress_file.h. */
+struct shard_progress_file {
+    bool may_exist;
+    bool is_stale; /* Signal: the last write failed, or the scrub has finished its pass. */
+    bool may_list_live_logs; /* The file may list a log that is no longer in the trash. */
+    bool is_running;         /* A job is writing the file. */
+    uint64_t due_ns;         /* When to write it next; 0 if there is nothing to save. */
+    struct io_timer timer;
 };
 
 /* The state of compaction; see partition/cleanup/compaction.c. */
@@ -98,130 +86,153 @@ struct shard_cleaner {
     struct pyr_error error; /* Why the latest failed compaction failed. */
 };
 
-/* The replicas that wait to act on a consensus timeout; see partition/replica/turns.c. */
+/* The replicas that wait to act on a consensus timeout; see partition/replica/timeout_queue.c. */
 struct turn_queue {
     struct list first_tries;
     struct list retries;
     uint32_t taken_count;
 };
 
+struct shard_flush {
+    struct list dirty; /* The logs that have batches to write to segments. */
+    bool is_requested; /* Signal: an append is waiting for cache space. */
+    struct io_timer timer;
+    uint64_t appended_seen; /* The last observed `position_end`. */
+    uint64_t appended_ns;   /* When `position_end` last changed. */
+};
+
+struct shard_checkpoint {
+    enum shard_checkpoint_state state;
+    uint64_t position;      /* The WAL position that the checkpoint in progress covers. */
+    struct partition *next; /* The next log that it needs flushed. */
+    uint64_t retry_ns;
+    bool is_requested;
+    uint64_t count;          /* Checkpoints completed since the shard was opened. */
+    uint64_t bypassed_bytes; /* Signal: bytes that bypassed the WAL since the last one began. */
+    uint64_t bypass_missed_bytes; /* Signal: bytes that could not, for lack of one (PAR-12). */
+};
+
+struct shard_inline_logs {
+    uint32_t count;
+    struct list creations; /* Logs that wait for a job to create their directory. */
+    struct list commits;   /* Logs whose commit offset is not in the WAL, oldest first. */
+    struct io_timer timer;
+    uint64_t retry_ns;   /* After a failure, no directory is created before this time. */
+    bool is_cache_short; /* Signal: the whole cache lacked space since the last step. */
+};
+
+struct shard_retention {
+    int64_t agreed_offset_ms; /* See shard_set_agreed_clock(). */
+    bool has_removals;              /* Signal: some log has segments to remove. */
+    struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
+};
+
+/* Built by: lifecycle.c and recovery/. */
 struct shard {
+    /* Owner: lifecycle.c. */
     struct io *io;
     struct io_loop *loop;
     struct dir *dir;
     struct shard_options options;
     struct wal *wal;
-    struct cache cache;
     struct prefault prefault;
-    struct file_cache files;
-    struct shard_orphans orphans; /* Used while opening. */
+    bool is_recovering;
+    bool is_stopping;
+    char describe[192];
+
+    /* Owner: shard/shard.c. */
     struct partition *partitions;
-    struct partition *by_id[SHARD_LOG_BUCKETS]; /* See shard.c. */
+    struct partition *by_id[SHARD_LOG_BUCKETS];
     struct partition *by_name[SHARD_LOG_BUCKETS];
     uint32_t partition_count;
-    uint32_t creating_count; /* New logs whose directories are being created. */
-
-    /* The pending queue: a ring of WAL entries that are not durable yet (SHD-2). */
-    struct partition_pending *pending;
+    struct partition_pending *pending; /* A ring of WAL entries that are not durable (SHD-2). */
     uint32_t pending_first;
     uint32_t pending_count;
-    /* When the queue of unsynced WAL entries last became non-empty or made progress. */
-    uint64_t pending_since_ns;
+    uint64_t pending_since_ns; /* When that queue last became non-empty or made progress. */
+    uint64_t position_end;     /* WAL position after the last entry. */
+    uint64_t durable_seen;     /* The WAL's durable position at the last step. */
+    uint64_t progress;         /* Signal: see shard_progress(). */
+    struct file_cache files;
+    uint64_t disk_total_bytes; /* This field and the next come from shard_set_space(). */
+    bool is_space_low;
+    struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
 
-    uint64_t position_end; /* WAL position after the last append. */
-    uint64_t progress;
-    uint64_t durable_seen; /* The WAL's durable position at the last step. */
+    /* Owner: shard/flush.c. */
+    struct shard_flush flush;
+    bool is_disk_full; /* Appends fail until a segment write or checkpoint succeeds. */
+    char disk_full_reason[256];
+    uint64_t disk_full_ns; /* When the disk became full. */
+    uint64_t disk_retry_ns;
 
-    /* Head of the list of logs that have batches to write to segments; see flush.c. */
-    struct partition *dirty_first;
-    struct partition *dirty_last;
-    struct work works[SHARD_JOBS_MAX];
-    bool is_flush_requested; /* An append is waiting for cache space; flush now. */
-    struct io_timer flush_timer;
-    uint64_t appended_seen; /* The last observed `position_end`. */
-    uint64_t appended_ns;   /* When `position_end` last changed. */
+    /* Owner: shard/idle_timer.c. */
+    struct io_timer idle_timer;
+    uint64_t idle_progress; /* The value of `progress` when the timer was last set. */
+    uint64_t check_due_ns;  /* Earliest time of the next maintenance check. */
+    bool needs_check;       /* Signal: run that check as soon as allowed. */
 
-    /* Inline logs; see inline_log.h. */
-    uint32_t inline_count;
-    struct list inline_creations; /* Logs that wait for a job to create their directory. */
-    struct list inline_commits;   /* Logs whose commit offset is not in the WAL, oldest first. */
-    struct io_timer inline_timer;
-    uint64_t inline_retry_ns; /* After a failure, no directory is created before this time. */
-    bool is_cache_short;      /* The whole cache lacked space since the last step. */
+    /* Owner: shard/backpressure.c. */
+    struct log_id catch_up_log; /* The log whose turn it is to catch up. */
+    uint64_t catch_up_ns;       /* When it last asked for space; 0 if no log has the turn. */
 
-    enum shard_checkpoint_state checkpoint_state;
-    uint64_t checkpoint_position;
-    /* The next log that the checkpoint in progress needs flushed. */
-    struct partition *checkpoint_next;
-    uint64_t checkpoint_retry_ns;
-    bool is_checkpoint_requested;
-    uint64_t checkpoints;
-    /* Since the last checkpoint began: the bytes that bypassed the WAL, and those that would have
-     * if there had been a checkpoint (PAR-12). */
-    uint64_t bypassed_bytes;
-    uint64_t bypass_missed_bytes;
-
-    struct shard_cleaner cleaner;
-    struct shard_scrub scrub;
-    struct shard_counters counters; /* Any file may update these; see stats/metrics.def. */
-    struct shard_hints hints;
-
-    /* Output array of the consensus state machine, shared by all replicas; allocated lazily. */
-    struct replica_effect *effects;
+    /* Owner: replica/scheduler.c. */
     struct list scheduled;      /* Replicas that have events to process. */
     struct list blocked;        /* Replicas that wait for cache or WAL space. */
     struct io_timer step_timer; /* Wakes the event loop if not all replicas could run. */
-    struct throttle throttle;   /* Throttles followers that are catching up. */
-    struct turn_queue election_turns;
-    struct turn_queue leader_turns;
+    uint64_t slept_ns;          /* The machine's total time in suspend, at the last lease check. */
+    uint64_t woke_ns;           /* When a suspend was last detected, or 0. */
 
-    struct deleted
-        *deleted; /* Deleted logs in their grace period; see partition/cleanup/trash.h. */
+    /* Owner: cleanup/trash.c. Deleted logs in their grace period. */
+    struct deleted *deleted;
     uint32_t deleted_count;
     struct io_timer deleted_timer;
-    struct partition *deleted_held; /* Deleted logs that still have an open handle. */
-    struct log_move *moves; /* Deletions and restores in progress; see partition/delete.c. */
 
-    int64_t agreed_offset_ms;       /* See shard_set_agreed_clock(). */
-    uint64_t retention_due_ns;      /* Earliest time of the next retention and compaction check. */
-    bool has_removals;              /* Some log has segments to remove. */
-    struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
+    /* Owner: delete.c. */
+    struct list deleted_held; /* Deleted logs that still have an open handle. */
+    struct log_move *moves;   /* Deletions and restores in progress. */
 
-    /* Wakes an idle shard; see idle_timer.c. */
-    struct io_timer idle_timer;
-    /* The shard's activity counter (`progress`) when idle_timer was last set. */
-    uint64_t idle_progress;
-    bool needs_check; /* Check retention and compaction as soon as allowed. */
+    /* Owner: open.c. Creations in progress. */
+    uint32_t creating_count;
+    uint32_t creating_inline_count;
 
-    uint64_t disk_total_bytes; /* This field and the next come from shard_set_space(). */
-    bool is_space_low;
-    uint64_t disk_full_ns; /* When the disk became full. */
-    struct log_id
-        /* Only one log at a time may exceed the cache limit in order to catch up with its leader.
-         * This is that log. */
-        catch_up_log;
-    /* When the lagging replica `catch_up_log` last asked to exceed the cache limit; 0 if there is
-     * no such replica. */
-    uint64_t catch_up_ns;
-    bool is_disk_full; /* Appends fail until a segment write or checkpoint succeeds. */
-    char disk_full_reason[256];
-    uint64_t disk_retry_ns;
+    struct shard_checkpoint checkpoint;       /* Owner: shard/checkpoint.c. */
+    struct shard_inline_logs inline_logs;     /* Owner: shard/inline_log.c. */
+    struct throttle throttle;                 /* Owner: shard/throttle.c. */
+    struct replica_effect *effects;           /* Owner: replica/replica.c. See consensus_start. */
+    uint64_t repairs;                         /* Owner: replica/repair.c. */
+    struct turn_queue election_turns;         /* Owner: replica/timeout_queue.c. */
+    struct turn_queue leader_turns;           /* Owner: replica/timeout_queue.c. */
+    struct shard_retention retention;         /* Owner: cleanup/retention.c. */
+    struct shard_cleaner cleaner;             /* Owner: cleanup/compaction.c. */
+    struct shard_scrub scrub;                 /* Owner: cleanup/scrub.c. */
+    struct shard_progress_file progress_file; /* Owner: cleanup/progress_file.c. */
+    struct shard_orphans orphans;             /* Owner: recovery/orphans.c. */
 
-    /* Total time that the machine had spent suspended, as of the last leader lease check. */
-    uint64_t slept_ns;
-    uint64_t woke_ns; /* When a suspend was last detected, or 0. */
-
-    bool is_recovering;
-    bool is_stopping;
-    struct pyr_error failure; /* Why the shard failed; the code is PYR_OK while it is healthy. */
-    char describe[192];
+    /* Shared. */
+    struct shard_counters counters; /* Any file may update these; see stats/metrics.def. */
+    struct cache cache;
+    struct work works[SHARD_JOBS_MAX];
 };
 
-/** Add an append to the queue of those that await a WAL sync. The queue must not be full. */
-void shard_pending_push(struct shard *shard,
-                        struct partition *partition,
-                        uint64_t position,
-                        int64_t offset_end);
+/** Fill in the log id and number of @entry, and add it to the WAL. Errors are those of
+ * wal_append(), and change nothing. */
+MUST_CHECK enum pyr_err partition_wal_append(struct partition *partition,
+                                             struct wal_entry *entry,
+                                             struct wal_need need,
+                                             struct pyr_error *reterr);
+
+/** Return PYR_ERR_BUSY if the pending queue is full. */
+MUST_CHECK enum pyr_err pending_check(const struct shard *shard, struct pyr_error *reterr);
+
+/** Queue the newest WAL entry, which will make @partition durable up to @offset_end. */
+void pending_push(struct partition *partition, int64_t offset_end);
+
+/** Cap the queued entries of the truncated @partition at its new end. @has_cut_bypass says that
+ * batches which bypassed the WAL were removed. */
+void pending_on_truncate(struct partition *partition, bool has_cut_bypass);
+
+/** Make the queued entries of @partition, whose data is being discarded, end at @durable. If
+ * @is_new, the last entry records the reset itself and is left unchanged. */
+void pending_on_reset(struct partition *partition, int64_t durable, bool is_new);
 
 /** Advance the durable and commit offsets for every pending append that the WAL has synced. */
 void pending_pop_durable(struct shard *shard);
@@ -235,8 +246,20 @@ uint64_t shard_waiting_ns(const struct shard *shard);
 /** Add @partition to the shard's list of logs with unflushed data. */
 void shard_dirty(struct shard *shard, struct partition *partition);
 
-/** Remove @partition from the shard's list of logs with unflushed data. */
-void dirty_unlink(struct partition *partition);
+/** Return the first log in the dirty list, or NULL. */
+struct partition *dirty_first(const struct shard *shard);
+
+/** Prepare for the first flush of an inline log. Returns false if out of memory. */
+bool flush_allocate(struct partition *partition);
+
+/** Record that the segments of @partition were replaced, and now end at @offset and @clock_ms. */
+void flush_on_reset(struct partition *partition, int64_t offset, int64_t clock_ms);
+
+/** Record that the segments below @offset were replaced. */
+void flush_on_install(struct partition *partition, int64_t offset);
+
+/** Record that the segments hold no clock record after @clock_ms. */
+void flush_rewind_clock(struct partition *partition, int64_t clock_ms);
 
 /** Return the offset up to which @partition may be written to segment files (PAR-9). */
 int64_t flush_end(const struct partition *partition);
@@ -281,8 +304,8 @@ struct work *shard_work_free(struct shard *shard);
 /** Schedule the shard's first retention and compaction check. */
 void shard_idle_start(struct shard *shard);
 
-/** Stop the idle timer. */
-void shard_idle_stop(struct shard *shard);
+/** Return whether a maintenance check is due. If so, the caller must run it. */
+bool shard_check_begin(struct shard *shard, uint64_t now_ns);
 
 /** Wake the shard for a maintenance check as soon as one is allowed. */
 void shard_check_soon(struct shard *shard);
@@ -307,9 +330,14 @@ size_t checkpoint_entry_write(const struct partition *partition,
                               const struct log_state *state,
                               uint8_t *data);
 
-/** Encode the checkpoint entries of all logs. The caller must free ret_body->data with
- * io_free(). */
-MUST_CHECK enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut *ret_body);
+/** Make the next checkpoint entry of @partition cover the log as it is now. */
+void checkpoint_cover(struct partition *partition);
+
+/** Record that install.state durably allows purging the tombstones below @offset. */
+void checkpoint_on_install(struct partition *partition, int64_t offset);
+
+/** Set or clear the relaxed acknowledgement flag in the next checkpoint. */
+void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted);
 
 /** Fail the shard permanently because of @error. */
 void shard_fail(struct shard *shard, const struct pyr_error *error);
@@ -323,9 +351,6 @@ void shard_disk_has_space(struct shard *shard);
 
 /** Start the writes to segments that are due. */
 void shard_flush_step(struct shard *shard);
-
-/** Set the timer to when the next write to a segment is due. */
-void shard_flush_timer(struct shard *shard);
 
 /** Set up @work, an unused background job, to write the cached batches of @partition to a segment.
  * Returns false if no such write can start now. */
@@ -366,8 +391,21 @@ void logs_remove(struct shard *shard, struct partition *partition);
 /** Record that @partition is durable in the WAL up to @offset_end. */
 void partition_commit_durable(struct partition *partition, int64_t offset_end);
 
-/** Advance the log end to @offset_end after an append. */
-void partition_commit_appended(struct partition *partition, int64_t offset_end);
+/** Add @batch, which is in the reserved cache space and in the WAL, to the log. */
+void partition_commit_appended(struct partition *partition,
+                               struct bytes batch,
+                               const struct batch_header *header);
+
+/** Drop the cached batches from @offset on. None of them may be flushed or being flushed. */
+void partition_commit_truncated(struct partition *partition, int64_t offset);
+
+/** Drop all cached batches and continue at @end, where the segments now end. */
+void partition_commit_reset(struct partition *partition,
+                            struct quorum_position end,
+                            int64_t durable);
+
+/** Raise the log start to @start and @record_start. The next checkpoint makes it durable. */
+void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start);
 
 /** Update the commit offset after a segment write or sync. */
 void partition_commit_written(struct partition *partition);

@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
+#include "partition/shard/partition.h"
 
 /* Read the synced bytes of the segment's last, partly filled disk block. The checkpoint keeps a
  * copy of them. */
@@ -78,7 +79,7 @@ static void work_run(struct io_job *job)
         segment_scrub_run(work->as.scrub);
         return;
     case WORK_CLEAR:
-    case WORK_HINTS:
+    case WORK_PROGRESS_FILE:
     case WORK_CREATE:
         work->run(work);
         return;
@@ -117,6 +118,23 @@ static void work_done(struct io_job *job)
 {
     struct work *work = job->ctx;
     work_continue(work, work->step);
+}
+
+void work_assign(struct work *work, enum work_kind kind, struct partition *partition)
+{
+    work->kind = kind;
+    work->partition = partition;
+    if (partition) {
+        partition->works[kind] = true;
+    }
+}
+
+void work_release(struct work *work)
+{
+    work->state = WORK_STATE_FREE;
+    if (work->partition) {
+        work->partition->works[work->kind] = false;
+    }
 }
 
 void work_start(struct work *work, struct io_loop *loop)

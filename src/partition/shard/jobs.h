@@ -40,7 +40,7 @@ enum work_kind {
     WORK_SCRUB,   /* One step of the scrub. */
     WORK_CLEAR,   /* Remove a deleted log's directory. A shard-wide job. */
     /* Save the progress of the corruption scan and of deleted logs' grace periods. Shard-wide. */
-    WORK_HINTS,
+    WORK_PROGRESS_FILE,
     WORK_CREATE, /* Create the directory of an inline log (inline_log.h). */
     WORK_KINDS,
 };
@@ -68,9 +68,9 @@ struct deleted_clear {
     int error;
 };
 
-/* A background job that writes the hints file (cleanup/hints.h). The file records how far the
+/* A background job that writes the progress file (cleanup/progress_file.h). The file records how far the
  * periodic scan for corruption has got, and how long ago each deleted log was deleted. */
-struct hints_write {
+struct progress_file_write {
     struct io *io;
     char dir[PATH_BYTES_MAX]; /* The WAL directory. */
     uint8_t *data;
@@ -92,13 +92,8 @@ struct work {
     uint32_t tail_bytes;
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
 
-    /* The next two callbacks are set only for WORK_CREATE and for cleanup jobs (see cleanup/). */
-
-    /* Runs on a pool thread to remove a deleted log (WORK_CLEAR) or to save scrub and deletion
-     * progress (WORK_HINTS). */
+    /* For the jobs that jobs.c does not run itself, and whose results flush.c does not apply. */
     void (*run)(struct work *work);
-    /* Applies the result of a cleanup job (WORK_CLEAR, WORK_HINTS or WORK_SCRUB) on the shard's
-     * thread. */
     void (*apply)(struct shard *shard, struct work *work);
 
     union {
@@ -109,10 +104,16 @@ struct work {
         struct segment_compact *compact;
         struct segment_scrub *scrub;
         struct deleted_clear clear;
-        struct hints_write hints;
+        struct progress_file_write progress_file;
         struct pyr_error create;
     } as;
 };
+
+/** Plan the unused @work as a job of @kind for @partition, or for the shard if that is NULL. */
+void work_assign(struct work *work, enum work_kind kind, struct partition *partition);
+
+/** Mark the finished @work as unused. */
+void work_release(struct work *work);
 
 /** Start the planned @work as a job on @loop. */
 void work_start(struct work *work, struct io_loop *loop);

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/histogram.h"
+#include "base/mutant.h"
 #include "partition/shard/internal.h"
 #include "record/batch.h"
 #include "segment/bypass.h"
@@ -26,25 +27,91 @@ static void pending_relieve(struct shard *shard)
     }
 }
 
-void shard_pending_push(struct shard *shard,
-                        struct partition *partition,
-                        uint64_t position,
-                        int64_t offset_end)
+enum pyr_err partition_wal_append(struct partition *partition,
+                                  struct wal_entry *entry,
+                                  struct wal_need need,
+                                  struct pyr_error *reterr)
 {
-    ASSERT(shard->pending_count < SHARD_PENDING_MAX);
+    struct shard *shard = partition->shard;
+    uint64_t position = 0;
+
+    entry->log = partition->id;
+    entry->number = partition->entry_number + 1; /* PAR-5 */
+    enum pyr_err err = wal_append(shard->wal, entry, need, &position, reterr);
+    if (err != PYR_OK) {
+        if (entry->kind != WAL_ENTRY_COMMIT) {
+            shard_checkpoint_on_wal_full(shard, err);
+        }
+        err_wrap(reterr, "log '%s'", partition->name);
+        return err;
+    }
     ASSERT(position >= shard->position_end); /* SHD-2 */
+    shard->position_end = position;
+    partition->entry_number++;
+    if (entry->kind == WAL_ENTRY_PROMISE) {
+        partition->epoch = entry->epoch;
+    } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+        partition->bypass_pending = position;
+    }
+    return PYR_OK;
+}
+
+enum pyr_err pending_check(const struct shard *shard, struct pyr_error *reterr)
+{
+    if (shard->pending_count == SHARD_PENDING_MAX) {
+        return err_set(reterr, PYR_ERR_BUSY, "%d appends are waiting for the WAL; retry",
+                       SHARD_PENDING_MAX);
+    }
+    return PYR_OK;
+}
+
+void pending_push(struct partition *partition, int64_t offset_end)
+{
+    struct shard *shard = partition->shard;
+    ASSERT(shard->pending_count < SHARD_PENDING_MAX);
 
     if (shard->pending_count == 0 && partition->is_replicated) {
         shard->pending_since_ns = io_now_mono_ns(shard->io);
     }
     uint32_t slot = (shard->pending_first + shard->pending_count) % SHARD_PENDING_MAX;
     shard->pending[slot] =
-        (struct partition_pending){partition, position, offset_end, partition->epoch,
+        (struct partition_pending){partition, shard->position_end, offset_end, partition->epoch,
                                    shard->options.append_ns ? io_now_mono_ns(shard->io) : 0};
     partition->pending_count++;
     shard->pending_count++;
-    shard->position_end = position;
+    partition->position_end = shard->position_end;
     pending_relieve(shard);
+}
+
+void pending_on_truncate(struct partition *partition, bool has_cut_bypass)
+{
+    struct shard *shard = partition->shard;
+    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
+    ASSERT(partition->pending_count <= shard->pending_count);
+
+    for (uint32_t index = 0; index < shard->pending_count; index++) {
+        uint32_t slot = (shard->pending_first + index) % SHARD_PENDING_MAX;
+        struct partition_pending *row = &shard->pending[slot];
+        if (row->partition == partition && !MUTANT(truncate_keeps_pending)) {
+            row->offset_end = MIN(partition->offset_end, row->offset_end);
+        }
+    }
+    if (has_cut_bypass) {
+        partition->bypass_pending = shard->position_end;
+    }
+}
+
+void pending_on_reset(struct partition *partition, int64_t durable, bool is_new)
+{
+    struct shard *shard = partition->shard;
+    ASSERT(shard->pending_count >= partition->pending_count);
+    ASSERT(shard->pending_count > 0 || !is_new);
+
+    for (uint32_t index = 0; index + is_new < shard->pending_count; index++) {
+        uint32_t slot = (shard->pending_first + index) % SHARD_PENDING_MAX;
+        struct partition_pending *row = &shard->pending[slot];
+        row->offset_end = row->partition == partition ? durable : row->offset_end;
+    }
 }
 
 void pending_pop_durable(struct shard *shard)
@@ -53,7 +120,9 @@ void pending_pop_durable(struct shard *shard)
 
     uint64_t durable = wal_durable_position(shard->wal);
     /* Count a newly durable WAL write as shard activity: it frees a buffer for new appends. */
-    shard->progress += durable != shard->durable_seen;
+    if (durable != shard->durable_seen) {
+        shard->progress++;
+    }
     shard->durable_seen = durable;
     uint32_t count = shard->pending_count;
     struct histogram *append_ns = shard->options.append_ns;
@@ -292,7 +361,9 @@ void logs_add(struct shard *shard, struct partition *partition)
     *by_id = partition;
     *by_name = partition;
     shard->partition_count++;
-    shard->inline_count += partition->is_inline;
+    if (partition->is_inline) {
+        inline_count_log(partition, true);
+    }
 }
 
 void logs_remove(struct shard *shard, struct partition *partition)
@@ -301,9 +372,6 @@ void logs_remove(struct shard *shard, struct partition *partition)
     ASSERT(logs_find(shard, &partition->id) == partition);
     ASSERT(logs_find_by_name(shard, partition->name) == partition);
 
-    if (shard->removal_next == partition) {
-        shard->removal_next = partition->next;
-    }
     struct partition **link = &shard->partitions;
     while (*link != partition) {
         ASSERT(*link);
@@ -323,9 +391,8 @@ void logs_remove(struct shard *shard, struct partition *partition)
     }
     *link = partition->next_by_name;
     shard->partition_count--;
-    shard->inline_count -= partition->is_inline;
-    if (list_is_linked(&partition->inline_link)) {
-        list_remove(&partition->inline_link);
+    if (partition->is_inline) {
+        inline_count_log(partition, false);
     }
     ASSERT(!logs_find(shard, &partition->id)); /* PAR-6 */
 }

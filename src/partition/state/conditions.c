@@ -55,7 +55,7 @@ static enum condition_reason reason_of(const struct conditions *conditions,
 
 struct condition_response conditions_validate(const struct conditions *conditions,
                                               const struct producers *producers,
-                                              const struct producer_batch *batch,
+                                              const struct batch_sequence *batch,
                                               const struct condition_request *request)
 {
     ASSERT(batch->id >= PRODUCER_NO_ID);

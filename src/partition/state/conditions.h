@@ -107,7 +107,7 @@ void conditions_move_undos(struct conditions *conditions,
  * PRODUCER_NO_ID. */
 struct condition_response conditions_validate(const struct conditions *conditions,
                                               const struct producers *producers,
-                                              const struct producer_batch *batch,
+                                              const struct batch_sequence *batch,
                                               const struct condition_request *request);
 
 /* The fields of a batch that affect the state for conditional appends. */

@@ -260,7 +260,7 @@ void producers_copy(const struct producers *producers,
 
 /* Validate a batch whose producer is not in the producer table. */
 static struct producer_response check_unknown(const struct producers *producers,
-                                              const struct producer_batch *batch)
+                                              const struct batch_sequence *batch)
 {
     ASSERT(batch->id > PRODUCER_NO_ID);
 
@@ -284,7 +284,7 @@ static struct producer_response check_unknown(const struct producers *producers,
 
 /* Return the producer's recent batch that has the same sequence numbers as @batch, or NULL. */
 static const struct producer_entry *entry_find(const struct producer_row *row,
-                                               const struct producer_batch *batch)
+                                               const struct batch_sequence *batch)
 {
     ASSERT(row->id == batch->id);
     ASSERT(row->epoch == batch->epoch);
@@ -301,7 +301,7 @@ static const struct producer_entry *entry_find(const struct producer_row *row,
 
 /* Validate a batch in the producer's current epoch. */
 static struct producer_response check_known(const struct producer_row *row,
-                                            const struct producer_batch *batch)
+                                            const struct batch_sequence *batch)
 {
     const struct producer_entry *newest = entry_newest(row);
     const struct producer_entry *entry = entry_find(row, batch);
@@ -325,7 +325,7 @@ static struct producer_response check_known(const struct producer_row *row,
 }
 
 struct producer_response producers_check(const struct producers *producers,
-                                         const struct producer_batch *batch)
+                                         const struct batch_sequence *batch)
 {
     /* batch_check_produced() ensures that the producer fields are all set. */
     ASSERT(batch->epoch >= 0);
@@ -403,7 +403,7 @@ static void row_evict(struct producers *producers, const struct producer_row *ro
     evicted->offset_end = entry_newest(row)->offset_end;
 }
 
-void producers_append(struct producers *producers, const struct producer_batch *batch)
+void producers_append(struct producers *producers, const struct batch_sequence *batch)
 {
     ASSERT(batch->epoch >= 0);
     ASSERT(batch->sequence_count > 0);

@@ -54,7 +54,7 @@
 enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1, PRODUCER_ANY_COUNT = 0 };
 
 /* The producer fields of a batch. */
-struct producer_batch {
+struct batch_sequence {
     int64_t id;
     int16_t epoch;
     /* If the batch records a rejected conditional append, the enum condition_reason; otherwise
@@ -226,10 +226,10 @@ void producers_reset(struct producers *producers, int64_t offset_start);
 
 /** Decide whether @batch may be appended now. Its offsets are ignored. */
 struct producer_response producers_check(const struct producers *producers,
-                                         const struct producer_batch *batch);
+                                         const struct batch_sequence *batch);
 
 /** Apply @batch, which is now in the log, without validating it. */
-void producers_append(struct producers *producers, const struct producer_batch *batch);
+void producers_append(struct producers *producers, const struct batch_sequence *batch);
 
 /** Apply a control batch that ends at @offset_end and sets the time used for producer expiry to
  * @stamp_ms. */

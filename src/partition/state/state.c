@@ -147,7 +147,7 @@ enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id)
 /* -- Applying batches -- */
 
 bool partition_state_parse_producer(const struct batch_header *header,
-                                    struct producer_batch *ret_batch)
+                                    struct batch_sequence *ret_batch)
 {
     ASSERT(header->last_offset_delta >= 0);
 
@@ -156,7 +156,7 @@ bool partition_state_parse_producer(const struct batch_header *header,
     if (batch_is_control(header) || !has_identity) {
         return false;
     }
-    *ret_batch = (struct producer_batch){.id = header->producer_id,
+    *ret_batch = (struct batch_sequence){.id = header->producer_id,
                                          .epoch = header->producer_epoch,
                                          .sequence_first = header->base_sequence,
                                          .sequence_count = header->last_offset_delta + 1,
@@ -168,7 +168,7 @@ bool partition_state_parse_producer(const struct batch_header *header,
 /* The parts of one batch that change the state. */
 struct step {
     bool has_producer;
-    struct producer_batch producer;
+    struct batch_sequence producer;
     int64_t stamp_ms; /* -1: none. */
     int64_t token;    /* CONDITION_NONE: none. */
     int64_t start;    /* Likewise. */
@@ -199,7 +199,7 @@ static struct step step_read(struct bytes batch, const struct batch_header *head
         break;
     case CONTROL_REJECTION:
         step.has_producer = true;
-        step.producer = (struct producer_batch){.id = refusal->producer_id,
+        step.producer = (struct batch_sequence){.id = refusal->producer_id,
                                                 .epoch = refusal->producer_epoch,
                                                 .refusal = (uint8_t)refusal->reason,
                                                 .sequence_first = refusal->sequence_first,

@@ -79,7 +79,7 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
 
 /** Return whether @header belongs to an idempotent producer, and if so fill in @ret_batch. */
 bool partition_state_parse_producer(const struct batch_header *header,
-                                    struct producer_batch *ret_batch);
+                                    struct batch_sequence *ret_batch);
 
 /** Grow the tables in @state to fit one more batch of producer @id (or PRODUCER_NO_ID). Call this
  * before validating the batch, so that the result does not depend on the tables' current capacity.

@@ -245,7 +245,7 @@ static void trace_replica(struct fuzz *fuzz, const struct hosted_partition *host
                   "%s%s%s, promised epoch %d.%d, offsets %lld to %lld, committed %lld;%s members",
                   consensus->role == CONSENSUS_LEADER ? " leads" : "",
                   consensus->role == CONSENSUS_STOPPED ? " has stopped" : "",
-                  consensus->is_checking_rollback ? " is checking for a rollback" : "",
+                  consensus->rollback.is_checking ? " is checking for a rollback" : "",
                   consensus->promised_epoch / EPOCH_NODES, consensus->promised_epoch % EPOCH_NODES,
                   (long long)log->offset_start, (long long)log->offset_end,
                   (long long)log->offset_committed, now.is_changing ? " changing" : "");

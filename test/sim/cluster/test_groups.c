@@ -352,7 +352,7 @@ TEST(groups, survive_compaction)
     }
     cluster_sim_run(cluster, 5 * S);
     for (int32_t number = 0; number < 3; number++) {
-        CHECK(groups_log(&readers, number)->cleaned_to > 400);
+        CHECK(groups_log(&readers, number)->cleaned.end > 400);
         cluster_sim_crash(cluster, number);
     }
     for (int32_t number = 0; number < 3; number++) {

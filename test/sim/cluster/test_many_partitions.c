@@ -4,7 +4,7 @@
  * stall, fail and return. Virtual time stands still while a shard runs, so a simulated node is
  * never overloaded. The tests count the work that would overload a real one.
  *
- * Covers partition/replica/turns.c, partition/replica/scheduler.c and node/peer/heartbeat.c.
+ * Covers partition/replica/timeout_queue.c, partition/replica/scheduler.c and node/peer/heartbeat.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
@@ -140,7 +140,7 @@ TEST(many_partitions, cost_little_when_nodes_fail)
     settle(cluster, 25 * NS_PER_S);
     for (int32_t number = 0; number < NODES; number++) {
         CHECK_INT(census_of(cluster, number).leaders, PARTITIONS / NODES);
-        CHECK(cluster_sim_broker(cluster, number, 0)->shard->inline_count == PARTITIONS);
+        CHECK(cluster_sim_broker(cluster, number, 0)->shard->inline_logs.count == PARTITIONS);
     }
     cluster_sim_destroy(cluster);
 }

@@ -135,7 +135,7 @@ TEST(metadata, is_compacted_and_reloaded)
     CHECK(segment_log_bytes(log->segments) < LOG_BYTES_MAX);
     CHECK_INT(log->offset_start, 0);
     int64_t known = metadata_image_end(manager_at(cluster, 2)->meta);
-    CHECK(known < log->purged_to);
+    CHECK(known < log->cleaned.purged_to);
     cluster_sim_cut(cluster, 0, 2, false);
     cluster_sim_cut(cluster, 1, 2, false);
     check_never_denies(cluster, 2);

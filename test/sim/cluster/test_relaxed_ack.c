@@ -128,9 +128,9 @@ TEST(relaxed_ack, starts_after_the_flag_is_durable)
            partition_of(&relaxed, relaxed.second)->options.policy == PARTITION_POLICY_ALWAYS) {
         cluster_sim_run(relaxed.cluster, MS);
     }
-    CHECK(!partition_of(&relaxed, relaxed.leader)->relaxed_ack.is_saved);
+    CHECK(!partition_of(&relaxed, relaxed.leader)->checkpoint.relaxed_ack.is_saved);
     CHECK(ask_produce(relaxed.cluster, relaxed.leader, &relaxed.log, "a").replicas_durable >= 2 ||
-          partition_of(&relaxed, relaxed.leader)->relaxed_ack.is_saved);
+          partition_of(&relaxed, relaxed.leader)->checkpoint.relaxed_ack.is_saved);
 
     cluster_sim_run(relaxed.cluster, 10 * S);
     CHECK_INT(ask_produce(relaxed.cluster, relaxed.leader, &relaxed.log, "b").replicas_durable, 0);

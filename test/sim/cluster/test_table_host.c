@@ -420,7 +420,7 @@ TEST(table_host, read_waits_for_the_end_of_the_compacted_log)
     produce(&world, "y", (struct bytes){filler, sizeof filler});
     put(&world, "z", "1");
     run_ms(&world, 120000);
-    CHECK(hosted_on(&world, world.leader)->partition->cleaned_to > 16);
+    CHECK(hosted_on(&world, world.leader)->partition->cleaned.end > 16);
 
     isolate(&world, follower, false);
     struct wire_table_query query = query_of(&world, WIRE_LEVEL_LOCAL);
@@ -608,7 +608,7 @@ TEST(table_host, versions_survive_compaction_and_restart)
     run_ms(&world, 120000);
     restart_all(&world);
     for (int32_t number = 0; number < NODES; number++) {
-        CHECK(hosted_on(&world, number)->partition->cleaned_to > 400);
+        CHECK(hosted_on(&world, number)->partition->cleaned.end > 400);
         CHECK_TEXT(contents(&world, number), expected);
     }
     CHECK_INT(put(&world, "d", "x"), 300);
@@ -792,7 +792,7 @@ TEST(table_host, reads_evicted_values_from_the_log)
     put_big(&world, BIG_KEYS, BIG_KEYS + 500);
     expect_big(&world, world.leader, BIG_KEYS + 500);
     run_ms(&world, 120000);
-    CHECK(hosted_on(&world, 0)->partition->cleaned_to > BIG_KEYS);
+    CHECK(hosted_on(&world, 0)->partition->cleaned.end > BIG_KEYS);
     for (int32_t number = 0; number < NODES; number++) {
         expect_big(&world, number, BIG_KEYS + 500);
     }

@@ -254,7 +254,7 @@ static void record_start(struct world *world, struct world_replica *replica)
     replica->start = replica->partition->offset_start;
     replica->restarts = 0;
     replica->installs = 0;
-    replica->purged_to = replica->partition->purged_to;
+    replica->purged_to = replica->partition->cleaned.purged_to;
     replica->config_repairs = 0;
     replica->proposal_first = 0;
     replica->proposal_count = 0;
@@ -292,7 +292,7 @@ void checker_on_start(struct world *world, struct world_replica *replica)
      * replica knows about it. */
     bool is_known =
         world->nodes[replica->node].was_damaged &&
-        quorum_position_compare(core->previous_log_end,
+        quorum_position_compare(core->rollback.previous_log_end,
                                 (struct quorum_position){epoch, kept->durable_end}) >= 0;
     if (kept->durable_end > 0 && !is_there && !is_known) {
         world_violate(world,
@@ -306,7 +306,7 @@ void checker_on_crash(struct world_replica *replica)
 {
     const struct consensus *core = replica_consensus(replica->replica);
     bool takes_part =
-        !core->is_checking_rollback && replica_health(replica->replica, NULL) == PYR_OK;
+        !core->rollback.is_checking && replica_health(replica->replica, NULL) == PYR_OK;
     if (replica->world->nodes[replica->node].is_rolled_back && !takes_part) {
         return; /* Keep the state from before the rollback. */
     }

@@ -161,7 +161,7 @@ void keys_check_missing(struct world *world,
         const struct change *change = &history->changes[at];
         bool is_superseded = history->newest[change->key].offset > change->newest.offset;
         bool is_purged = !change->newest.is_there && !scan->has_value[change->key] &&
-                         change->newest.offset < replica->partition->purged_to;
+                         change->newest.offset < replica->partition->cleaned.purged_to;
         if (!is_superseded && !is_purged) {
             world_violate(world, "node %d log %u: lacks the newest %s of key %u, at %" PRId64 "%s",
                           replica->node + 1, replica->log,

@@ -55,7 +55,7 @@ static bool has_leaked(const struct world *world, const struct world_node *node)
 
 static bool is_working(const struct shard *shard)
 {
-    bool is_busy = shard->checkpoint_state != SHARD_CHECKPOINT_IDLE || shard->cleaner.running > 0;
+    bool is_busy = shard->checkpoint.state != SHARD_CHECKPOINT_IDLE || shard->cleaner.running > 0;
     for (uint32_t work = 0; work < SHARD_JOBS_MAX; work++) {
         is_busy |= shard->works[work].state != WORK_STATE_FREE;
     }
@@ -91,7 +91,7 @@ const char *find_unreleased(const struct world *world, const struct world_node *
     if (shard->pending_count > 0) {
         return "appends not yet written to the WAL";
     }
-    if (shard->cache.bytes_unwritten > inline_bytes(shard) || shard->dirty_first) {
+    if (shard->cache.bytes_unwritten > inline_bytes(shard) || dirty_first(shard)) {
         return "appends not yet written to a segment";
     }
     if (shard->cache.bytes_max > shard->options.cache_bytes_max) {

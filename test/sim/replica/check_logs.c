@@ -304,8 +304,8 @@ static void check_compaction(struct world *world, struct world_replica *replica)
 {
     const struct partition *partition = replica->partition;
     uint64_t installs = replica_counts(replica->replica)->installs;
-    world->result->counts[WORLD_COUNT_purges] += partition->purged_to > replica->purged_to;
-    replica->purged_to = partition->purged_to;
+    world->result->counts[WORLD_COUNT_purges] += partition->cleaned.purged_to > replica->purged_to;
+    replica->purged_to = partition->cleaned.purged_to;
     if (installs > replica->installs) {
         replica->installs = installs;
         world_count(world, WORLD_COUNT_installs);
@@ -334,11 +334,11 @@ static void check_clock(struct world *world, const struct world_replica *replica
 {
     const struct partition_state *state = replica_partition_state(replica->replica);
     int64_t stamp_ms = state->producers.clock.stamp_ms;
-    if (state->is_known && replica->partition->clock_ms != (stamp_ms < 0 ? 0 : stamp_ms)) {
-        world_violate(world,
-                      "node %d log %u: the log clock is %" PRId64
-                      ", but its newest clock record is %" PRId64,
-                      replica->node + 1, replica->log, replica->partition->clock_ms, stamp_ms);
+    if (state->is_known && replica->partition->clock.newest_ms != (stamp_ms < 0 ? 0 : stamp_ms)) {
+        world_violate(
+            world,
+            "node %d log %u: the log clock is %" PRId64 ", but its newest clock record is %" PRId64,
+            replica->node + 1, replica->log, replica->partition->clock.newest_ms, stamp_ms);
     }
 }
 

@@ -27,7 +27,7 @@ void state_model_init(struct world *world, struct world_log *log)
 /* Apply @entry, which is @batch or its refusal record, to the model. */
 static void apply_producer(struct world *world,
                            uint32_t index,
-                           const struct producer_batch *batch,
+                           const struct batch_sequence *batch,
                            struct world_entry entry)
 {
     if (batch->id < 0 || batch->id >= WORLD_PRODUCERS_MAX) {
@@ -142,7 +142,7 @@ void state_model_apply(struct world *world,
             apply_keys(world, index, header, batch);
         }
         if (header->producer_id != BATCH_PRODUCER_NONE) {
-            const struct producer_batch said = {.id = header->producer_id,
+            const struct batch_sequence said = {.id = header->producer_id,
                                                 .epoch = header->producer_epoch};
             apply_producer(world, index, &said, entry);
         }
@@ -169,7 +169,7 @@ void state_model_apply(struct world *world,
         log->state.start = start > log->state.start ? start : log->state.start;
     } else if (control.type == CONTROL_REJECTION) {
         const struct control_rejection *refusal = &control.as.rejection;
-        const struct producer_batch said = {.id = refusal->producer_id,
+        const struct batch_sequence said = {.id = refusal->producer_id,
                                             .epoch = refusal->producer_epoch};
         entry.sequence = refusal->sequence_first;
         entry.records = refusal->sequence_count;
@@ -231,7 +231,7 @@ void state_model_compare(struct world *world, struct world_replica *replica)
                     conditions->token == log->state.ends.token &&
                     conditions->start == log->state.start &&
                     state->producers.clock.stamp_ms == log->state.clock_ms &&
-                    replica->partition->clock_ms == log->state.clock_ms &&
+                    replica->partition->clock.newest_ms == log->state.clock_ms &&
                     rows_alike(&state->producers, &log->state) == count;
     if (!is_alike) {
         world_violate(

@@ -83,19 +83,19 @@ static void record_proposal(struct world *world,
     }
 }
 
-/* Append the @bytes in the reserved buffer, with or without validation. */
+/* Append the @batch in the reserved buffer, with or without validation. */
 static enum pyr_err append(struct world_replica *replica,
                            const struct world_offer *offer,
-                           size_t bytes,
+                           struct bytes batch,
                            struct replica_response *ret_response,
                            struct pyr_error *error)
 {
     if (offer->is_validated) {
-        return replica_append_if(replica->replica, bytes, &offer->send.request, ret_response,
+        return replica_append_if(replica->replica, batch, &offer->send.request, ret_response,
                                  error);
     }
     struct replica_proposal proposal = {0};
-    enum pyr_err err = replica_append(replica->replica, bytes, 0, &proposal, error);
+    enum pyr_err err = replica_append(replica->replica, batch.count, 0, &proposal, error);
     *ret_response = (struct replica_response){.result = REPLICA_APPENDED,
                                               .proposal = proposal,
                                               .depends_on = proposal};
@@ -128,7 +128,7 @@ static enum pyr_err propose(struct world *world,
     struct batch_header built;
     err = batch_header_read((struct bytes){buffer.data, bytes}, &built, &error);
     ASSERT(err == PYR_OK);
-    err = append(replica, offer, bytes, &response, &error);
+    err = append(replica, offer, (struct bytes){buffer.data, bytes}, &response, &error);
     if (err != PYR_OK) {
         replica_unreserve(replica->replica);
         if (err == PYR_ERR_INVALID) {

@@ -309,7 +309,7 @@ static bool has_checked_rollback(struct world *world, struct world_replica *repl
 {
     const struct consensus *core = replica_consensus(replica->replica);
     const struct world_rollback *rollback = &world->rollback;
-    if (core->is_checking_rollback || replica->replica->is_config_unknown) {
+    if (core->rollback.is_checking || replica->replica->is_config_unknown) {
         return false;
     }
     bool takes_part = replica_health(replica->replica, NULL) == PYR_OK;
@@ -394,7 +394,7 @@ static bool is_repaired(struct world *world, struct world_node *node)
         if (members_is_voter(world, index, node->number)) {
             is_repaired &= disjoint_corruption_is_repaired(world, replica) &&
                            is_intact(world, replica) && !replica->replica->is_config_unknown &&
-                           !replica_consensus(replica->replica)->is_checking_rollback;
+                           !replica_consensus(replica->replica)->rollback.is_checking;
         }
     }
     return is_repaired;

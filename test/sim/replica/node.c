@@ -266,7 +266,7 @@ void node_crash(struct world *world, struct world_node *node, uint64_t start_ns)
     ASSERT(node->state != NODE_DOWN);
     HISTORY(world, node->number, WORLD_LOGS_MAX, "crashes");
     if (node->state == NODE_UP) {
-        world->result->counts[WORLD_COUNT_checkpoints] += node->shard->checkpoints;
+        world->result->counts[WORLD_COUNT_checkpoints] += node->shard->checkpoint.count;
         reads_forget(world, node);
         for (uint32_t log = 0; log < world->options->logs; log++) {
             checker_on_crash(&node->replicas[log]);
@@ -293,7 +293,7 @@ void node_deinit(struct world *world, struct world_node *node)
 {
     if (node->state != NODE_DOWN) {
         if (node->state == NODE_UP) {
-            world->result->counts[WORLD_COUNT_checkpoints] += node->shard->checkpoints;
+            world->result->counts[WORLD_COUNT_checkpoints] += node->shard->checkpoint.count;
             reads_forget(world, node);
         }
         world_mix(world, sim_trace(node->sim));

@@ -53,7 +53,7 @@ static enum stop_impact impact_with(int32_t reporter, const char *more, const ch
 
 /* During a joint configuration the old voters still need a quorum, so without node 1 no leader
  * could be elected to finish the change. */
-TEST(parting, is_unsafe_during_reconfiguration)
+TEST(stop_impact, is_unsafe_during_reconfiguration)
 {
     CHECK_INT(impact_with(2, "", "1"), IMPACT_NONE);
     CHECK_INT(impact_with(2, ",\"joins\":1", "1"), IMPACT_NO_LEADER);
@@ -61,7 +61,7 @@ TEST(parting, is_unsafe_during_reconfiguration)
     CHECK_INT(impact_with(3, ",\"changes\":1", "1"), IMPACT_RECONFIGURING);
 }
 
-TEST(parting, does_not_count_a_hung_or_full_disk)
+TEST(stop_impact, does_not_count_a_hung_or_full_disk)
 {
     /* These fields belong to the node, so they close the list of partitions first. */
     const char *busy = "}],\"wal\":{\"waiting_ms\":20},\"rest\":[{";
@@ -73,7 +73,7 @@ TEST(parting, does_not_count_a_hung_or_full_disk)
     CHECK_INT(impact_with(1, hung, "1"), IMPACT_NONE);
 }
 
-TEST(parting, respects_min_insync_replicas)
+TEST(stop_impact, respects_min_insync_replicas)
 {
     CHECK_INT(impact_with(2, "", "2"), IMPACT_NONE);
     CHECK_INT(impact_with(2, "", "3"), IMPACT_NO_APPENDS);

@@ -901,7 +901,7 @@ static void trigger_cleanup(struct fixture *fixture)
     struct pyr_store *store = fixture->kv->log->store;
     struct shard *shard = fixture->kv->log->partition->shard;
     store_lock(store);
-    shard->retention_due_ns = 0;
+    shard->check_due_ns = 0;
     shard_checkpoint_request(shard);
     shard_kick(shard);
     store_unlock(store);
@@ -963,8 +963,8 @@ TEST(kv, purges_tombstones_after_a_snapshot)
         trigger_cleanup(&fixture);
         (void)usleep(10000);
         store_lock(fixture.kv->log->store);
-        purged_to = partition->purged_to;
-        is_compaction_done = !partition->compact;
+        purged_to = partition->cleaned.purged_to;
+        is_compaction_done = !partition->compaction.job;
         store_unlock(fixture.kv->log->store);
     }
 

@@ -307,7 +307,7 @@ static void trigger_cleanup(struct pyr_kv *kv)
 {
     struct shard *shard = kv->log->partition->shard;
     store_lock(kv->log->store);
-    shard->retention_due_ns = 0;
+    shard->check_due_ns = 0;
     shard_checkpoint_request(shard);
     shard_kick(shard);
     store_unlock(kv->log->store);

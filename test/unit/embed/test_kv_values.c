@@ -180,10 +180,10 @@ static void await_compaction(struct fixture *fixture, int64_t offset)
         CHECK(waited_ms < HANG_TIMEOUT_MS);
         store_lock(fixture->store);
         partition->options.compaction.dirty_percent = 1;
-        partition->shard->retention_due_ns = 0;
+        partition->shard->check_due_ns = 0;
         shard_checkpoint_request(partition->shard);
         shard_kick(partition->shard);
-        cleaned_to = partition->cleaned_to;
+        cleaned_to = partition->cleaned.end;
         store_unlock(fixture->store);
         (void)usleep(1000);
     }
@@ -198,7 +198,7 @@ TEST(kv_values, keeps_the_values_of_a_pinned_reader)
     write_round(&fixture, 1);
     await_compaction(&fixture, KEYS / 2);
     expect_round(&fixture, 0, KEYS, 0);
-    CHECK(fixture.kv->log->partition->thinned_to <= KEYS);
+    CHECK(fixture.kv->log->partition->cleaned.thinned_to <= KEYS);
     pyr_kv_unpin(fixture.reader);
     close_table(&fixture);
 }

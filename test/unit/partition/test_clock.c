@@ -63,7 +63,7 @@ TEST(clock_replica, uses_only_the_leaders_clock_records)
 
     append_leader_clock(replica, 1025, stamp_ms);
 
-    CHECK_INT(replica->clock_ms, stamp_ms);
+    CHECK_INT(replica->clock.newest_ms, stamp_ms);
     CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -81,7 +81,7 @@ TEST(clock_replica, rewinds_on_truncation)
 
     CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
 
-    CHECK_INT(replica->clock_ms, stamp_ms + 1000);
+    CHECK_INT(replica->clock.newest_ms, stamp_ms + 1000);
     CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -129,7 +129,7 @@ TEST(clock_replica, survives_a_restart)
     shard_checkpoint_request(life.shard);
     turn(100);
     CHECK_INT(partition_truncate(replica, 1, NULL), PYR_OK);
-    CHECK_INT(replica->clock_ms, stamp_ms);
+    CHECK_INT(replica->clock.newest_ms, stamp_ms);
     turn(100);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
     shard_case_end(&life);
@@ -137,7 +137,7 @@ TEST(clock_replica, survives_a_restart)
     replica = replica_open(image, 4);
 
     CHECK_INT(replica->offset_end, 1);
-    CHECK_INT(replica->clock_ms, stamp_ms);
+    CHECK_INT(replica->clock.newest_ms, stamp_ms);
     shard_case_end(&life);
     sim_disk_destroy(image);
     sim_disk_destroy(disk);

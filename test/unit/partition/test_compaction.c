@@ -304,7 +304,7 @@ TEST(compaction, stops_when_its_log_is_deleted)
     for (int steps = 0; steps < 8; steps++) {
         struct shard_fixture life;
         struct partition *log = setup(&life, (struct pyr_compaction){0});
-        for (uint32_t count = 0; !log->compact; count++) {
+        for (uint32_t count = 0; !log->compaction.job; count++) {
             (void)put(&life, log, count % 10, false);
             close_sealed_segments(&life, log);
         }

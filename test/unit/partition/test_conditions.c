@@ -36,7 +36,7 @@ static struct condition_response validate(const struct fixture *fixture,
                                           int32_t sequence,
                                           struct condition_request request)
 {
-    struct producer_batch batch = {.id = id, .sequence_first = sequence, .sequence_count = 1};
+    struct batch_sequence batch = {.id = id, .sequence_first = sequence, .sequence_count = 1};
     return conditions_validate(&fixture->conditions, &fixture->producers, &batch, &request);
 }
 
@@ -150,7 +150,7 @@ TEST(conditions, are_checked_in_order)
     both.token = 5;
     CHECK_INT(validate(&fixture, 1, 0, both).reason, CONDITION_END);
 
-    struct producer_batch refusal = {.id = 1,
+    struct batch_sequence refusal = {.id = 1,
                                      .sequence_count = 1,
                                      .offset_first = 2,
                                      .offset_end = 3,

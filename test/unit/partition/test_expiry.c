@@ -58,7 +58,7 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
               PYR_ERR_OUT_OF_RANGE);
     CHECK_INT(segment_log_segments(log->segments), segments);
     run_for(&life, 2);
-    CHECK_INT(log->start_durable, 300);
+    CHECK_INT(log->checkpoint.durable.start, 300);
     CHECK(segment_log_segments(log->segments) < segments);
     CHECK(shard_case_check(&life, 0, false));
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
@@ -115,7 +115,7 @@ TEST(retention, keeps_segment_age_across_a_restart)
         run_for(&life, 5);
     }
     int64_t clock_ms = segment_log_clock(life.logs[0]->segments);
-    CHECK_INT(clock_ms, life.logs[0]->clock_ms);
+    CHECK_INT(clock_ms, life.logs[0]->clock.newest_ms);
     shard_case_end(&life);
 
     life = open_store(disk);
@@ -140,7 +140,7 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
         run_for(&life, 3);
 
         int64_t after_ms = clock_now_ms(log);
-        CHECK(log->is_clock_held);
+        CHECK(log->clock.is_held);
         CHECK(after_ms >= before_ms);
         CHECK(after_ms < before_ms + 60000);
         CHECK_INT(log->offset_start, 0);
@@ -160,13 +160,13 @@ TEST(clock, follows_small_steps_and_never_goes_back)
 
     sim_step_wall(life.sim, 60000);
     int64_t forward_ms = clock_now_ms(log);
-    log->clock_ms = forward_ms;
+    log->clock.newest_ms = forward_ms;
     sim_step_wall(life.sim, -60000);
     int64_t backward_ms = clock_now_ms(log);
 
     CHECK(forward_ms >= first_ms + 60000);
     CHECK(backward_ms >= forward_ms);
-    CHECK(!log->is_clock_held);
+    CHECK(!log->clock.is_held);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
@@ -184,12 +184,12 @@ TEST(clock, is_recorded_for_time_retention)
 
     partition_unreserve(log);
     CHECK_INT(log->offset_end, 0);
-    int64_t stamp_ms = log->clock_ms;
+    int64_t stamp_ms = log->clock.newest_ms;
     CHECK(stamp_ms > 0);
     run_for(&life, 1);
     shard_case_crash(&life);
     life = open_store(disk);
-    CHECK_INT(life.logs[2]->clock_ms, stamp_ms);
+    CHECK_INT(life.logs[2]->clock.newest_ms, stamp_ms);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
@@ -202,13 +202,13 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
     struct partition *log = life.logs[0];
     fill(&life, 40);
     CHECK(segment_log_segments(log->segments) > 2);
-    CHECK_INT(log->clock_ms, 0);
+    CHECK_INT(log->clock.newest_ms, 0);
     log->options.retention_ms = (uint64_t)DAY_MS;
     fill(&life, 4);
 
     run_for(&life, 3);
 
-    CHECK(log->clock_ms > 0);
+    CHECK(log->clock.newest_ms > 0);
     CHECK_INT(log->offset_start, 0);
     shard_case_end(&life);
     sim_disk_destroy(disk);
@@ -265,7 +265,7 @@ TEST(clock, is_recorded_for_rolling_by_age)
     CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
 
     partition_unreserve(log);
-    CHECK(log->clock_ms > 0);
+    CHECK(log->clock.newest_ms > 0);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
@@ -281,14 +281,14 @@ TEST(clock, keeps_running_once_started)
     struct bytes_mut space;
     CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
     partition_unreserve(log);
-    int64_t stamp_ms = log->clock_ms;
+    int64_t stamp_ms = log->clock.newest_ms;
     log->options.retention_ms = 0;
     sim_advance(life.sim, UINT64_C(5000000000));
 
     CHECK_INT(partition_reserve(log, 100, &space, NULL), PYR_OK);
 
     partition_unreserve(log);
-    CHECK(log->clock_ms >= stamp_ms + 5000);
+    CHECK(log->clock.newest_ms >= stamp_ms + 5000);
     shard_case_end(&life);
     sim_disk_destroy(disk);
 }
@@ -301,8 +301,8 @@ TEST(compaction, skips_logs_that_are_not_compacted)
 
     run_for(&life, 3);
 
-    CHECK(life.logs[0]->compact == NULL);
-    CHECK_INT(life.logs[0]->records_compacted, 0);
+    CHECK(life.logs[0]->compaction.job == NULL);
+    CHECK_INT(life.logs[0]->compaction.records_dropped, 0);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_end(&life);
     sim_disk_destroy(disk);

@@ -105,7 +105,7 @@ TEST(idle, lets_records_expire)
     int turns = run_idle(&life, 1000);
 
     CHECK_INT(segment_log_segments(log->segments), 1); /* The newest stays. */
-    CHECK_INT(log->start_durable, log->offset_start);
+    CHECK_INT(log->checkpoint.durable.start, log->offset_start);
     CHECK(log->offset_start > 300);
     /* At most one clock record per deleted segment. */
     CHECK(log->offset_end - end <= (int64_t)segments);
@@ -148,7 +148,7 @@ TEST(idle, writes_no_needless_clock_record)
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
     fill(&life, ORDERS, 40, 0);
     CHECK(segment_log_segments(log->segments) > 3);
-    CHECK(log->clock_ms > 0);
+    CHECK(log->clock.newest_ms > 0);
     int64_t end = log->offset_end;
 
     fill(&life, AUDIT, 100, 1);
@@ -164,12 +164,12 @@ TEST(idle, writes_the_first_clock_record)
     struct shard_fixture life;
     setup(&life, 1U << ORDERS);
     fill(&life, ORDERS, 40, 0);
-    CHECK_INT(life.logs[ORDERS]->clock_ms, 0);
+    CHECK_INT(life.logs[ORDERS]->clock.newest_ms, 0);
 
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
     (void)run_idle(&life, 10);
 
-    CHECK(log->clock_ms > 0);
+    CHECK(log->clock.newest_ms > 0);
     CHECK_INT(log->offset_end, 400);
     CHECK_INT(log->offset_start, 0);
     (void)run_idle(&life, DAY_S + 60);
@@ -205,7 +205,7 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
     sim_step_wall(life.sim, 3650 * DAY_MS);
     (void)run_idle(&life, 600);
 
-    CHECK(log->is_clock_held);
+    CHECK(log->clock.is_held);
     CHECK_INT(log->offset_start, 0);
     CHECK_INT(log->offset_end, end);
     teardown(&life);
@@ -276,7 +276,7 @@ TEST(idle, expires_a_single_record_segment)
         int64_t end = log->offset_end;
         CHECK_INT(partition_delete_before(log, end - 1, NULL), PYR_OK);
         (void)run_idle(&life, 10);
-        CHECK_INT(log->start_durable, end - 1);
+        CHECK_INT(log->checkpoint.durable.start, end - 1);
 
         reopen(&life, 1U << ORDERS);
         log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
@@ -302,17 +302,17 @@ TEST(idle, compacts)
     struct partition *log = life.logs[KEYS];
     log->options.compaction.tombstone_retention_ms = PYR_FOREVER;
     CHECK(segment_log_segments(log->segments) > 2);
-    CHECK_INT(log->records_compacted, 0);
-    CHECK_INT(life.shard->checkpoints, 0);
+    CHECK_INT(log->compaction.records_dropped, 0);
+    CHECK_INT(life.shard->checkpoint.count, 0);
 
     (void)run_idle(&life, 20);
 
-    CHECK(log->records_compacted > 0);
-    CHECK(!log->compact);
-    CHECK_INT(life.shard->checkpoints, 1);
+    CHECK(log->compaction.records_dropped > 0);
+    CHECK(!log->compaction.job);
+    CHECK_INT(life.shard->checkpoint.count, 1);
     CHECK(shard_case_check(&life, KEYS, false));
     CHECK(run_idle(&life, DAY_S) < 10);
-    CHECK_INT(life.shard->checkpoints, 1);
+    CHECK_INT(life.shard->checkpoint.count, 1);
     teardown(&life);
 }
 
@@ -327,14 +327,14 @@ TEST(idle, compacts_when_a_reader_has_gone)
     struct segment_view view;
     CHECK_INT(segment_log_view(log->segments, 0, &view, NULL), PYR_OK);
     (void)run_idle(&life, 20);
-    CHECK_INT(log->records_compacted, 0);
-    CHECK(log->compact != NULL);
+    CHECK_INT(log->compaction.records_dropped, 0);
+    CHECK(log->compaction.job != NULL);
 
     segment_log_view_release(log->segments, &view);
     (void)run_idle(&life, 20);
 
-    CHECK(log->records_compacted > 0);
-    CHECK(!log->compact);
+    CHECK(log->compaction.records_dropped > 0);
+    CHECK(!log->compaction.job);
     teardown(&life);
 }
 
@@ -350,16 +350,16 @@ TEST(idle, retries_a_failed_checkpoint)
         shard_case_tick(&life);
     }
     (void)run_idle(&life, 10);
-    CHECK_INT(life.shard->checkpoints, 1);
+    CHECK_INT(life.shard->checkpoint.count, 1);
     shard_checkpoint_request(life.shard);
     io_testing_fail_allocation(life.io, 1);
     shard_step(life.shard);
     io_testing_fail_allocation(life.io, 0);
-    CHECK(life.shard->checkpoint_retry_ns > 0);
+    CHECK(life.shard->checkpoint.retry_ns > 0);
 
     (void)run_idle(&life, 5);
 
-    CHECK_INT(life.shard->checkpoints, 2);
+    CHECK_INT(life.shard->checkpoint.count, 2);
     teardown(&life);
 }
 
@@ -373,18 +373,18 @@ TEST(idle, retries_a_checkpoint_that_failed_before_a_check)
     shard_checkpoint_request(life.shard);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     (void)run_idle(&life, 10);
-    CHECK_INT(life.shard->checkpoints, 1);
+    CHECK_INT(life.shard->checkpoint.count, 1);
     shard_step(life.shard); /* Runs a maintenance check. */
     sim_advance(life.sim, SECOND_NS - SECOND_NS / 20);
     shard_checkpoint_request(life.shard);
     io_testing_fail_allocation(life.io, 1);
     shard_step(life.shard);
     io_testing_fail_allocation(life.io, 0);
-    CHECK(life.shard->checkpoint_retry_ns > life.shard->retention_due_ns);
+    CHECK(life.shard->checkpoint.retry_ns > life.shard->check_due_ns);
 
     (void)run_idle(&life, 5);
 
-    CHECK_INT(life.shard->checkpoints, 2);
+    CHECK_INT(life.shard->checkpoint.count, 2);
     CHECK(run_idle(&life, DAY_S) < 10);
     teardown(&life);
 }
@@ -398,7 +398,7 @@ TEST(idle, checkpoints_despite_allocation_failures)
         life.shard->options.buffer_time_ns = 60 * SECOND_NS;
         fill(&life, ORDERS, 1, 3);
         CHECK_INT(life.logs[ORDERS]->offset_written, 0);
-        CHECK_INT(life.shard->checkpoints, 0);
+        CHECK_INT(life.shard->checkpoint.count, 0);
         shard_step(life.shard); /* Runs a maintenance check. */
         sim_advance(life.sim, SECOND_NS - SECOND_NS / 20);
         shard_checkpoint_request(life.shard);
@@ -407,7 +407,7 @@ TEST(idle, checkpoints_despite_allocation_failures)
 
         (void)run_idle(&life, 10);
 
-        CHECK(life.shard->checkpoints >= 1);
+        CHECK(life.shard->checkpoint.count >= 1);
         CHECK_INT(life.logs[ORDERS]->offset_synced, 10);
         io_testing_fail_allocation(life.io, 0);
         teardown(&life);
@@ -423,7 +423,7 @@ TEST(idle, flushes_despite_allocation_failures)
         life.shard->options.buffer_time_ns = 10 * SECOND_NS;
         fill(&life, ORDERS, 1, 9);
         struct partition *log = life.logs[ORDERS];
-        uint64_t due_ns = log->dirty_since_ns + 10 * SECOND_NS;
+        uint64_t due_ns = log->flush.since_ns + 10 * SECOND_NS;
         io_loop_wait(life.loop, due_ns);
         CHECK_INT(io_now_mono_ns(life.io), due_ns);
         (void)io_loop_dispatch(life.loop);
@@ -499,7 +499,7 @@ TEST(idle, flushes_other_logs_on_time_after_a_roll)
         shard_case_tick(&life); /* Lets the WAL make space for the next append. */
         CHECK_INT(large->offset_written, 0);
     }
-    CHECK_INT(life.shard->checkpoints, 0);
+    CHECK_INT(life.shard->checkpoint.count, 0);
 
     (void)run_idle(&life, 1);
 
@@ -508,7 +508,7 @@ TEST(idle, flushes_other_logs_on_time_after_a_roll)
     CHECK_INT(life.logs[AUDIT]->offset_written, 0);
     (void)run_idle(&life, 2);
     CHECK_INT(life.logs[AUDIT]->offset_written, 10);
-    CHECK_INT(life.shard->checkpoints, 0);
+    CHECK_INT(life.shard->checkpoint.count, 0);
     teardown(&life);
 }
 

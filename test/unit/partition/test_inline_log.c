@@ -151,7 +151,7 @@ TEST(inline_log, is_not_confused_with_a_lost_directory)
             CHECK_INT(shard_save(life.shard, NULL), PYR_OK);
         } else {
             CHECK_INT(partition_reset(replica, &head, NULL), PYR_OK);
-            life.shard->is_checkpoint_requested = false;
+            life.shard->checkpoint.is_requested = false;
             run();
         }
         CHECK_INT(io_rename(life.io, PATH, "/lost"), 0);

@@ -13,7 +13,7 @@ enum { ROWS = 4, IDS = 7, UNDOS = 12, HISTORY_MAX = 160, EXPIRY_MS = 40, STATE_B
 
 /* One batch of the log: a producer's batch or a clock record. */
 struct step {
-    struct producer_batch batch;
+    struct batch_sequence batch;
     int64_t stamp_ms; /* -1 for a producer's batch. */
 };
 
@@ -63,7 +63,7 @@ struct model {
     int64_t stamp_end;
 };
 
-static int32_t model_next(const struct producer_batch *batch)
+static int32_t model_next(const struct batch_sequence *batch)
 {
     int64_t next = (int64_t)batch->sequence_first + batch->sequence_count;
     return (int32_t)(next > INT32_MAX ? next - INT32_MAX - 1 : next);
@@ -102,7 +102,7 @@ static void model_evict(struct model *model, const struct history *history, int 
 
 static void model_batch(struct model *model, const struct history *history, int index)
 {
-    const struct producer_batch *batch = &history->steps[index].batch;
+    const struct batch_sequence *batch = &history->steps[index].batch;
     struct known *known = &model->known[batch->id];
     if (!known->has_row) {
         int idle = model_idle(model);
@@ -152,7 +152,7 @@ static void model_replay(struct model *model, const struct history *history, int
 /* Return the expected result for an unknown or expired producer. */
 static struct producer_response model_unknown(const struct model *model,
                                               const struct history *history,
-                                              const struct producer_batch *batch)
+                                              const struct batch_sequence *batch)
 {
     struct producer_response response = {.result = PRODUCER_ACCEPTED};
     bool is_resumed = batch->resume_position > 0;
@@ -175,10 +175,10 @@ static struct producer_response model_unknown(const struct model *model,
 /* Return the expected result for a producer in its current epoch. */
 static struct producer_response model_known(const struct known *known,
                                             const struct history *history,
-                                            const struct producer_batch *batch)
+                                            const struct batch_sequence *batch)
 {
     for (int index = 0; index < known->count; index++) {
-        const struct producer_batch *had = &history->steps[known->steps[index]].batch;
+        const struct batch_sequence *had = &history->steps[known->steps[index]].batch;
         if (had->sequence_first == batch->sequence_first &&
             had->sequence_count == batch->sequence_count) {
             return (struct producer_response){.result = PRODUCER_DUPLICATE,
@@ -188,7 +188,7 @@ static struct producer_response model_known(const struct known *known,
                                               .offset_end = had->offset_end};
         }
     }
-    const struct producer_batch *newest = &history->steps[known->newest].batch;
+    const struct batch_sequence *newest = &history->steps[known->newest].batch;
     int64_t ahead = (int64_t)batch->sequence_first - model_next(newest);
     if (ahead == 0) {
         return (struct producer_response){.result = PRODUCER_ACCEPTED};
@@ -200,7 +200,7 @@ static struct producer_response model_known(const struct known *known,
 
 static struct producer_response model_check(const struct model *model,
                                             const struct history *history,
-                                            const struct producer_batch *batch)
+                                            const struct batch_sequence *batch)
 {
     const struct known *known = &model->known[batch->id];
     if (!known->has_row || (known->is_expired && !batch->is_strict)) {
@@ -231,9 +231,9 @@ static void check_response(struct producer_response found, struct producer_respo
 static void check_both(const struct producers *producers,
                        const struct model *model,
                        const struct history *history,
-                       const struct producer_batch *batch)
+                       const struct batch_sequence *batch)
 {
-    struct producer_batch asked = *batch;
+    struct batch_sequence asked = *batch;
     int64_t variant = (history->count + batch->id + batch->sequence_first) % 4;
     asked.is_strict = variant > 0;
     asked.resume_position = variant < 2 ? 0 : model->lost_end + variant - 3;
@@ -248,7 +248,7 @@ static void check_around(const struct producers *producers,
 {
     const struct known *known = &model->known[id];
     int32_t next = known->has_row ? model_next(&history->steps[known->newest].batch) : 0;
-    struct producer_batch batch = {.id = id, .sequence_count = 1};
+    struct batch_sequence batch = {.id = id, .sequence_count = 1};
     for (int delta = -2; delta <= 2; delta++) {
         batch.sequence_first = (int32_t)(((uint32_t)next + (uint32_t)delta) & INT32_MAX);
         for (int change = known->epoch > 0 ? -1 : 0; change <= 1; change++) {
@@ -299,9 +299,9 @@ static void history_truncate(struct history *history, int64_t offset_end)
 }
 
 /* Return a random batch: usually its producer's next, sometimes a duplicate or out of order. */
-static struct producer_batch draw_batch(struct prng *prng, const struct history *history)
+static struct batch_sequence draw_batch(struct prng *prng, const struct history *history)
 {
-    struct producer_batch batch = {.id = (int64_t)prng_below(prng, IDS),
+    struct batch_sequence batch = {.id = (int64_t)prng_below(prng, IDS),
                                    .sequence_count = 1 + (int32_t)prng_below(prng, 3),
                                    .refusal = (uint8_t)prng_below(prng, 3)};
     for (int index = history->count; index > 0; index--) {
@@ -481,15 +481,15 @@ TEST(producers, match_the_model)
 
 /* -- Specific cases -- */
 
-static struct producer_batch batch_of(int64_t id, int16_t epoch, int32_t sequence, int32_t count)
+static struct batch_sequence batch_of(int64_t id, int16_t epoch, int32_t sequence, int32_t count)
 {
-    return (struct producer_batch){.id = id,
+    return (struct batch_sequence){.id = id,
                                    .epoch = epoch,
                                    .sequence_first = sequence,
                                    .sequence_count = count};
 }
 
-static void append(struct producers *producers, struct producer_batch batch)
+static void append(struct producers *producers, struct batch_sequence batch)
 {
     batch.offset_first = producers->offset_end;
     batch.offset_end = batch.offset_first + batch.sequence_count;
@@ -497,7 +497,7 @@ static void append(struct producers *producers, struct producer_batch batch)
 }
 
 static enum producer_result verdict_of(const struct producers *producers,
-                                       struct producer_batch batch)
+                                       struct batch_sequence batch)
 {
     return producers_check(producers, &batch).result;
 }
@@ -579,7 +579,7 @@ TEST(producers, remember_sixteen_batches)
     }
     CHECK_INT(verdict_of(&fixture.producers, batch_of(1, 0, 0, 1)), PRODUCER_OLD);
     for (int32_t sequence = 1; sequence <= PRODUCER_BATCHES_REMEMBERED; sequence++) {
-        struct producer_batch batch = batch_of(1, 0, sequence, 1);
+        struct batch_sequence batch = batch_of(1, 0, sequence, 1);
         struct producer_response response = producers_check(&fixture.producers, &batch);
         CHECK_INT(response.result, PRODUCER_DUPLICATE);
         CHECK_INT(response.entry.offset_first, sequence);
@@ -595,8 +595,8 @@ TEST(producers, delay_responses_until_commit)
     struct producers *producers = &fixture.producers;
     append(producers, batch_of(1, 0, 0, 5));
     append(producers, batch_of(1, 0, 5, 5));
-    struct producer_batch first = batch_of(1, 0, 0, 5);
-    struct producer_batch gap = batch_of(1, 0, 11, 1);
+    struct batch_sequence first = batch_of(1, 0, 0, 5);
+    struct batch_sequence gap = batch_of(1, 0, 11, 1);
     struct producer_response repeat = producers_check(producers, &first);
     struct producer_response refused = producers_check(producers, &gap);
     CHECK(!producers_is_settled(producers, &repeat));
@@ -607,7 +607,7 @@ TEST(producers, delay_responses_until_commit)
     CHECK(producers_is_settled(producers, &refused));
 }
 
-static struct producer_batch strict(struct producer_batch batch, int64_t resume_position)
+static struct batch_sequence strict(struct batch_sequence batch, int64_t resume_position)
 {
     batch.is_strict = true;
     batch.resume_position = resume_position;
@@ -633,7 +633,7 @@ TEST(producers, do_not_repeat_a_strict_batch_after_eviction)
     CHECK_INT(verdict_of(producers, strict(batch_of(10, 0, 0, 1), 0)), PRODUCER_ACCEPTED);
 
     /* The producer resumes, and is evicted again before it can retry that batch. */
-    const struct producer_batch resumed = strict(batch_of(1, 2, 1, 1), producers->committed);
+    const struct batch_sequence resumed = strict(batch_of(1, 2, 1, 1), producers->committed);
     CHECK_INT(verdict_of(producers, resumed), PRODUCER_ACCEPTED);
     append(producers, resumed);
     for (int64_t id = 20; id < 20 + ROWS; id++) {

@@ -100,7 +100,7 @@ TEST(scrub, reads_everything_that_is_synced)
     CHECK_INT(after.errors, 0);
     CHECK_TEXT(after.first, "");
     CHECK(life.logs[0]->scrub.passes >= 2);
-    CHECK_INT(life.logs[0]->scrub.damage_segment, -1);
+    CHECK_INT(life.logs[0]->damage_segment, -1);
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);
     sim_disk_destroy(disk);
@@ -128,8 +128,8 @@ TEST(scrub, finds_damage_within_one_pass)
         CHECK(strstr(report.first, path));
         CHECK(strstr(report.first, "orders-0"));
         CHECK_INT(life.logs[0]->scrub.damages, report.damages);
-        CHECK_INT(life.logs[0]->scrub.damage_segment, strtoll(strrchr(path, '/') + 1, NULL, 10));
-        CHECK(life.logs[0]->scrub.damage_offset >= life.logs[0]->scrub.damage_segment);
+        CHECK_INT(life.logs[0]->damage_segment, strtoll(strrchr(path, '/') + 1, NULL, 10));
+        CHECK(life.logs[0]->damage_offset >= life.logs[0]->damage_segment);
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
         CHECK_INT(shard_case_settle(&life), PYR_OK);
         shard_case_end(&life);
@@ -284,8 +284,8 @@ TEST(scrub, tolerates_concurrent_changes)
     CHECK_TEXT(report.first, "");
     CHECK_INT(report.damages + report.errors, 0);
     CHECK(report.passes > 3);
-    CHECK(life.logs[3]->records_compacted > 0);
-    CHECK(life.logs[0]->start_durable > 0);
+    CHECK(life.logs[3]->compaction.records_dropped > 0);
+    CHECK(life.logs[0]->checkpoint.durable.start > 0);
     CHECK(shard_case_check(&life, 3, false));
     shard_case_end(&life);
     CHECK_INT(life.allocations_live, 0);

@@ -161,8 +161,8 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
     }
     int64_t written = log->offset_written;
     log->offset_awaited = offset_awaited;
-    log->is_large = true; /* Pretend that the flush threshold was just reached. */
-    log->dirty_since_ns = io_now_mono_ns(life.io);
+    log->flush.is_large = true; /* Pretend that the flush threshold was just reached. */
+    log->flush.since_ns = io_now_mono_ns(life.io);
 
     uint64_t begin_ns = io_now_mono_ns(life.io);
     while (log->offset_written == written && !log->works[WORK_APPEND]) {
@@ -356,7 +356,7 @@ TEST(shard_checkpoint, recycles_wal_files)
     }
 
     CHECK_INT(shard_case_settle(&life), PYR_OK);
-    CHECK(life.shard->checkpoints > 3);
+    CHECK(life.shard->checkpoint.count > 3);
     struct wal_usage usage;
     wal_usage(life.shard->wal, &usage);
     CHECK(usage.files_used <= usage.files_max + 2);
@@ -496,8 +496,8 @@ TEST(shard_open, accepts_a_gap_that_the_checkpoint_covers)
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     log->entry_number = 8;
     shard_checkpoint_request(life.shard);
-    uint64_t checkpoints = life.shard->checkpoints;
-    while (life.shard->checkpoints == checkpoints) {
+    uint64_t checkpoints = life.shard->checkpoint.count;
+    while (life.shard->checkpoint.count == checkpoints) {
         shard_case_tick(&life);
     }
     static const uint64_t numbers[] = {4, 5, 9};

@@ -103,7 +103,7 @@ static void format_state(const struct scripted *scripted, int32_t number, char *
                                  [CONSENSUS_CANDIDATE] = 'C',
                                  [CONSENSUS_LEADER] = 'L',
                                  [CONSENSUS_STOPPED] = 'S'};
-    bool is_prevote = consensus->role == CONSENSUS_CANDIDATE && consensus->is_prevote;
+    bool is_prevote = consensus->role == CONSENSUS_CANDIDATE && consensus->campaign.is_prevote;
     size_t bytes = put_char(text, 0, roles[consensus->role]);
     if (is_prevote) {
         text[0] = 'P';

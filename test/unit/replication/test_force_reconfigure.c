@@ -99,7 +99,7 @@ TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
                                           survivor.now_ns, &missing, NULL),
               PYR_ERR_INVALID);
     CHECK_INT(survivor.consensus.set.halves[0].voter_count, 3);
-    CHECK_INT(survivor.consensus.previous_log_end.end, PREVIOUS_END);
+    CHECK_INT(survivor.consensus.rollback.previous_log_end.end, PREVIOUS_END);
 }
 
 /* A node that returns with a new disk counts like any other voter. */
@@ -220,7 +220,7 @@ TEST(force_reconfigure, is_rejected_if_a_non_member_is_ahead)
     static struct survivor survivor;
     int64_t missing = 0;
     survivor_init(&survivor);
-    survivor.consensus.is_checking_rollback = false;
+    survivor.consensus.rollback.is_checking = false;
     prevote_from_non_member(&survivor, 4, PREVIOUS_END);
     prevote_from_non_member(&survivor, 5, END + 1);
     prevote_from_non_member(&survivor, 6, END);

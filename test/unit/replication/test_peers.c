@@ -59,8 +59,8 @@ static void init_leader(const struct quorum_config *config, const struct quorum_
     epochs_append(&start.epochs, start.promised_epoch, LOG_END);
     consensus_init(&fixture.consensus, &start);
     fixture.consensus.role = CONSENSUS_LEADER;
-    fixture.consensus.epoch_start_offset = LOG_END - 1;
-    fixture.consensus.leader_since_ns = TIMEOUT_NS;
+    fixture.consensus.leadership.epoch_start = LOG_END - 1;
+    fixture.consensus.leadership.since_ns = TIMEOUT_NS;
 }
 
 static void apply_config(const struct quorum_config *config, const struct quorum_config *next)
@@ -215,9 +215,9 @@ TEST(peers, change_only_after_the_previous_change_commits)
         init_leader(&config, table[row].is_joint ? &next : NULL);
         fixture.consensus.config_end = 95;
         fixture.consensus.role = table[row].role;
-        fixture.consensus.epoch_start_offset = table[row].epoch_start;
+        fixture.consensus.leadership.epoch_start = table[row].epoch_start;
         fixture.consensus.committed = table[row].committed;
-        fixture.consensus.successor = table[row].successor;
+        fixture.consensus.leadership.successor = table[row].successor;
         CHECK_INT(consensus_can_reconfigure(&fixture.consensus), table[row].may_change);
     }
 }
@@ -292,6 +292,7 @@ TEST(peers, serve_non_members)
         CHECK_INT(fixture.consensus.effect_count > 0, table[row].is_served);
         int32_t number = consensus_find(&fixture.consensus, &table[row].from);
         CHECK_INT(number == CONSENSUS_NON_MEMBER_LEADER, table[row].is_served);
-        CHECK_INT(fixture.consensus.candidate == CONSENSUS_NON_MEMBER_LEADER, table[row].is_served);
+        CHECK_INT(fixture.consensus.vote.candidate == CONSENSUS_NON_MEMBER_LEADER,
+                  table[row].is_served);
     }
 }

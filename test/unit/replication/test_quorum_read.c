@@ -223,7 +223,7 @@ TEST(barrier, needs_heartbeats_sent_after_the_read_began)
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
         reader_init(table[row].committed);
         reader.consensus.role = table[row].role;
-        reader.consensus.epoch_start_offset = 14;
+        reader.consensus.leadership.epoch_start = 14;
         memcpy(reader.consensus.confirmed_ns, table[row].confirmed_ns,
                sizeof table[row].confirmed_ns);
         CHECK_INT(consensus_read_barrier_passed(&reader.consensus, 100), table[row].holds);
@@ -235,8 +235,8 @@ TEST(barrier, passes_during_a_leadership_transfer)
 {
     reader_init(15);
     reader.consensus.role = CONSENSUS_LEADER;
-    reader.consensus.epoch_start_offset = 14;
-    reader.consensus.has_sent_timeout_now = true;
+    reader.consensus.leadership.epoch_start = 14;
+    reader.consensus.leadership.has_sent_timeout_now = true;
     reader.consensus.confirmed_ns[0] = 101;
 
     CHECK(consensus_read_barrier_passed(&reader.consensus, 100));

@@ -104,10 +104,10 @@ TEST(rollback_check, ends_when_all_voters_have_responded)
     CHECK_INT(fixture.consensus.promised_epoch, epoch_at(2));
 
     respond(&fixture, 0, epoch_at(2), END);
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
     /* Longer, but from an older epoch and since truncated. */
     respond(&fixture, 2, epoch_at(1), LONGER);
-    CHECK(!fixture.consensus.is_checking_rollback);
+    CHECK(!fixture.consensus.rollback.is_checking);
     advance_time(&fixture, TIMEOUT_NS); /* RPL-7 */
     deliver(&fixture, 0, &vote);
     CHECK_INT(fixture.consensus.promised_epoch, epoch_at(3));
@@ -166,7 +166,7 @@ TEST(rollback_check, detects_a_restored_truncated_tail)
         fixture_init(&fixture);
         fixture.consensus.promised_epoch = epoch_at(3);
         fixture.consensus.promised_epoch_durable = epoch_at(3);
-        fixture.consensus.state_at_start.epoch = epoch_at(3);
+        fixture.consensus.rollback.state_at_start.epoch = epoch_at(3);
         struct consensus_message message = {
             .kind = CONSENSUS_GET_LOG_END_RESPONSE,
             .as.log_end = {.boot_id = RUN,
@@ -210,15 +210,15 @@ TEST(rollback_check, waits_longer_with_fewer_responses)
     advance_time(&fixture, 0);
     respond(&fixture, 0, EPOCH_NONE, 0);
     advance_time(&fixture, 3 * TIMEOUT_NS);
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
     advance_time(&fixture, TIMEOUT_NS);
-    CHECK(!fixture.consensus.is_checking_rollback); /* Two of three voters report no loss. */
+    CHECK(!fixture.consensus.rollback.is_checking); /* Two of three voters report no loss. */
 
     fixture_init(&fixture);
     for (int times = 0; times < 20; times++) {
         advance_time(&fixture, TIMEOUT_NS);
     }
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
 }
 
 /* A replica remembers the durable state that a peer reported, and returns it on request. */
@@ -255,14 +255,14 @@ TEST(rollback_check, waits_for_the_leader_if_its_config_is_stale)
                                       .as.log_end = {.boot_id = RUN}};
     deliver(&fixture, 0, &newer);
     deliver(&fixture, 2, &newer);
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
 
     const struct consensus_message append = {.kind = CONSENSUS_APPEND, .epoch = epoch_at(4)};
     deliver(&fixture, 0, &append);
     /* It has already responded, so it is not queried again. */
     CHECK_INT(fixture.consensus.effect_count, 0);
     respond(&fixture, 2, EPOCH_NONE, 0);
-    CHECK(!fixture.consensus.is_checking_rollback);
+    CHECK(!fixture.consensus.rollback.is_checking);
 }
 
 /* Votes are reserved for the longest log, but only for a while, because that replica may be
@@ -277,7 +277,7 @@ TEST(rollback_check, reserves_votes_for_the_longest_log)
         .as.log_end = {.boot_id = RUN, .log = {epoch_at(2), LONGER}}};
     deliver(&fixture, 0, &further);
     respond(&fixture, 2, EPOCH_NONE, 0);
-    CHECK(!fixture.consensus.is_checking_rollback);
+    CHECK(!fixture.consensus.rollback.is_checking);
 
     const struct consensus_message read = {.kind = CONSENSUS_GET_LOG_END, .as.log_end.number = 1};
     deliver(&fixture, 2, &read);
@@ -318,10 +318,10 @@ TEST(rollback_check, does_not_count_the_wait_for_a_turn)
     deliver(&fixture, 0, &further);
 
     for (int round = 0; round < 4; round++) {
-        CHECK(fixture.consensus.is_checking_rollback);
+        CHECK(fixture.consensus.rollback.is_checking);
         time_out_on_a_crowded_shard(&fixture, 20 * TIMEOUT_NS);
     }
-    CHECK(!fixture.consensus.is_checking_rollback);
+    CHECK(!fixture.consensus.rollback.is_checking);
 
     /* The peer with the longer log is waiting for its turn too. */
     const struct consensus_message vote = {.kind = CONSENSUS_PREVOTE,
@@ -359,7 +359,7 @@ TEST(rollback_check, queries_removed_voters_without_requiring_them)
         apply_config(&fixture, &next, true);
         advance_time(&fixture, 0);
         respond(&fixture, 2, EPOCH_NONE, 0);
-        CHECK(fixture.consensus.is_checking_rollback);
+        CHECK(fixture.consensus.rollback.is_checking);
         respond(&fixture, 0, epoch_at(2), END + 1);
         CHECK_INT(fixture.consensus.role, CONSENSUS_STOPPED);
 
@@ -370,9 +370,9 @@ TEST(rollback_check, queries_removed_voters_without_requiring_them)
             respond(&fixture, 2, EPOCH_NONE, 0);
         }
         advance_time(&fixture, 3 * TIMEOUT_NS);
-        CHECK(fixture.consensus.is_checking_rollback);
+        CHECK(fixture.consensus.rollback.is_checking);
         advance_time(&fixture, TIMEOUT_NS);
-        CHECK(!fixture.consensus.is_checking_rollback);
+        CHECK(!fixture.consensus.rollback.is_checking);
         apply_config(&fixture, &next, false);
         CHECK_INT(fixture.consensus.set.member_count, count);
     }
@@ -389,7 +389,7 @@ TEST(rollback_check, queries_voters_added_to_a_single_voter_log)
     fixture_init_with(&fixture, &alone, 1);
     apply_config(&fixture, &all, false);
     advance_time(&fixture, 0);
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
 
     fixture_init_with(&fixture, &alone, 1);
     advance_time(&fixture, 0); /* With no other voters, it campaigns at once. */
@@ -415,7 +415,7 @@ TEST(rollback_check, sole_voter_waits_for_a_newer_leader)
     static struct fixture fixture;
     fixture_init_sole_voter(&fixture);
     advance_time(&fixture, 3 * TIMEOUT_NS);
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
 
     const struct consensus_message batches = {.kind = CONSENSUS_APPEND,
                                               .epoch = epoch_at(3),
@@ -434,7 +434,7 @@ TEST(rollback_check, sole_voter_campaigns_if_not_contacted)
     CHECK_INT(fixture.consensus.role, CONSENSUS_CANDIDATE);
 
     fixture_init_sole_voter(&fixture);
-    fixture.consensus.state_at_start.epoch = EPOCH_NONE; /* A new log does not wait. */
+    fixture.consensus.rollback.state_at_start.epoch = EPOCH_NONE; /* A new log does not wait. */
     advance_time(&fixture, TIMEOUT_NS / 8);
     CHECK_INT(fixture.consensus.role, CONSENSUS_CANDIDATE);
 }
@@ -459,11 +459,11 @@ TEST(rollback_check, queries_a_candidate_with_a_newer_config)
     CHECK_INT(fixture.effects[0].message.kind, CONSENSUS_GET_LOG_END);
 
     respond(&fixture, 0, EPOCH_NONE, 0);
-    CHECK(!fixture.consensus.has_leader_response);
+    CHECK(!fixture.consensus.rollback.has_leader_response);
     advance_time(&fixture, 11 * TIMEOUT_NS);
-    CHECK(fixture.consensus.is_checking_rollback);
+    CHECK(fixture.consensus.rollback.is_checking);
     advance_time(&fixture, TIMEOUT_NS);
-    CHECK(!fixture.consensus.is_checking_rollback);
+    CHECK(!fixture.consensus.rollback.is_checking);
 }
 
 /* Restarting replicas wait for the longest reported log to become leader. A removed replica never
@@ -485,7 +485,7 @@ TEST(rollback_check, removed_replica_reports_only_its_commit_offset)
             respond(&fixture, 2, EPOCH_NONE, 0);
         }
         apply_config(&fixture, &others, is_asking);
-        CHECK_INT(fixture.consensus.is_checking_rollback, is_asking);
+        CHECK_INT(fixture.consensus.rollback.is_checking, is_asking);
 
         epochs_append(&fixture.consensus.epochs, epoch_at(2), LONGER);
         fixture.consensus.committed = END - 1;

@@ -252,7 +252,7 @@ TEST(voter, resets_its_backoff_under_a_new_leader)
         consensus_step(&voter.consensus,
                        &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME, .now_ns = now_ns});
     }
-    CHECK_INT(voter.consensus.failures, 5);
+    CHECK_INT(voter.consensus.campaign.failures, 5);
     request_vote(
         &voter, (struct request){CONSENSUS_VOTE, 2, epoch_at(2, 3), caught_up, EPOCH_NONE, now_ns});
 
@@ -307,7 +307,7 @@ static uint32_t campaign_and_reject(struct voter *voter, uint64_t now_ns)
     for (int32_t from = 0; from < 3 && sent > 0; from += 2) {
         struct consensus_envelope envelope = {.from = voter->config.voters[from]};
         struct consensus_message message = {.kind = CONSENSUS_PREVOTE_RESPONSE,
-                                            .epoch = voter->consensus.campaign_epoch};
+                                            .epoch = voter->consensus.campaign.epoch};
         consensus_step(&voter->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
                                                                     .now_ns = now_ns,
                                                                     .from = &envelope,

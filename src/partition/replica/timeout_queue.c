@@ -81,10 +81,10 @@ bool turn_take(struct replica *replica, uint64_t now_ns)
 static bool is_electing(const struct consensus *consensus)
 {
     if (consensus->role == CONSENSUS_LEADER) {
-        return consensus->epoch_start_offset < 0 ||
-               consensus->committed <= consensus->epoch_start_offset;
+        return consensus->leadership.epoch_start < 0 ||
+               consensus->committed <= consensus->leadership.epoch_start;
     }
-    return consensus->role == CONSENSUS_CANDIDATE || consensus->is_checking_rollback ||
+    return consensus->role == CONSENSUS_CANDIDATE || consensus->rollback.is_checking ||
            consensus_is_recovering(consensus);
 }
 

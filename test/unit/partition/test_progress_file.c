@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that grace periods and the scrub position survive restarts: partition/cleanup/hints.c, with
+ * Tests that grace periods and the scrub position survive restarts: partition/cleanup/progress_file.c, with
  * trash.c and scrub.c.
  */
 #include "base/limits.h"
@@ -9,11 +9,11 @@
 #include "partition/cleanup/trash.h"
 #include "partition/shard/internal.h"
 
-#define SECOND_NS  UINT64_C(1000000000)
-#define MINUTE_S   UINT64_C(60)
-#define HOUR_S     UINT64_C(3600)
-#define YEAR_MS    INT64_C(31536000000)
-#define HINTS_PATH "/data/wal/1.0/notes"
+#define SECOND_NS          UINT64_C(1000000000)
+#define MINUTE_S           UINT64_C(60)
+#define HOUR_S             UINT64_C(3600)
+#define YEAR_MS            INT64_C(31536000000)
+#define PROGRESS_FILE_PATH "/data/wal/1.0/notes"
 
 enum { LOG = 0, OTHER = 2, TURNS_MAX = 1000 };
 
@@ -102,17 +102,17 @@ static void deleted_begin(struct shard_fixture *life)
     delete_log(life);
 }
 
-static bool has_hints(struct shard_fixture *life)
+static bool has_progress_file(struct shard_fixture *life)
 {
     struct io_stat stat;
-    return io_stat(life->io, HINTS_PATH, &stat) == 0;
+    return io_stat(life->io, PROGRESS_FILE_PATH, &stat) == 0;
 }
 
 /* -- Grace periods -- */
 
 /* With ten minutes of uptime per run, a one-hour grace period ends after six runs, and not
  * before. */
-TEST(hints, accumulate_grace_time_across_restarts)
+TEST(progress_file, accumulate_grace_time_across_restarts)
 {
     struct shard_fixture life;
     deleted_begin(&life);
@@ -131,7 +131,7 @@ TEST(hints, accumulate_grace_time_across_restarts)
 }
 
 /* A crash loses only a minute or two of the elapsed grace period. */
-TEST(hints, survive_a_kill)
+TEST(progress_file, survive_a_kill)
 {
     struct shard_fixture life;
     deleted_begin(&life);
@@ -147,7 +147,7 @@ TEST(hints, survive_a_kill)
 }
 
 /* NTE-1: a log that is restored and deleted again gets a full grace period, even across a crash. */
-TEST(hints, forget_a_log_that_is_restored)
+TEST(progress_file, forget_a_log_that_is_restored)
 {
     for (int round = 0; round < 2; round++) {
         struct shard_fixture life;
@@ -172,9 +172,9 @@ TEST(hints, forget_a_log_that_is_restored)
     }
 }
 
-/* A restore removes the hints file. It must be rewritten soon, or a crash would lose the other
+/* A restore removes the progress file. It must be rewritten soon, or a crash would lose the other
  * logs' elapsed time. */
-TEST(hints, of_other_logs_are_written_soon_after_a_restore)
+TEST(progress_file, of_other_logs_are_written_soon_after_a_restore)
 {
     struct shard_fixture life;
     shard_case_init(&life, sim_disk_create(), 5);
@@ -186,14 +186,14 @@ TEST(hints, of_other_logs_are_written_soon_after_a_restore)
     delete_one(&life, OTHER);
     delete_log(&life);
     run_idle(&life, 2 * HOUR_S + MINUTE_S);
-    CHECK(has_hints(&life));
+    CHECK(has_progress_file(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
-    CHECK(!has_hints(&life));
+    CHECK(!has_progress_file(&life));
     shard_step(life.shard);
 
     run_idle(&life, 2 * MINUTE_S);
 
-    CHECK(has_hints(&life));
+    CHECK(has_progress_file(&life));
     crash_and_reopen(&life, SIM_CRASH_NONE, 1U << LOG);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
     CHECK(life.shard->deleted->waited_ns >= 2 * HOUR_S * SECOND_NS);
@@ -202,7 +202,7 @@ TEST(hints, of_other_logs_are_written_soon_after_a_restore)
 }
 
 /* NTE-1: the same holds for a directory that was renamed back while the store was closed. */
-TEST(hints, forget_a_log_that_is_restored_by_hand)
+TEST(progress_file, forget_a_log_that_is_restored_by_hand)
 {
     struct shard_fixture life;
     char name[DELETED_NAME_BYTES_MAX];
@@ -231,11 +231,11 @@ TEST(hints, forget_a_log_that_is_restored_by_hand)
 }
 
 /* Otherwise the running write would bring back the log's old entry. */
-TEST(hints, block_a_restore_while_being_written)
+TEST(progress_file, block_a_restore_while_being_written)
 {
     struct shard_fixture life;
     deleted_begin(&life);
-    for (int turn = 0; !life.shard->hints.is_running; turn++) {
+    for (int turn = 0; !life.shard->progress_file.is_running; turn++) {
         CHECK(turn < TURNS_MAX);
         io_loop_wait(life.loop, IO_TIME_NEVER);
         (void)io_loop_dispatch(life.loop);
@@ -245,15 +245,15 @@ TEST(hints, block_a_restore_while_being_written)
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_ERR_BUSY);
 
     run_idle(&life, 1);
-    CHECK(has_hints(&life));
+    CHECK(has_progress_file(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
-    CHECK(!has_hints(&life));
+    CHECK(!has_progress_file(&life));
     teardown(&life);
     CHECK_INT(life.allocations_live, 0);
 }
 
 /* Setting the wall clock ten years ahead while the store is closed ends no grace period. */
-TEST(hints, ignore_the_wall_clock)
+TEST(progress_file, ignore_the_wall_clock)
 {
     struct shard_fixture life;
     deleted_begin(&life);
@@ -270,7 +270,7 @@ TEST(hints, ignore_the_wall_clock)
 }
 
 /* After any bit flip or truncation, the grace period starts over. */
-TEST(hints, are_ignored_if_damaged)
+TEST(progress_file, are_ignored_if_damaged)
 {
     struct shard_fixture life;
     deleted_begin(&life);
@@ -279,24 +279,24 @@ TEST(hints, are_ignored_if_damaged)
     int64_t bytes = 0;
     open_store(&life, life.disk, 1U << OTHER, 0);
     struct io_stat stat;
-    CHECK_INT(io_stat(life.io, HINTS_PATH, &stat), 0);
+    CHECK_INT(io_stat(life.io, PROGRESS_FILE_PATH, &stat), 0);
     bytes = stat.bytes;
     CHECK(life.shard->deleted->waited_ns >= 49 * MINUTE_S * SECOND_NS);
     CHECK(life.shard->deleted->waited_ns <= 51 * MINUTE_S * SECOND_NS);
     shard_case_crash(&life);
 
     for (int64_t at = 0; at < bytes; at++) {
-        CHECK(sim_disk_flip(life.disk, HINTS_PATH, at, (uint32_t)at % 8));
+        CHECK(sim_disk_flip(life.disk, PROGRESS_FILE_PATH, at, (uint32_t)at % 8));
         open_store(&life, life.disk, 1U << OTHER, 0);
         CHECK_INT(life.shard->deleted->waited_ns, 0);
-        CHECK(!life.shard->hints.has_position);
+        CHECK(!life.shard->scrub.has_position);
         shard_case_crash(&life);
-        CHECK(sim_disk_flip(life.disk, HINTS_PATH, at, (uint32_t)at % 8));
+        CHECK(sim_disk_flip(life.disk, PROGRESS_FILE_PATH, at, (uint32_t)at % 8));
     }
     for (int64_t end = bytes - 1; end >= 0; end--) {
         open_store(&life, life.disk, 0, 0);
         struct io_file *file = NULL;
-        CHECK_INT(io_open(life.io, HINTS_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
+        CHECK_INT(io_open(life.io, PROGRESS_FILE_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
         CHECK_INT(io_truncate(life.io, file, end), 0);
         io_close(life.io, file);
         shard_case_crash(&life);
@@ -307,15 +307,15 @@ TEST(hints, are_ignored_if_damaged)
     sim_disk_destroy(life.disk);
 }
 
-TEST(hints, are_not_written_without_need)
+TEST(progress_file, are_not_written_without_need)
 {
     struct shard_fixture life;
     open_store(&life, sim_disk_create(), UINT32_MAX, 0);
     fill(&life, LOG, 4);
     run_idle(&life, 10 * MINUTE_S);
-    CHECK(!has_hints(&life));
+    CHECK(!has_progress_file(&life));
     reopen(&life, UINT32_MAX, 0);
-    CHECK(!has_hints(&life));
+    CHECK(!has_progress_file(&life));
     teardown(&life);
 }
 
@@ -338,7 +338,7 @@ static uint64_t scrubbed_begin(struct sim_disk *disk)
 }
 
 /* Each short run resumes the pass, so that all data is read about once. */
-TEST(hints, keep_the_scrub_position)
+TEST(progress_file, keep_the_scrub_position)
 {
     struct sim_disk *disk = sim_disk_create();
     uint64_t whole = scrubbed_begin(disk);
@@ -362,8 +362,8 @@ TEST(hints, keep_the_scrub_position)
     sim_disk_destroy(disk);
 }
 
-/* After a crash, the scrub repeats only the part since the last hints write. */
-TEST(hints, keep_the_scrub_position_across_crashes)
+/* After a crash, the scrub repeats only the part since the last progress file. */
+TEST(progress_file, keep_the_scrub_position_across_crashes)
 {
     struct sim_disk *disk = sim_disk_create();
     uint64_t whole = scrubbed_begin(disk);
@@ -389,17 +389,17 @@ TEST(hints, keep_the_scrub_position_across_crashes)
 }
 
 /* If the log at the saved position is gone, the pass continues with the next id. */
-TEST(hints, skip_a_missing_log)
+TEST(progress_file, skip_a_missing_log)
 {
     struct shard_fixture life;
     open_store(&life, sim_disk_create(), 1U << LOG | 1U << OTHER, 1 << 30);
     fill(&life, LOG, 10);
     fill(&life, OTHER, 10);
-    life.shard->hints.has_position = true;
-    memset(life.shard->hints.position.log.value, 0xff, LOG_ID_BYTES);
-    life.shard->hints.is_stale = true;
+    life.shard->scrub.has_position = true;
+    memset(life.shard->scrub.position.log.value, 0xff, LOG_ID_BYTES);
+    life.shard->progress_file.is_stale = true;
     reopen(&life, 1U << LOG | 1U << OTHER, 1 << 30);
-    CHECK(life.shard->hints.has_position);
+    CHECK(life.shard->scrub.has_position);
 
     run_idle(&life, 70);
 

@@ -1,0 +1,300 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Layout of the progress file. It saves two things across restarts: the position of the scrub (the
+ * background checksum scan), and how much of its grace period each deleted log has waited before
+ * its files are removed. Sizes are in bytes:
+ *
+ *   header          "PNOT", version (2), has scrub position (2), entry count (4)
+ *   scrub position  log id (16), offset (8)
+ *   each entry      log id (16), elapsed grace period in milliseconds (8)
+ *   trailer         CRC32C of all the above (4)
+ */
+#include "partition/cleanup/progress_file.h"
+
+#include <errno.h>
+
+#include "base/assert.h"
+#include "base/checksum.h"
+#include "base/endian.h"
+#include "io/full_io.h"
+#include "partition/cleanup/internal.h"
+#include "partition/cleanup/trash.h"
+#include "segment/writer.h"
+
+static const uint8_t magic[4] = {'P', 'N', 'O', 'T'};
+
+enum {
+    PROGRESS_FILE_VERSION = 1,
+    HEAD_BYTES = 4 + 2 + 2 + 4,
+    POSITION_BYTES = LOG_ID_BYTES + 8,
+    ROW_BYTES = LOG_ID_BYTES + 8,
+    CRC_BYTES = 4,
+    FILE_BYTES_MIN = HEAD_BYTES + POSITION_BYTES + CRC_BYTES,
+};
+
+static void progress_file_dir(const struct shard *shard, char *ret_path)
+{
+    ASSERT(shard->options.index < shard->dir->shards);
+
+    dir_wal_path(shard->dir, shard->dir->wal_generation, shard->options.index, ret_path);
+}
+
+/* -- Reading -- */
+
+/* From the validated file contents @body, restore the position of the background checksum scan, and
+ * how long each deleted log has already waited for its files to be removed. */
+static void progress_file_decode(struct shard *shard, struct bytes body)
+{
+    ASSERT(body.count >= HEAD_BYTES + POSITION_BYTES);
+    ASSERT(!shard->scrub.is_in_pass);
+
+    struct shard_progress_file *progress_file = &shard->progress_file;
+    const uint8_t *at = body.data + HEAD_BYTES;
+    struct scrub_position position = {.offset = (int64_t)get_le64(at + LOG_ID_BYTES)};
+    memcpy(position.log.value, at, LOG_ID_BYTES);
+    if (get_le16(body.data + 6) == 1 && position.offset >= 0) {
+        scrub_set_position(shard, position);
+    }
+    uint32_t rows = get_le32(body.data + 8);
+    at += POSITION_BYTES;
+    progress_file->may_list_live_logs = false;
+    for (uint32_t row = 0; row < rows; row++) {
+        struct log_id id;
+        memcpy(id.value, at, LOG_ID_BYTES);
+        uint64_t waited_ms = get_le64(at + LOG_ID_BYTES);
+        waited_ms = MIN(waited_ms, (uint64_t)TIMEOUT_MS_MAX);
+        progress_file->may_list_live_logs |= !deleted_set_waited(shard, &id, waited_ms * 1000000);
+        at += ROW_BYTES;
+    }
+}
+
+static bool body_is_valid(struct bytes body)
+{
+    if (body.count < FILE_BYTES_MIN || memcmp(body.data, magic, sizeof magic) != 0 ||
+        get_le16(body.data + 4) != PROGRESS_FILE_VERSION) {
+        return false;
+    }
+    uint64_t rows = get_le32(body.data + 8);
+    struct bytes checked = {body.data, body.count - CRC_BYTES};
+    return body.count == FILE_BYTES_MIN + rows * ROW_BYTES &&
+           get_le32(body.data + checked.count) == checksum_crc32c(0, checked);
+}
+
+void progress_file_load(struct shard *shard)
+{
+    ASSERT(!shard->progress_file.may_exist);
+    ASSERT(!shard->scrub.has_position);
+
+    struct io *io = shard->io;
+    char dir[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    struct io_file *file = NULL;
+    int64_t bytes = 0;
+    progress_file_dir(shard, dir);
+    if (!segment_path_join(path, dir, PROGRESS_FILE_NAME)) {
+        return;
+    }
+    int error = io_open(io, path, IO_OPEN_READ, &file);
+    shard->progress_file.may_exist = error != ENOENT;
+    /* The progress file records how long ago each deleted log was deleted. Until it is read, assume
+     * that it lists a log that has since been restored. Such an entry must be removed before that
+     * log is deleted again, or the log's files would be removed too early. */
+    shard->progress_file.may_list_live_logs = shard->progress_file.may_exist;
+    if (error != 0) {
+        return;
+    }
+    error = io_bytes(io, file, &bytes);
+    bool is_ours = error == 0 && bytes >= FILE_BYTES_MIN &&
+                   bytes <= FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * ROW_BYTES;
+    uint8_t *data = is_ours ? io_alloc(io, (size_t)bytes, 1) : NULL;
+    if (data) {
+        size_t count = 0;
+        error = io_read_whole(io, file, (struct bytes_mut){data, (size_t)bytes}, 0, &count);
+        struct bytes body = {data, count};
+        if (error == 0 && body_is_valid(body)) {
+            progress_file_decode(shard, (struct bytes){body.data, body.count - CRC_BYTES});
+        }
+        io_free(io, data);
+    }
+    io_close(io, file);
+}
+
+/* -- Writing -- */
+
+/* Encode the progress file. It records how far the background checksum scan has got, and how long each
+ * deleted log has been waiting for its files to be removed. The caller must free the result with
+ * io_free(). Returns NULL if out of memory. */
+static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
+{
+    uint32_t rows = shard->deleted_count;
+    /* Save at most PROGRESS_FILE_ROWS_MAX deleted logs. Leaving one out is safe: after a restart, it merely
+     * waits longer before its files are removed. */
+    rows = MIN(rows, PROGRESS_FILE_ROWS_MAX);
+    size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
+    uint8_t *data = io_alloc(shard->io, count, 1);
+    if (!data) {
+        return NULL;
+    }
+    memcpy(data, magic, sizeof magic);
+    put_le16(data + 4, PROGRESS_FILE_VERSION);
+    put_le16(data + 6, shard->scrub.has_position ? 1 : 0);
+    put_le32(data + 8, rows);
+    uint8_t *at = data + HEAD_BYTES;
+    memcpy(at, shard->scrub.position.log.value, LOG_ID_BYTES);
+    put_le64(at + LOG_ID_BYTES, (uint64_t)shard->scrub.position.offset);
+    at += POSITION_BYTES;
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    const struct deleted *deleted = shard->deleted;
+    for (uint32_t row = 0; row < rows; row++) {
+        ASSERT(deleted);
+        memcpy(at, deleted->id.value, LOG_ID_BYTES);
+        put_le64(at + LOG_ID_BYTES, deleted_waited_ns(deleted, now_ns) / 1000000);
+        at += ROW_BYTES;
+        deleted = deleted->next;
+    }
+    ASSERT(at == data + count - CRC_BYTES);
+    put_le32(at, checksum_crc32c(0, (struct bytes){data, count - CRC_BYTES}));
+    *ret_count = count;
+    return data;
+}
+
+/* Encode into @write what must survive a restart: the position of the background checksum scan, and
+ * how long each deleted log has waited for its files to be removed. Returns false if out of
+ * memory. */
+static bool progress_file_plan(struct shard *shard, struct progress_file_write *write)
+{
+    ASSERT(!shard->progress_file.is_running);
+
+    *write = (struct progress_file_write){.io = shard->io};
+    write->data = progress_file_encode(shard, &write->count);
+    if (!write->data) {
+        return false;
+    }
+    progress_file_dir(shard, write->dir);
+    shard->progress_file.may_exist = true;
+    shard->progress_file.is_stale = false;
+    return true;
+}
+
+/* Write the progress file. It saves how far the background checksum scan has got, and how long each
+ * deleted log has waited for its files to be removed. Blocks; normally runs on the thread pool. */
+static void write_file(struct progress_file_write *write)
+{
+    ASSERT(write->count >= FILE_BYTES_MIN);
+
+    struct bytes data = {write->data, write->count};
+    write->err = segment_file_replace(write->io, write->dir, PROGRESS_FILE_NAME, data, NULL);
+}
+
+static void progress_file_job_run(struct work *work)
+{
+    write_file(&work->as.progress_file);
+}
+
+/* Record the result of the background job that wrote the progress file. That file saves the position
+ * of the background checksum scan, and how long each deleted log has been waiting for its files to
+ * be removed. */
+static void progress_file_apply(struct shard *shard, struct work *work)
+{
+    ASSERT(work->state == WORK_STATE_FINISHED);
+    ASSERT(shard->progress_file.is_running);
+    ASSERT(work->kind == WORK_PROGRESS_FILE);
+
+    shard->progress_file.is_running = false;
+    shard->progress_file.is_stale |= work->as.progress_file.err != PYR_OK;
+    shard->progress_file.may_list_live_logs &= work->as.progress_file.err != PYR_OK;
+    io_free(shard->io, work->as.progress_file.data);
+    work_release(work);
+}
+
+/* -- Scheduling -- */
+
+static bool progress_file_need_write(const struct shard *shard)
+{
+    return shard->deleted || shard->scrub.is_in_pass || shard->progress_file.is_stale;
+}
+
+static uint64_t progress_file_interval_ns(const struct shard *shard)
+{
+    ASSERT(progress_file_need_write(shard));
+    ASSERT(shard->failure.code == PYR_OK);
+
+    uint64_t grace_ns = shard->options.delete_grace_ns / PROGRESS_FILE_GRACE_SHARE;
+    bool is_slow = !shard->scrub.is_in_pass && grace_ns > PROGRESS_FILE_INTERVAL_NS;
+    return is_slow ? grace_ns : PROGRESS_FILE_INTERVAL_NS;
+}
+
+void shard_progress_file_step(struct shard *shard)
+{
+    struct shard_progress_file *progress_file = &shard->progress_file;
+    ASSERT(!progress_file->is_running || progress_file->may_exist);
+    if (progress_file->is_running || shard->moves || shard->is_stopping ||
+        shard->failure.code != PYR_OK) {
+        return;
+    }
+    if (!progress_file_need_write(shard)) {
+        progress_file->due_ns = 0;
+        return;
+    }
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    uint64_t wait_ns = progress_file_interval_ns(shard);
+    if (progress_file->due_ns != 0 && now_ns >= progress_file->due_ns) {
+        struct work *work = shard->is_disk_full ? NULL : shard_work_free(shard);
+        if (work && progress_file_plan(shard, &work->as.progress_file)) {
+            work_assign(work, WORK_PROGRESS_FILE, NULL);
+            work->run = progress_file_job_run;
+            work->apply = progress_file_apply;
+            progress_file->is_running = true;
+            work_start(work, shard->loop);
+        }
+        progress_file->due_ns = 0;
+    }
+    progress_file->due_ns = progress_file->due_ns == 0 ? now_ns + wait_ns : progress_file->due_ns;
+    if (!progress_file->timer.is_started ||
+        progress_file->timer.deadline_ns > progress_file->due_ns) {
+        io_timer_start(shard->loop, &progress_file->timer, progress_file->due_ns);
+    }
+}
+
+void progress_file_save(struct shard *shard)
+{
+    ASSERT(!shard->progress_file.is_running);
+    ASSERT(shard->is_stopping);
+
+    struct progress_file_write write;
+    bool is_healthy = shard->failure.code == PYR_OK && !shard->is_disk_full;
+    if (is_healthy && progress_file_need_write(shard) && progress_file_plan(shard, &write)) {
+        write_file(&write);
+        io_free(shard->io, write.data);
+    }
+}
+
+enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *reterr)
+{
+    char dir[PATH_BYTES_MAX];
+    char path[PATH_BYTES_MAX];
+    progress_file_dir(shard, dir);
+    if (!segment_path_join(path, dir, PROGRESS_FILE_NAME)) {
+        return PYR_OK;
+    }
+    int error = io_remove(shard->io, path);
+    error = error == ENOENT ? 0 : error;
+    if (error == 0) {
+        error = io_sync_dir(shard->io, dir);
+    }
+    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "remove '%s'", path);
+}
+
+void progress_file_on_removed(struct shard *shard)
+{
+    struct shard_progress_file *progress_file = &shard->progress_file;
+    progress_file->may_exist = false;
+    progress_file->may_list_live_logs = false;
+    /* The progress file held the time since deletion of every deleted log that is
+     * still on disk. Write it again soon, or a restart would reset those times and keep the logs on
+     * disk for longer. */
+    uint64_t soon_ns = io_now_mono_ns(shard->io) + PROGRESS_FILE_INTERVAL_NS;
+    progress_file->due_ns = progress_file->due_ns == 0 || progress_file->due_ns > soon_ns
+                                ? soon_ns
+                                : progress_file->due_ns;
+}

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Tracks how far a log is compacted. cleanup/compaction.c decides when to compact it further.
+ */
+#include "partition/log/internal.h"
+
+void partition_purge_below(struct partition *partition, int64_t offset)
+{
+    ASSERT(offset <= partition->offset_committed);
+
+    if (offset > partition->cleaned.purge_wanted) {
+        partition->cleaned.purge_wanted = offset;
+    }
+}
+
+void partition_drop_keyless(struct partition *partition, int64_t offset)
+{
+    ASSERT(offset <= partition->offset_committed);
+
+    if (offset > partition->cleaned.keyless_end) {
+        partition->shard->needs_check = true;
+        partition->cleaned.keyless_end = offset;
+    }
+}
+
+void cleaned_on_start(struct partition *partition, int64_t limit, enum pyr_err err, bool has_work)
+{
+    partition->cleaned.keyless_done = MIN(limit, partition->cleaned.keyless_end);
+    if (err == PYR_OK) {
+        partition->cleaned.purged_to = partition->checkpoint.durable.purge;
+    }
+    if (has_work) {
+        partition->cleaned.thinned_to = MAX(limit, partition->cleaned.thinned_to);
+    }
+}
+
+void cleaned_on_end(struct partition *partition,
+                    const struct segment_compact_report *report,
+                    enum pyr_err err)
+{
+    if (err == PYR_OK) {
+        partition->cleaned.end = MAX(report->offset_end, partition->cleaned.end);
+    } else {
+        partition->cleaned.failed_ms = clock_now_ms(partition);
+        partition->cleaned.is_index_damaged = report->is_index_damaged;
+    }
+}
+
+void cleaned_on_repair(struct partition *partition)
+{
+    partition->cleaned.failed_ms = 0;
+    partition->cleaned.is_index_damaged = false;
+    partition->shard->needs_check = true;
+}
+
+void cleaned_on_reset(struct partition *partition)
+{
+    partition->cleaned.keyless_end = 0;
+    partition->cleaned.keyless_done = 0;
+}
+
+void cleaned_on_install(struct partition *partition, int64_t cleaned_to, int64_t purged_to)
+{
+    partition->cleaned.end = cleaned_to;
+    partition->cleaned.purge_wanted = purged_to;
+    partition->cleaned.purged_to = purged_to;
+}
