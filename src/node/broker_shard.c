@@ -82,8 +82,7 @@ void broker_set_sender(const struct broker_shard *broker,
                        const struct peer *peer,
                        struct wire_message *message)
 {
-    /* Keep the sender's storage id (the id of its data directory) if the caller has already set it,
-     * as it does for replication messages. */
+    /* The caller has already set the storage id of a replication message. */
     const struct storage_id as = message->sender.storage;
     message->version = peer ? peer->version : WIRE_VERSION_MIN;
     message->sender = sender_of(broker->node);
@@ -423,9 +422,11 @@ enum pyr_err broker_open(struct io_loop *loop,
     view_release(broker);
     bool has_memory = routing_open(broker) && leadership_init(broker) && broker->scratch &&
                       broker->rows && (broker->index > 0 || leaders_open(broker));
-    enum pyr_err err = has_memory
-                           ? shard_open(loop, &shard, &broker->shard, ret_report, reterr)
-                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
+    if (!has_memory) {
+        broker_close(broker);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening a shard");
+    }
+    enum pyr_err err = shard_open(loop, &shard, &broker->shard, ret_report, reterr);
     if (err == PYR_OK && broker->index == 0) {
         err = manager_open(broker, reterr);
     }

@@ -128,9 +128,8 @@ struct broker_node {
     uint64_t silence_grace_ns;           /* The silence timeout minus the election timeout. */
     uint64_t heartbeat_ns;               /* Heartbeat interval. */
     uint64_t delete_grace_ns;            /* How long a deleted topic can be restored. */
-    uint64_t
-        /* Downtime after which a node's replicas are reassigned; 0 means never. */
-        replace_after_ns;
+    /* Downtime after which a node's replicas are reassigned; 0 means never. */
+    uint64_t replace_after_ns;
     uint64_t (*anonymous_bytes)(void); /* Measures the process's memory; may be NULL. */
 
     /* Advertised to peers. */

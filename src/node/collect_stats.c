@@ -65,9 +65,7 @@ static void collect_followers(const struct hosted_partition *hosted,
                                     .end = end,
                                     .lag = row->commit > end ? row->commit - end : 0,
                                     .lag_ns = behind_ns};
-        if (behind_ns > summary->replication_lag_ns) {
-            summary->replication_lag_ns = behind_ns;
-        }
+        summary->replication_lag_ns = MAX(behind_ns, summary->replication_lag_ns);
     }
 }
 

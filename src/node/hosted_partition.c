@@ -233,16 +233,6 @@ static void on_replica_changed(void *ctx)
     }
 }
 
-static enum pyr_err open_replica(struct hosted_partition *hosted,
-                                 struct replica_options options,
-                                 struct pyr_error *reterr)
-{
-    options.ctx = hosted;
-    options.self = hosted->self;
-    options.is_urgent = hosted->is_internal;
-    return replica_open_start(hosted->partition, &options, &hosted->opening, reterr);
-}
-
 static void check_metadata_file(struct hosted_partition *hosted)
 {
     struct partition *partition = hosted->partition;
@@ -349,24 +339,23 @@ static enum pyr_err open_start(struct broker_shard *broker,
     enum pyr_err err =
         shard_partition_open(broker->shard, name, options, &hosted->partition, reterr);
     if (err != PYR_OK) {
-        goto fail_free;
+        io_free(broker->io, hosted);
+        return err;
     }
     hosted->self = (struct replica_id){
         .node = broker->node->self.node,
         .storage = storage_id_for_assignment(&broker->node->self.storage,
                                              hosted->partition->assignment_epoch)}; /* NOD-5 */
-    err = open_replica(hosted, member_options, reterr);
+    member_options.ctx = hosted;
+    member_options.self = hosted->self;
+    member_options.is_urgent = hosted->is_internal;
+    err = replica_open_start(hosted->partition, &member_options, &hosted->opening, reterr);
     if (err != PYR_OK) {
-        goto fail_release;
+        hosted_cancel_open(hosted);
+        return err;
     }
     *ret_hosted = hosted;
     return PYR_OK;
-
-fail_release:
-    shard_partition_release(hosted->partition);
-fail_free:
-    io_free(broker->io, hosted);
-    return err;
 }
 
 void hosted_cancel_open(struct hosted_partition *hosted)
@@ -385,16 +374,15 @@ enum pyr_err hosted_open(struct broker_shard *broker,
                          struct hosted_partition **opening,
                          struct pyr_error *reterr)
 {
-    enum pyr_err err =
-        *opening ? PYR_OK : open_start(broker, name, options, config, opening, reterr);
-    struct hosted_partition *hosted = *opening;
-    if (!hosted) {
-        return err;
+    if (!*opening) {
+        TRY(open_start(broker, name, options, config, opening, reterr));
     }
+    struct hosted_partition *hosted = *opening;
+    ASSERT(hosted);
     if (!replica_open_poll(hosted->opening)) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being read", name);
     }
-    err = replica_open_finish(hosted->opening, reterr);
+    enum pyr_err err = replica_open_finish(hosted->opening, reterr);
     if (err == PYR_OK) {
         hosted->replica = hosted->opening;
         err = groups_open(hosted, reterr);

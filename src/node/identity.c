@@ -164,27 +164,24 @@ enum pyr_err identity_start(const struct dir *dir,
                             struct pyr_error *reterr)
 {
     struct identity identity = {0};
-    enum pyr_err err = identity_load(dir, &identity, reterr);
-    if (err == PYR_OK && identity.state != IDENTITY_BLANK && !node_id_equal(identity.node, self)) {
+    TRY(identity_load(dir, &identity, reterr));
+    if (identity.state != IDENTITY_BLANK && !node_id_equal(identity.node, self)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "node.data_dir: this directory belongs to node %" PRId32
                        ", but node.node_id is %" PRId32 ": give each node its own directory",
                        identity.node.value, self.value);
     }
-    if (err == PYR_OK) {
-        identity.node = self;
-        identity.incarnation++; /* NID-2 */
-        /* A single-node cluster that is being expanded must first reach all of its new peers
+    identity.node = self;
+    identity.incarnation++; /* NID-2 */
+    /* A single-node cluster that is being expanded must first reach all of its new peers
          * (FRM-3). In that case, bootstrap_step() sets has_peers later, once they are all up. */
-        identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
+    identity.has_peers |= nodes > 1 && identity.state != IDENTITY_FORMED;
+    enum pyr_err err = identity_save(dir, &identity, reterr);
+    if (err == PYR_ERR_DISK_FULL) {
+        disk_space_shrink_ballast(dir);
         err = identity_save(dir, &identity, reterr);
-        if (err == PYR_ERR_DISK_FULL) {
-            disk_space_shrink_ballast(dir);
-            err = identity_save(dir, &identity, reterr);
-        }
     }
-    if (err == PYR_OK) {
-        *ret_identity = identity;
-    }
-    return err;
+    TRY(err);
+    *ret_identity = identity;
+    return PYR_OK;
 }

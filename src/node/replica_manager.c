@@ -142,36 +142,33 @@ static enum pyr_err start_replica(struct broker_shard *broker,
         return PYR_OK;
     }
     struct hosted_partition *hosted = hosted_find(broker, &msg->log);
-    enum pyr_err err = hosted ? PYR_OK : ensure_log(broker, msg, reterr);
-    const struct partition *partition = shard_partition_find(broker->shard, msg->name);
-    if (err == PYR_OK && !hosted && partition->assignment_epoch != msg->options.assignment_epoch) {
-        err = err_set(reterr, PYR_ERR_BUSY,
-                      "log '%s' was restored, but dates from another assignment of the partition "
-                      "to this node",
-                      msg->name);
-    }
     if (hosted) {
         partition_update_options(hosted->partition, &msg->options);
-    }
-    if (err == PYR_OK && !hosted) {
-        err = hosted_open(broker, msg->name, &msg->options, &msg->config, &msg->opening, reterr);
+    } else {
+        TRY(ensure_log(broker, msg, reterr));
+        const struct partition *partition = shard_partition_find(broker->shard, msg->name);
+        if (partition->assignment_epoch != msg->options.assignment_epoch) {
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "log '%s' was restored, but dates from another assignment of the "
+                           "partition to this node",
+                           msg->name);
+        }
+        TRY(hosted_open(broker, msg->name, &msg->options, &msg->config, &msg->opening, reterr));
         hosted = msg->opening;
-        msg->opening = err == PYR_OK ? NULL : hosted;
+        msg->opening = NULL;
     }
-    if (err == PYR_OK) {
-        hosted->limits = msg->limits;
-        replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
-        hosted->is_closing = false;
-        err = table_configure(hosted, &msg->table, reterr);
-    }
-    if (err == PYR_OK && msg->is_current) {
+    hosted->limits = msg->limits;
+    replica_set_copy_rate(hosted->replica, msg->copy_bytes_per_s);
+    hosted->is_closing = false;
+    TRY(table_configure(hosted, &msg->table, reterr));
+    if (msg->is_current) {
         hosted->is_confirmed = true; /* NOD-7 */
         hosted_wake(hosted);
     }
-    if (err == PYR_OK && msg->has_target) {
+    if (msg->has_target) {
         reassignment_set_target(hosted, &msg->wanted, msg->move);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err stop_replica(struct broker_shard *broker,

@@ -128,10 +128,11 @@ static enum pyr_err check_can_move(const struct shard *shard, struct pyr_error *
 
 static enum pyr_err move_remove_progress_file(struct log_move *move, struct pyr_error *reterr)
 {
-    enum pyr_err err =
-        move->removes_progress_file ? progress_file_remove(move->shard, reterr) : PYR_OK;
-    move->has_removed_progress_file = move->removes_progress_file && err == PYR_OK;
-    return err;
+    if (move->removes_progress_file) {
+        TRY(progress_file_remove(move->shard, reterr));
+        move->has_removed_progress_file = true;
+    }
+    return PYR_OK;
 }
 
 /* Rename @from to @to durably. */
@@ -240,9 +241,12 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     return PYR_OK;
 }
 
-static enum pyr_err delete_finish(struct partition *partition, struct pyr_error *reterr)
+static enum pyr_err delete_step(struct partition *partition, struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
+    if (!move_find(shard, partition->name)) {
+        TRY(delete_start(partition, reterr));
+    }
     struct log_move *move = move_find(shard, partition->name);
     enum pyr_err err = io_task_result(&move->task, reterr);
     if (err != PYR_OK) {
@@ -276,14 +280,8 @@ enum pyr_err shard_partition_delete(struct shard *shard, const char *name, struc
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' has a running replica; stop it first", name);
     }
     partition->is_deleting = true;
-    enum pyr_err err = move_find(shard, name) ? PYR_OK : delete_start(partition, reterr);
-    if (err == PYR_OK) {
-        err = delete_finish(partition, reterr);
-    }
+    enum pyr_err err = delete_step(partition, reterr);
     if (err != PYR_OK && err != PYR_ERR_BUSY) {
-        /* The delete failed, so the log stays. The attempt may already have saved the log's state
-         * in a deleted.state file, for a later restore. Make the next checkpoint remove that
-         * file. */
         partition->checkpoint.has_state_file = true;
         partition->is_deleting = false;
         err_wrap(reterr, "delete log '%s'", name);
@@ -359,7 +357,10 @@ static enum pyr_err restore_run(struct io_task *task, struct pyr_error *reterr)
                            reterr));
     TRY(move_rename(move, move->trash_path, move->path, reterr));
     log_load_run(&move->load);
-    return move->load.err == PYR_OK ? PYR_OK : restore_undo(task, reterr);
+    if (move->load.err != PYR_OK) {
+        return restore_undo(task, reterr);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err restore_start(struct shard *shard,
@@ -410,9 +411,8 @@ enum pyr_err shard_partition_restore(struct shard *shard,
                                      struct pyr_error *reterr)
 {
     struct log_move *move = move_find(shard, name);
-    enum pyr_err err = move && move->deleted ? PYR_OK : restore_start(shard, name, id, reterr);
-    if (err != PYR_OK) {
-        return err;
+    if (!move || !move->deleted) {
+        TRY(restore_start(shard, name, id, reterr));
     }
     move = move_find(shard, name);
     if (io_task_result(&move->task, NULL) == PYR_OK) {
@@ -423,7 +423,7 @@ enum pyr_err shard_partition_restore(struct shard *shard,
         }
         restore_add(move);
     }
-    err = io_task_result(&move->task, reterr);
+    enum pyr_err err = io_task_result(&move->task, reterr);
     if (move->task.is_running) {
         return err;
     }

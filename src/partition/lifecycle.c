@@ -81,10 +81,26 @@ void shard_report_add(struct shard_report *sum, const struct shard_report *repor
     }
 }
 
-static void shard_describe_build(struct shard *shard)
+/* Open the WAL and recover the logs. On failure, the caller frees the shard. */
+static enum pyr_err shard_start(struct shard *shard,
+                                struct shard_report *report,
+                                struct pyr_error *reterr)
 {
-    (void)snprintf(shard->describe, sizeof shard->describe, "%s, %s", io_describe(shard->io),
-                   wal_describe(shard->wal));
+    const struct shard_options *options = &shard->options;
+
+    /* The queue is not zeroed: it takes 2 MiB, and most of its pages are never used. */
+    shard->pending = io_alloc_raw(shard->io, SHARD_PENDING_MAX * sizeof *shard->pending,
+                                  _Alignof(struct partition_pending));
+    if (!shard->pending) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
+    }
+    TRY(shard_wal_open(shard->loop, options, shard->dir->wal_generation, shard->dir->is_new,
+                       &shard->wal, reterr));
+    if (options->spare_bytes > 0) {
+        shard_set_space(shard, 0, options->spare_bytes, false);
+    }
+    TRY(recovery_run(shard, report, reterr));
+    return wal_start(shard->wal, reterr);
 }
 
 static void init_lists(struct shard *shard)
@@ -131,32 +147,13 @@ enum pyr_err shard_open(struct io_loop *loop,
     }
 
     struct shard_report report = {.was_clean = true};
-    enum pyr_err err = PYR_OK;
-    /* This queue of WAL entries that are not yet durable is not zeroed: it takes 2 MiB, and most of
-     * its pages are never used. */
-    shard->pending = io_alloc_raw(io, SHARD_PENDING_MAX * sizeof *shard->pending,
-                                  _Alignof(struct partition_pending));
-    if (!shard->pending) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
-    }
-    if (err == PYR_OK) {
-        const struct dir *dir = options->dir;
-        err = shard_wal_open(loop, options, dir->wal_generation, dir->is_new, &shard->wal, reterr);
-    }
-    if (err == PYR_OK && options->spare_bytes > 0) {
-        shard_set_space(shard, 0, options->spare_bytes, false);
-    }
-    if (err == PYR_OK) {
-        err = recovery_run(shard, &report, reterr);
-    }
-    if (err == PYR_OK) {
-        err = wal_start(shard->wal, reterr);
-    }
+    enum pyr_err err = shard_start(shard, &report, reterr);
     if (err != PYR_OK) {
         shard_free(shard);
         return err;
     }
-    shard_describe_build(shard);
+    (void)snprintf(shard->describe, sizeof shard->describe, "%s, %s", io_describe(io),
+                   wal_describe(shard->wal));
     progress_file_load(shard);
     shard_scrub_start(shard);
     shard_idle_start(shard);
@@ -227,19 +224,15 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     shard_sync_start(shard);
     shard_checkpoint_request(shard);
     shard_run_until(shard, shard_is_saved);
-    enum pyr_err err = shard_health(shard, reterr);
-    ASSERT(err != PYR_OK || shard->is_disk_full || shard->pending_count == 0);
-    if (err == PYR_OK) {
-        err = shard_space(shard, reterr);
+    TRY(shard_health(shard, reterr));
+    TRY(shard_space(shard, reterr));
+    ASSERT(shard->pending_count == 0);
+    if (shard->checkpoint.is_requested) {
+        /* If the WAL reports no error, the checkpoint could not even start. */
+        TRY(wal_checkpoint_result(shard->wal, reterr));
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
     }
-    if (err == PYR_OK && shard->checkpoint.is_requested) {
-        err = wal_checkpoint_result(shard->wal, reterr);
-        /* The requested checkpoint has not completed. If the WAL reports no error, the checkpoint
-         * could not start for lack of memory. */
-        err =
-            err != PYR_OK ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
-    }
-    return err;
+    return PYR_OK;
 }
 
 void shard_close(struct shard *shard)

@@ -94,7 +94,10 @@ static enum pyr_err log_create(struct shard *shard,
 {
     struct log_state state = log_state_of(shard, name, options);
     state.is_inline = state.is_inline && dir_is_absent(shard, name);
-    enum pyr_err err = state.is_inline ? PYR_OK : log_create_dir(shard, &state, false, reterr);
+    enum pyr_err err = PYR_OK;
+    if (!state.is_inline) {
+        err = log_create_dir(shard, &state, false, reterr);
+    }
     bool is_own = err != PYR_ERR_EXISTS;
     if (err == PYR_OK) {
         struct shard_report report = {0};

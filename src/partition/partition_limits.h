@@ -145,10 +145,9 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 /* Time until a failed compaction is tried again. */
 #define COMPACT_RETRY_MS 30000
 
-/* A shard's progress file saves the progress of the background corruption scan and how long each
- * deleted log has awaited removal. It is written at this interval or, between scans, every 1/64 of
- * the deletion grace period if that is longer. It lists up to PROGRESS_FILE_ROWS_MAX deleted logs; any
- * others restart their grace period at each startup. */
+/* The progress file is written at this interval or, between scrub passes, every 1/64 of the grace
+ * period if that is longer. Deleted logs beyond the row limit restart their grace period at each
+ * startup. */
 #define PROGRESS_FILE_INTERVAL_NS UINT64_C(60000000000)
 #define PROGRESS_FILE_GRACE_SHARE 64
 #define PROGRESS_FILE_ROWS_MAX    65536

@@ -12,9 +12,9 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "base/parse.h"
+#include "io/by_path.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/shard/internal.h"
-#include "io/by_path.h"
 
 /* The checkpoint body of one new WAL. */
 struct checkpoint_body {
@@ -88,8 +88,7 @@ static enum pyr_err collect_entry(struct reshard *reshard,
     return PYR_OK;
 }
 
-/* While changing the number of shards, recover the existing shard @index, checkpoint it, and
- * collect the checkpointed state of its logs for the new shards. */
+/* Recover and checkpoint the old shard @index, and collect the entries of its logs. */
 static enum pyr_err collect_shard(struct reshard *reshard,
                                   uint32_t index,
                                   struct shard_report *report,
@@ -143,8 +142,7 @@ static enum pyr_err collect_shards(struct reshard *reshard,
 
 /* -- Removing unused WALs (steps 2 and 5 of resharding) -- */
 
-/* Parse a WAL directory name, "<generation>.<shard>". Each attempt to change the shard count writes
- * its WALs under a new generation number. */
+/* Parse a WAL directory name, "<generation>.<shard>". */
 static bool parse_wal_name(const char *name, uint32_t *ret_generation)
 {
     char text[64];
@@ -313,8 +311,7 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
     return err;
 }
 
-/* Durably create the WAL of shard @index, one of the new WALs that will replace the old ones when
- * the shard count changes. */
+/* Durably create the WAL of the new shard @index. */
 static enum pyr_err create_wal(struct reshard *reshard, uint32_t index, struct pyr_error *reterr)
 {
     ASSERT(index < reshard->shards);
@@ -342,8 +339,7 @@ static void tables_free(struct reshard *reshard)
     reshard->tables = NULL;
 }
 
-/* Collect each log's saved state from the checkpoints of the old shards, and remove any WALs left
- * by an earlier attempt to change the shard count (steps 1 and 2 in reshard.h). */
+/* Steps 1 and 2 in reshard.h. */
 static enum pyr_err reshard_prepare(struct reshard *reshard,
                                     struct shard_report *report,
                                     struct pyr_error *reterr)
@@ -361,17 +357,31 @@ static enum pyr_err reshard_prepare(struct reshard *reshard,
     return choose_wal_generation(reshard, reterr);
 }
 
-/* Step 3. */
-static enum pyr_err create_wals(struct reshard *reshard, struct pyr_error *reterr)
+/* Steps 1 to 4. */
+static enum pyr_err switch_wals(struct reshard *reshard,
+                                struct shard_report *report,
+                                struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; err == PYR_OK && index < reshard->shards; index++) {
-        err = create_wal(reshard, index, reterr);
+    struct dir *dir = reshard->options.dir;
+    if (dir->is_new) { /* A new directory has no WALs or logs yet. */
+        return dir_set_shards(dir, reshard->shards, reshard->wal_generation, reterr);
     }
-    if (err != PYR_OK) {
-        reshard_remove_old_wals(reshard->options.dir); /* Remove the partly created new WALs. */
+    TRY(reshard_prepare(reshard, report, reterr));
+    if (MUTANT(shards_stored_first)) {
+        TRY(dir_set_shards(dir, reshard->shards, reshard->wal_generation, reterr));
     }
-    return err;
+    for (uint32_t index = 0; index < reshard->shards; index++) {
+        enum pyr_err err = create_wal(reshard, index, reterr);
+        if (err != PYR_OK) {
+            reshard_remove_old_wals(dir); /* Remove the partly created new WALs. */
+            return err;
+        }
+    }
+    if (MUTANT(shards_stored_first)) {
+        return PYR_OK;
+    }
+    /* RSH-1. If this fails, either shard count may be on disk, so both sets of WALs are kept. */
+    return dir_set_shards(dir, reshard->shards, reshard->wal_generation, reterr);
 }
 
 enum pyr_err reshard_run(struct io_loop *loop,
@@ -396,26 +406,10 @@ enum pyr_err reshard_run(struct io_loop *loop,
                               .shards = shards,
                               .wal_generation = dir->wal_generation + 1};
     reshard.options.scrub_bytes_per_s = 0;
-    enum pyr_err err = PYR_OK;
-    bool is_stored = false;
-    if (!dir->is_new) { /* A new directory has no WALs or logs yet. */
-        err = reshard_prepare(&reshard, report, reterr);
-        if (err == PYR_OK && MUTANT(shards_stored_first)) {
-            is_stored = true;
-            err = dir_set_shards(dir, shards, reshard.wal_generation, reterr);
-        }
-        if (err == PYR_OK) {
-            err = create_wals(&reshard, reterr);
-        }
-        tables_free(&reshard);
-    }
-    if (err == PYR_OK && !is_stored) {
-        /* If this fails, either shard count may be on disk, so both the old and new WALs are
-         * kept. */
-        err = dir_set_shards(dir, shards, reshard.wal_generation, reterr); /* RSH-1 */
-    }
+    enum pyr_err err = switch_wals(&reshard, report, reterr);
+    tables_free(&reshard);
     if (err != PYR_OK) {
-        ASSERT(dir->shards != shards || is_stored);
+        ASSERT(dir->shards != shards || MUTANT(shards_stored_first));
         err_wrap(reterr, "change the number of shards to %" PRIu32, shards);
         return err;
     }

@@ -22,8 +22,7 @@ static enum pyr_err check_member(const struct replica_id *member,
     return PYR_OK;
 }
 
-/* Check that none of the @count members at @others has the same storage id (the id of a data
- * directory) as @member. If @by_node, also check that none has the same node id. */
+/* Check that none of @others has the storage id of @member or, if @by_node, its node id. */
 static enum pyr_err check_unique(const struct replica_id *member,
                                  const struct replica_id *others,
                                  int32_t count,

@@ -64,8 +64,7 @@ static inline bool epoch_is_valid(int32_t epoch)
     return epoch > EPOCH_NODES && epoch / EPOCH_NODES <= EPOCH_ROUNDS_MAX && has_node;
 }
 
-/** Return the election round of @epoch (an epoch encodes a round and a node id), or 0 if @epoch is
- * EPOCH_NONE or lower. */
+/** Return the election round of @epoch, or 0 if @epoch is EPOCH_NONE or lower. */
 int32_t epoch_round(int32_t epoch);
 
 /** Return the node that leads @epoch, which must be valid. */

@@ -152,11 +152,12 @@ enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
 
 bool quorum_all_responded(const struct quorum_set *set, const enum quorum_response *responses)
 {
-    int32_t open = 0;
     for (int32_t member = 0; member < set->member_count; member++) {
-        open += responses[member] == QUORUM_RESPONSE_NONE;
+        if (responses[member] == QUORUM_RESPONSE_NONE) {
+            return false;
+        }
     }
-    return open == 0;
+    return true;
 }
 
 bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses)

@@ -230,8 +230,7 @@ static void on_timeout_now(struct consensus *consensus,
     }
 }
 
-/* Return false if an epoch in @message is implausibly far ahead of this replica's promised epoch
- * (Raft's currentTerm). */
+/* Return false if an epoch in @message is implausibly far ahead of the promised epoch. */
 static bool has_plausible_epochs(const struct consensus *consensus,
                                  const struct consensus_message *message)
 {
@@ -255,9 +254,7 @@ static void on_message(struct consensus *consensus, const struct consensus_event
         is_forged(message, &event->from->from)) {
         return;
     }
-    if (message->promised_epoch > consensus->epoch_seen) {
-        consensus->epoch_seen = message->promised_epoch;
-    }
+    consensus->epoch_seen = MAX(message->promised_epoch, consensus->epoch_seen);
     progress_record_report(consensus, message, member);
     if (message->kind == CONSENSUS_GET_LOG_END_RESPONSE) {
         recovering_on_response(consensus, message, member);

@@ -99,9 +99,8 @@ ASSERT_STATIC(CONSENSUS_PEERS_MAX <= 32, "a peer bitmask must fit in 32 bits");
 #define CONSENSUS_NON_MEMBER_LEADER CONSENSUS_PEERS_MAX
 #define CONSENSUS_NON_MEMBER_SENDER (CONSENSUS_PEERS_MAX + 1)
 
-/* Maximum number of actions that one consensus_step() call asks its caller to perform: persist an
- * epoch, truncate, append, commit, change the configuration, change roles twice, and send two
- * messages to each peer. */
+/* The effects of one step: persist an epoch, truncate, append, commit, change the configuration,
+ * change roles twice, and send two messages to each peer. */
 #define CONSENSUS_EFFECTS_MAX (8 + 2 * CONSENSUS_PEERS_MAX)
 
 /* Initial state of a replica, as recovered from the WAL and the segments. */
@@ -126,8 +125,7 @@ struct consensus_start {
     /* If recovery dropped a damaged tail of the log, this is where the log used to end. Otherwise
      * its `end` field is 0. */
     struct quorum_position previous_log_end;
-    /* If true, ask the peers at startup whether this replica's disk was rolled back, before taking
-     * part in consensus; see rollback_check.c. */
+    /* Run the rollback check before taking part in consensus; see rollback_check.c. */
     bool checks_rollback;
     /* The cluster has other nodes, whether or not they are members of this log. */
     bool has_other_nodes;
@@ -135,8 +133,7 @@ struct consensus_start {
     bool is_recovering;
 
     /* The arrays below belong to the caller and must outlive the replica. */
-    /* Each consensus_step() call writes the actions for its caller to perform into this array of
-     * CONSENSUS_EFFECTS_MAX elements. Replicas on the same thread may share it. */
+    /* CONSENSUS_EFFECTS_MAX elements, which the replicas of one thread may share. */
     struct replica_effect *effects;
     struct consensus_progress *progress; /* One element per peer. */
     /* Length of the `progress` array, at most CONSENSUS_PEERS_MAX. consensus_move_progress can grow
@@ -154,12 +151,9 @@ enum consensus_event_kind {
     CONSENSUS_EVENT_APPENDED,
     /* The leader sent batches up to `offset_end` to each peer in `members`. */
     CONSENSUS_EVENT_SENT,
-    /* The log is durable up to `offset_end`, and so is the replica's promise to reject leaders with
-     * an epoch below `epoch`. */
+    /* The log up to `offset_end` and the promise of `epoch` are durable. */
     CONSENSUS_EVENT_DURABLE,
-    /* The replica may acknowledge its log up to `offset_end` before fsync. If it then crashes, it
-     * detects at restart that it may have lost those records, and asks its peers how far the log
-     * reached before it takes part in an election. */
+    /* The replica may acknowledge its log up to `offset_end` before fsync; see recovering.c. */
     CONSENSUS_EVENT_BUFFERED,
     /* A heartbeat arrived from the leader of `epoch`, whose commit offset is `committed`. */
     CONSENSUS_EVENT_HEARTBEAT,
@@ -186,8 +180,7 @@ struct consensus_event {
     uint64_t sent_ns;
     uint64_t received_ns; /* HEARTBEAT: when the heartbeat arrived; 0 means now. */
     uint64_t bytes;       /* SENT: total bytes of the batches. */
-    /* For CONSENSUS_EVENT_TIME: age of the oldest local WAL write in progress, or 0 if there is
-     * none. */
+    /* TIME: age of the oldest local WAL write in progress, or 0 if there is none. */
     uint64_t flush_age_ns;
     /* For CONSENSUS_EVENT_TIME: how much longer than an election timeout a leader may be without a
      * quorum, or wait for its disk, before it steps down. This does not extend its lease. In other
@@ -200,20 +193,15 @@ struct consensus_event {
     /* For CONSENSUS_EVENT_MESSAGE: the sender. Must stay valid until consensus_step() returns. */
     const struct consensus_envelope *from;
     const struct consensus_message *message;
-    /* For a CONFIG event: the new replica membership, already validated. It must stay valid until
-     * the state machine has handled the event. */
+    /* CONFIG: the validated configuration. Must stay valid until consensus_step() returns. */
     const struct quorum_config *config;
     /* CONFIG: the target of a joint configuration, or NULL. */
     const struct quorum_config *config_next;
-    /* Used only in a CONFIG event during the startup check, in which a replica asks the voters
-     * whether its disk has lost acknowledged data. If true, the replica also asks the voters that
-     * the new configuration removes, since one of them may have been leader. Only the new voters
-     * are needed for a quorum of responses. */
+    /* CONFIG: the rollback check also asks the voters that the configuration removes, since one of
+     * them may have been leader. They do not count toward its quorum. */
     bool includes_removed_voters;
-    bool
-        /* For a CONFIG event: the configuration lists this replica's disk (storage id) under
-         * another node id. */
-        has_node_id_mismatch;
+    /* CONFIG: the configuration lists this replica's storage id under another node id. */
+    bool has_node_id_mismatch;
 };
 
 /* -- Effects -- */
@@ -281,11 +269,10 @@ struct consensus_progress {
     uint64_t timed_ns;       /* Start time. */
     uint64_t ack_latency_ns; /* Measured time until sent batches are durable on the follower. */
     bool has_ack_latency;    /* Whether `ack_latency_ns` has been measured. */
-    struct quorum_position
-        /* The highest epoch that the peer has reported entering, and the highest offset that it has
+    /* The highest epoch that the peer has reported entering, and the highest offset that it has
          * reported as durable in that epoch. Kept across leader changes, to detect a peer whose
          * disk has lost data; see rollback_check.c. */
-        reported;
+    struct quorum_position reported;
     uint32_t inflight_first;
     uint32_t inflight_count;
     struct consensus_inflight inflight[REPLICA_IN_FLIGHT_MAX];
@@ -392,7 +379,6 @@ struct consensus {
     int32_t promised_epoch_durable;
     int32_t epoch_seen; /* Highest promised epoch reported by any peer. */
 
-    struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
  * has been deleted. */
     struct quorum_position log_start;
@@ -434,21 +420,22 @@ struct consensus {
     struct consensus_recovery recovery;       /* Owner: recovering.c. */
     struct consensus_forced forced;           /* Owner: force_reconfigure.c. */
 
+    /* Owner: epoch_cache.c, here for its contents and in partition/replica for its memory. */
+    struct epoch_table epochs; /* The leader epoch cache, which also holds the log end offset. */
+
     /* Owner: replica/replica.c. The leader cannot send the compacted batches below this offset. */
     int64_t compacted_end;
 
-    /* Owner: step.c. The output of the last step, which other replicas may overwrite. */
+    /* Owner: step.c and internal.h. The output of the last step, until another replica steps. */
     struct replica_effect *effects;
-    uint32_t effect_count; /* Signal. */
+    uint32_t effect_count;
 };
 
 /** Initialize @consensus as a follower with no known leader. The arrays that @start points to (in
  * `epochs`, `effects` and `progress`) are not copied, and must outlive the replica. */
 void consensus_init(struct consensus *consensus, const struct consensus_start *start);
 
-/** Process @event. The actions that the caller must then perform, such as sending messages, are in
- * consensus->effects. Replicas may share that array, so the next call for any of them overwrites
- * it. */
+/** Process @event. The output is in consensus->effects, until any replica that shares it steps. */
 void consensus_step(struct consensus *consensus, const struct consensus_event *event);
 
 /**

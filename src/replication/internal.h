@@ -21,8 +21,7 @@ enum { LEADER_TICKS_PER_TIMEOUT = 4 };
 
 /* -- peers.c -- */
 
-/** Return whether @number is a valid peer index. Two extra indexes are valid too: they stand for
- * senders that are in no membership configuration that this replica knows. */
+/** Return whether @number is a valid peer index, including those of non-members. */
 static inline bool peers_is_valid_index(const struct consensus *consensus, int32_t number)
 {
     bool is_non_member =
@@ -88,8 +87,7 @@ void peers_change(struct consensus *consensus, const struct consensus_event *eve
 
 /* -- Effects -- */
 
-/** Add an effect (an action that the consensus state machine asks its caller to perform) to the
- * output for the current event. The effect's `message` field is left uninitialized. */
+/** Add an effect to the output of this step. Its `message` field is left uninitialized. */
 static inline struct replica_effect *effect_add(struct consensus *consensus,
                                                 enum consensus_effect_kind kind)
 {
@@ -104,8 +102,7 @@ static inline struct replica_effect *effect_add(struct consensus *consensus,
     return effect;
 }
 
-/** Ask the caller of the consensus state machine to send @member a message of @kind for @epoch.
- * Return the message, whose body is zeroed, so that it can be filled in. */
+/** Send @member a message of @kind for @epoch. Return it, with a zeroed body to fill in. */
 static inline struct consensus_message *effect_send(struct consensus *consensus,
                                                     int32_t member,
                                                     enum consensus_message_kind kind,
@@ -126,13 +123,10 @@ static inline struct consensus_message *effect_send(struct consensus *consensus,
 
 /* -- consensus.c -- */
 
-/** Raise `promised_epoch` (Raft's current term) to @epoch and become a follower, discarding all
- * state and pending responses of the previous epoch. */
+/** Promise @epoch and become a follower, discarding the state of the previous epoch. */
 void consensus_promise_epoch(struct consensus *consensus, int32_t epoch, uint64_t now_ns);
 
-/** Return a lasting index for the peer with index @member. Call this before storing the peer as the
- * leader or as the candidate voted for. It is needed because a sender that is not in the Raft
- * configuration gets a temporary index, which is valid only while its message is being handled. */
+/** Return an index for @member that outlasts this step, to store as the leader or the candidate. */
 int32_t consensus_retain_peer(struct consensus *consensus, int32_t member);
 
 /** Follow @member as the leader of @epoch, last heard from at @received_ns. */
@@ -218,18 +212,16 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns);
 /** Stop waiting for records that only lost voters had. */
 void rollback_check_accept_loss(struct consensus *consensus);
 
-/** After a membership change, restart the startup check that asks the peers whether this replica's
- * disk has lost durable data. */
+/** Restart the check after a membership change. */
 void rollback_check_restart(struct consensus *consensus);
 
-/** Ask peer @member where its own log ends, and for the highest epoch and offset that this replica
- * has ever reported as durable. The response shows whether this replica's disk has lost data. */
+/** Ask @member where its log ends, and what this replica has reported to it as durable. */
 void rollback_check_query(struct consensus *consensus, int32_t member);
 
 /** Finish the check if enough peers have responded; otherwise ask the rest again. */
 void rollback_check_tick(struct consensus *consensus, const struct consensus_event *event);
 
-/** Handle a message that arrives during the startup check for lost (rolled-back) disk data. */
+/** Handle a message that arrives during the check. */
 void rollback_check_on_message(struct consensus *consensus,
                                const struct consensus_event *event,
                                int32_t member);
@@ -240,17 +232,13 @@ void rollback_check_on_message(struct consensus *consensus,
 int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
                                         struct quorum_position reported);
 
-/** Record @log, the log end that peer @member reported during a startup check for lost data. Either
- * the peer or this replica may be running that check. */
+/** Record @log, the log end that @member reported in its own check or in this replica's. */
 void rollback_check_record_peer_log(struct consensus *consensus,
                                     int32_t member,
                                     struct quorum_position log);
 
-/** Return the log position to report to a restarted peer that is checking whether it lost data. For
- * a while, that peer will refuse to vote for any candidate behind this position, so reporting a
- * position that no candidate has would block elections. If this replica can be a candidate itself,
- * it therefore reports its log end. Otherwise it reports only its commit offset, which a quorum of
- * replicas has reached. */
+/** Return the log position to report in a check. For a while, the peer rejects candidates behind
+ * it, so a replica that cannot campaign reports only its commit offset, which a quorum has. */
 struct quorum_position rollback_check_advertised_position(const struct consensus *consensus);
 
 /** Return the log end to report to a peer that is serving a linearizable read. The result must
@@ -275,25 +263,20 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
 /* A recovering replica queries its peers this many times per minimum election timeout. */
 enum { RECOVERING_QUERIES_PER_TIMEOUT = 4 };
 
-/** Start recovery after a crash that may have lost acknowledged but unsynced records. The replica
- * cannot know which records it acknowledged. To be safe in elections, it assumes that it
- * acknowledged every record of its last epoch. */
+/** Start recovery, assuming that the replica has acknowledged every record of its last epoch. */
 void recovering_start(struct consensus *consensus);
 
-/** Forget which voters have responded during crash recovery, and which ones recovery has stopped
- * waiting for. Call when the voter indexes have changed, because both sets are bitmasks. */
+/** Clear the bitmasks of voters, because the voter indexes have changed. */
 void recovering_reset_voters(struct consensus *consensus);
 
 /** Make crash recovery stop waiting for responses from the voters in the bitmask @lost. Returns
  * whether it needed any of them. */
 bool recovering_exclude_voters(struct consensus *consensus, uint32_t lost);
 
-/** Ask for the log ends of the voters in consensus_awaited_voters(), while recovering from a crash
- * that may have lost unsynced records. */
+/** Ask the voters in consensus_awaited_voters() for their log ends. */
 void recovering_tick(struct consensus *consensus, uint64_t now_ns);
 
-/** Handle a response in which the voter @member reports its log end. After a crash, this replica
- * uses such responses to find out which unsynced records it may have lost. */
+/** Handle a response in which the voter @member reports its log end. */
 void recovering_on_response(struct consensus *consensus,
                             const struct consensus_message *message,
                             int32_t member);
@@ -437,7 +420,7 @@ void follower_on_append(struct consensus *consensus,
                         const struct consensus_event *event,
                         int32_t member);
 
-/** Handle an APPEND from the known leader that continues exactly at the log end, or return false. */
+/** Handle an APPEND from the known leader that continues at the log end, or return false. */
 bool follower_try_fast_append(struct consensus *consensus, const struct consensus_event *event);
 
 /** Forget the leader of the previous epoch, and the responses that it has not been sent. */

@@ -108,8 +108,7 @@ struct consensus_append_response {
     struct quorum_position epoch_end;
 };
 
-/* Marks a GET_LOG_END request as part of the startup check for lost disk data, not of a quorum
- * read. */
+/* Marks a GET_LOG_END request as part of a rollback check, not of a quorum read. */
 #define ROLLBACK_CHECK_REQUEST 0
 
 /* The body of GET_LOG_END and GET_LOG_END_RESPONSE. */
@@ -118,16 +117,14 @@ struct consensus_log_end {
      * from before a restart. */
     uint64_t boot_id;
     uint64_t number; /* The request number. */
-    /* The sender's log end. Set in responses, and in the requests that a replica sends at startup
-     * to check whether its disk has lost data. */
+    /* The sender's log end. Set in responses, and in the requests of a rollback check. */
     struct quorum_position log;
     /* In a response: the highest (promised epoch, durable offset) pair that the requester has ever
      * reported. The requester compares it with its own disk to detect lost data. */
     struct quorum_position reported;
-    int32_t
-        /* In a response: the epoch of the last batch that the requesting replica has told the
+    /* In a response: the epoch of the last batch that the requesting replica has told the
          * responder is durable. EPOCH_NONE if unknown. */
-        reported_batch_epoch;
+    int32_t reported_batch_epoch;
     /* Upper bound on the log position that the responder may have acknowledged without an fsync. */
     struct quorum_position upper_bound;
 };

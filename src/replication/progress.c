@@ -91,8 +91,7 @@ static void describe_batches(const struct consensus *consensus,
     }
 }
 
-/* Ask the caller to send @member the batches from offset @next on. Followers usually need the same
- * offset, and then share one entry in the output array, consensus->effects. */
+/* Send @member the batches from @next on. Followers at the same offset share one effect. */
 static void send_batches(struct consensus *consensus, int32_t member, int64_t next)
 {
     ASSERT(member != consensus->peer);
@@ -418,9 +417,7 @@ void progress_record_report(struct consensus *consensus,
     bool is_matched = message->kind == CONSENSUS_APPEND_RESPONSE &&
                       message->promised_epoch == consensus->promised_epoch;
     if (member >= consensus->peer_count || is_matched) {
-        /* Nothing to record: the sender is not a member, or this is an APPEND response from the
-         * current epoch, whose offset the leader already tracks in `matches` (Raft's
-         * matchIndex). */
+        /* The leader already tracks the responses of the current epoch in `matches`. */
         return;
     }
     ASSERT(member >= 0);
@@ -431,8 +428,7 @@ void progress_record_report(struct consensus *consensus,
         *reported = (struct quorum_position){.epoch = message->promised_epoch};
     }
     if (message->epoch != reported->epoch || message->promised_epoch != reported->epoch) {
-        /* Record the sender's durable offset only if the message belongs to the highest epoch
-         * (Raft's currentTerm) that the sender has ever reported. */
+        /* The offset belongs to an epoch that the sender has already left. */
         return;
     }
     int64_t durable = message->kind == CONSENSUS_APPEND ? message->as.batches.durable : 0;

@@ -30,8 +30,7 @@
  */
 #include "replication/internal.h"
 
-/* A replica reports an upper bound on how far its log may once have reached. It reports this value,
- * meaning "unknown", while it is still checking whether its disk was reverted to an older state. */
+/* The upper bound that a replica reports during its rollback check. */
 static const struct quorum_position unbounded = {INT32_MAX, RECOVERING_END_UNKNOWN};
 
 void recovering_start(struct consensus *consensus)
@@ -48,10 +47,9 @@ void recovering_start(struct consensus *consensus)
     }
 }
 
-/* Return a bitmask of the voters on the former leader's node. The former leader is the leader of
- * recovering_epoch, this replica's last epoch before it crashed. Return 0 if a membership change
- * removed that node. This replica then has every record that the former leader acknowledged before
- * fsync, because those records precede the membership change in its log. */
+/* Return a bitmask of the voters on the node that led this replica's last epoch before the crash.
+ * Return 0 if a membership change removed that node: every record that it acknowledged then
+ * precedes that change in this replica's log. */
 static uint32_t former_leader_mask(const struct consensus *consensus)
 {
     ASSERT(epoch_is_valid(consensus->recovery.epoch));
@@ -145,8 +143,6 @@ uint32_t consensus_unresponsive_voters(const struct consensus *consensus)
     return consensus_awaited_voters(consensus) & ~consensus->recovery.alive;
 }
 
-/* After a crash, this replica knows only an upper bound on where its log used to end. Replace that
- * bound with @bound if @bound is lower. */
 static void lower_bound_to(struct consensus *consensus, struct quorum_position bound)
 {
     if (quorum_position_compare(bound, consensus->recovery.possible_log_end) < 0) { /* RPL-12 */

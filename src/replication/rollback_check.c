@@ -68,8 +68,7 @@ enum {
     QUERIES_PER_TIMEOUT = 8, /* Queries are resent this many times per election timeout. */
     /* After this many election timeouts, stop waiting for all voters and accept a quorum. */
     QUORUM_WAIT_TIMEOUTS = 4,
-    /* At startup, a replica asks its peers whether its disk has lost data. After this many election
-     * timeouts, a response from any one peer is enough. */
+    /* After this many election timeouts, a response from any one peer is enough. */
     ANY_PEER_WAIT_TIMEOUTS = 12,
     /* For this many election timeouts after startup, reject candidates whose log is shorter than
      * one that a peer has reported. */
@@ -81,14 +80,11 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
     ASSERT(consensus->promised_epoch == consensus->promised_epoch_durable);
 
-    /* Always ask the peers whether this replica's disk has lost data. An empty log is no exception,
-     * because the disk may have lost everything. Nor is a sole voter, because the disk may have
-     * lost the membership change that added other voters. */
+    /* An empty log is checked too, because the disk may have lost everything. So is a sole voter,
+     * whose disk may have lost the membership change that added other voters. */
     consensus->rollback.is_checking = true;
     int64_t end = consensus->epochs.offset_end;
-    /* The check compares this log end with the one that peers remember. If recovery dropped corrupt
-     * records, use the log end from before that. Otherwise this known loss, which the leader will
-     * repair, would look like a disk rollback and stop the replica. */
+    /* Records that recovery dropped as corrupt are a known loss, not a rollback. */
     end = MAX(consensus->rollback.previous_log_end.end, end);
     consensus->rollback.state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
@@ -120,8 +116,7 @@ static bool has_quorum(const struct consensus *consensus)
     ASSERT(set.half_count >= 1);
     ASSERT(!consensus->queries_removed_voters || set.half_count == 2);
 
-    /* After a membership change, this replica also queries the voters that were removed. They may
-     * never respond, so require a quorum only among the voters of the new configuration. */
+    /* Removed voters may never respond, so only the new configuration needs a quorum. */
     if (consensus->queries_removed_voters) {
         set.halves[0] = set.halves[1];
         set.half_count = 1;
@@ -138,7 +133,7 @@ static uint64_t stalled_ns(const struct consensus *consensus, uint64_t now_ns)
                                                                        : 0;
 }
 
-/* Return whether the startup check for lost disk data has enough responses or has timed out. */
+/* Return whether the check has enough responses or has timed out. */
 static bool can_finish(const struct consensus *consensus, uint64_t now_ns)
 {
     uint64_t waited_ns =
@@ -219,9 +214,8 @@ bool rollback_check_blocks_election(const struct consensus *consensus,
     return is_behind || is_missing || recovering_blocks_election(consensus, log);
 }
 
-/* Return whether this replica may start elections once its startup check for lost data is over.
- * During that check, the voter set also lists removed voters so that they are queried too. Being in
- * the set therefore does not prove that this replica is still a voter. */
+/* Return whether this replica may campaign after the check. Being in the voter set does not prove
+ * that, because the set also lists removed voters during the check. */
 static bool will_campaign(const struct consensus *consensus)
 {
     const struct quorum_half *last = &consensus->set.halves[consensus->set.half_count - 1];
@@ -306,8 +300,7 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
     return is_own ? reported.epoch : epochs_before(epochs, reported.end);
 }
 
-/* Return whether this replica's disk has lost data. The replica once told a peer that its log was
- * durable up to @reported, with a last batch of @batch_epoch; check whether it now has less. */
+/* Return whether the log lacks @reported, whose last batch has @batch_epoch. */
 static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
                      int32_t batch_epoch)
@@ -335,8 +328,7 @@ void rollback_check_on_message(struct consensus *consensus,
     ASSERT(consensus->rollback.is_checking);
     ASSERT(member != consensus->peer);
 
-    /* This replica has just started and is still asking its peers whether its disk lost
-     * acknowledged data. Ignore unrelated messages until it knows; the sender will retry. */
+    /* Other messages are ignored during the check; the sender will retry. */
     if (!is_rollback_check) {
         bool leads = message->kind == CONSENSUS_APPEND;
         bool would_lead =

@@ -33,7 +33,7 @@ def writes(source, struct, signals):
     for match in re.finditer(access + ASSIGNMENT, source.code):
         if (match[1] + match[2]).split(".")[-1] not in signals or match[3] not in RAISES:
             yield match
-    yield from re.finditer(rf"  struct \w+ \*\w+ =\s+&[\w>-]*{access}(\w+)", source.code)
+    yield from re.finditer(rf"  struct \w+ \*\w+ =\s+&[\w>-]*{access}(\w+)\b(?!->)", source.code)
 
 
 def owners(tree):

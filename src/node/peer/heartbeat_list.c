@@ -209,7 +209,9 @@ enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
         return PYR_OK;
     }
     touch(out, number);
-    out->unled_count -= !row->is_led && row->led.epoch != 0;
+    if (!row->is_led && row->led.epoch != 0) {
+        out->unled_count--;
+    }
     row->led = *led;
     row->is_led = true;
     row->since = is_new ? row->version : row->since;
@@ -286,9 +288,7 @@ void heartbeats_out_build(struct heartbeats_out *out,
     if (number == 0 && out->whole_first == UINT64_MAX) {
         out->whole_first = heartbeat.list_version;
     }
-    if (heartbeat.list_version > out->version_sent) {
-        out->version_sent = heartbeat.list_version;
-    }
+    out->version_sent = MAX(heartbeat.list_version, out->version_sent);
     *ret_heartbeat = heartbeat;
 }
 

@@ -73,8 +73,7 @@ struct heartbeat {
 /* A log for which the receiver of a heartbeat does not accept the sender as leader. */
 struct heartbeat_exception {
     struct log_id log;
-    /* The receiver's promised epoch (Raft's currentTerm). If it is above the leader's epoch, the
-     * leader must step down. */
+    /* The receiver's promised epoch. A leader of a lower epoch must step down. */
     int32_t promise;
 };
 

@@ -61,7 +61,7 @@ static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool i
     bool is_caught_up = consensus->matches[peer] >= state->committed &&
                         ((left == LAG_CHECKS && !is_thorough) ||
                          heartbeats_confirmed_ns(hosted, member, state->report.epoch) > 0);
-    return is_caught_up ? LAG_CHECKS : (uint8_t)(left - (left > 0));
+    return is_caught_up ? LAG_CHECKS : (uint8_t)MAX(left - 1, 0);
 }
 
 /* Work out the in-sync replicas of @hosted, which leads in @epoch. */

@@ -254,10 +254,8 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
 }
 
-/* Find the requested offset in the cache or a segment, and set @ret_view to refer to that data.
- * Client offsets count only records; *@ret_raw receives the matching storage offset, which also
- * counts control batches. Returns PYR_ERR_BUSY until the read consistency level that @fetch asks
- * for is satisfied. */
+/* Acquire a view of the requested offset, and store its raw offset in *@ret_raw. Returns
+ * PYR_ERR_BUSY until the consistency level of @fetch is satisfied. */
 static enum pyr_err fetch_view(struct hosted_partition *hosted,
                                struct fetch_op *fetch,
                                struct partition_view *ret_view,
@@ -292,9 +290,7 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
          * tombstones that compaction removed. Disable the check for missed tombstones. */
         fetch->cleaned_to_given = INT64_MAX;
     }
-    /* Reset `cleaned_to` (the compaction progress that the client has seen) to the value that the
-     * client sent. An earlier try at this fetch may have changed it without returning any
-     * records. */
+    /* An earlier try may have changed `cleaned_to` without returning any records. */
     fetch->cleaned_to = fetch->cleaned_to_given;
     return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
@@ -311,8 +307,7 @@ static uint64_t fetch_deadline_ns(const struct hosted_partition *hosted, struct 
     return fetch->level == READ_LOCAL ? op->deadline_ns : hosted_deadline_ns(hosted, op);
 }
 
-/* Serve @fetch from @view, a reference to log data in the cache or in a segment, and take ownership
- * of @view. The data starts at @raw, an offset that also counts the log's internal entries. */
+/* Serve @fetch from @view, which starts at the raw offset @raw. Takes ownership of @view. */
 static enum fetch_progress fetch_read(struct hosted_partition *hosted,
                                       struct fetch_op *fetch,
                                       struct partition_view *view,

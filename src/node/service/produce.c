@@ -245,10 +245,8 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     return batch.count;
 }
 
-/* Convert a conditional append's expected log end, @record_offset, from a client's offset, which
- * counts only records, to a raw offset, which also counts control entries. If the log does not end
- * at @record_offset, return an offset that never matches. -1 means no condition and is returned
- * unchanged. */
+/* Convert the expected end of a conditional append to a raw offset, which never matches if the log
+ * ends elsewhere. -1 means no condition. */
 static int64_t raw_expected_end(const struct partition *partition, int64_t record_offset)
 {
     if (record_offset < 0) {

@@ -16,9 +16,8 @@ void shard_retention_step(struct shard *shard);
 /** Convert an age or byte @limit to a signed value, saturating at INT64_MAX. */
 int64_t retention_limit(uint64_t limit);
 
-/** Return @limit_ms plus a margin that keeps retention from deleting records too early. The log
- * stores the time only periodically, and a record's age counts from the last time stored before it.
- * A record can therefore appear older than it is. */
+/** Return @limit_ms plus a margin, because a record's age counts from the clock record before
+ * it. */
 int64_t retention_age_ms(uint64_t limit_ms);
 
 /** Start and advance compactions. If @is_check_due is true, also check which logs need
@@ -31,15 +30,13 @@ void compaction_stop(struct partition *partition);
 /** Schedule the first scrub pass, if scrubbing is enabled. */
 void shard_scrub_start(struct shard *shard);
 
-/** Abort the scrub (the background check for corrupt data) and free its memory. No scrub job may be
- * running. */
+/** Abort the scrub and free its memory. No scrub job may be running. */
 void shard_scrub_stop(struct shard *shard);
 
-/** Take the next step of the scrub (the background check for corrupt data), if it is due. */
+/** Take the next step of the scrub, if it is due. */
 void shard_scrub_step(struct shard *shard);
 
-/** Make the scrub (the background check for corrupt data) skip @partition, which is being removed
- * from the shard. */
+/** Make the scrub skip @partition, which is being removed from the shard. */
 void scrub_skip_log(struct partition *partition);
 
 /** Make the scrub continue at @position. */

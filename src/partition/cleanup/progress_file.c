@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Layout of the progress file. It saves two things across restarts: the position of the scrub (the
- * background checksum scan), and how much of its grace period each deleted log has waited before
- * its files are removed. Sizes are in bytes:
+ * Layout of the progress file. Sizes are in bytes:
  *
  *   header          "PNOT", version (2), has scrub position (2), entry count (4)
  *   scrub position  log id (16), offset (8)
@@ -16,7 +14,7 @@
 #include "base/assert.h"
 #include "base/checksum.h"
 #include "base/endian.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/trash.h"
 #include "segment/writer.h"
@@ -41,8 +39,7 @@ static void progress_file_dir(const struct shard *shard, char *ret_path)
 
 /* -- Reading -- */
 
-/* From the validated file contents @body, restore the position of the background checksum scan, and
- * how long each deleted log has already waited for its files to be removed. */
+/* Restore the scrub position and the grace periods from the validated @body. */
 static void progress_file_decode(struct shard *shard, struct bytes body)
 {
     ASSERT(body.count >= HEAD_BYTES + POSITION_BYTES);
@@ -88,47 +85,29 @@ void progress_file_load(struct shard *shard)
     struct io *io = shard->io;
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    struct io_file *file = NULL;
-    int64_t bytes = 0;
+    struct bytes_mut body = {0};
     progress_file_dir(shard, dir);
     if (!segment_path_join(path, dir, PROGRESS_FILE_NAME)) {
         return;
     }
-    int error = io_open(io, path, IO_OPEN_READ, &file);
+    int error =
+        io_path_load(io, path, FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * ROW_BYTES, &body);
     shard->progress_file.may_exist = error != ENOENT;
-    /* The progress file records how long ago each deleted log was deleted. Until it is read, assume
-     * that it lists a log that has since been restored. Such an entry must be removed before that
-     * log is deleted again, or the log's files would be removed too early. */
+    /* NTE-1: until the file is read, assume that it lists a log that has since been restored. */
     shard->progress_file.may_list_live_logs = shard->progress_file.may_exist;
-    if (error != 0) {
-        return;
+    if (body.count >= FILE_BYTES_MIN && body_is_valid((struct bytes){body.data, body.count})) {
+        progress_file_decode(shard, (struct bytes){body.data, body.count - CRC_BYTES});
     }
-    error = io_bytes(io, file, &bytes);
-    bool is_ours = error == 0 && bytes >= FILE_BYTES_MIN &&
-                   bytes <= FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * ROW_BYTES;
-    uint8_t *data = is_ours ? io_alloc(io, (size_t)bytes, 1) : NULL;
-    if (data) {
-        size_t count = 0;
-        error = io_read_whole(io, file, (struct bytes_mut){data, (size_t)bytes}, 0, &count);
-        struct bytes body = {data, count};
-        if (error == 0 && body_is_valid(body)) {
-            progress_file_decode(shard, (struct bytes){body.data, body.count - CRC_BYTES});
-        }
-        io_free(io, data);
-    }
-    io_close(io, file);
+    io_free(io, body.data);
 }
 
 /* -- Writing -- */
 
-/* Encode the progress file. It records how far the background checksum scan has got, and how long each
- * deleted log has been waiting for its files to be removed. The caller must free the result with
- * io_free(). Returns NULL if out of memory. */
+/* The caller must free the result with io_free(). Returns NULL if out of memory. */
 static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
 {
     uint32_t rows = shard->deleted_count;
-    /* Save at most PROGRESS_FILE_ROWS_MAX deleted logs. Leaving one out is safe: after a restart, it merely
-     * waits longer before its files are removed. */
+    /* A log that is left out merely waits longer for its removal after a restart. */
     rows = MIN(rows, PROGRESS_FILE_ROWS_MAX);
     size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
@@ -158,9 +137,7 @@ static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
     return data;
 }
 
-/* Encode into @write what must survive a restart: the position of the background checksum scan, and
- * how long each deleted log has waited for its files to be removed. Returns false if out of
- * memory. */
+/* Encode the file into @write. Returns false if out of memory. */
 static bool progress_file_plan(struct shard *shard, struct progress_file_write *write)
 {
     ASSERT(!shard->progress_file.is_running);
@@ -176,8 +153,7 @@ static bool progress_file_plan(struct shard *shard, struct progress_file_write *
     return true;
 }
 
-/* Write the progress file. It saves how far the background checksum scan has got, and how long each
- * deleted log has waited for its files to be removed. Blocks; normally runs on the thread pool. */
+/* Blocks; normally runs on the thread pool. */
 static void write_file(struct progress_file_write *write)
 {
     ASSERT(write->count >= FILE_BYTES_MIN);
@@ -191,9 +167,6 @@ static void progress_file_job_run(struct work *work)
     write_file(&work->as.progress_file);
 }
 
-/* Record the result of the background job that wrote the progress file. That file saves the position
- * of the background checksum scan, and how long each deleted log has been waiting for its files to
- * be removed. */
 static void progress_file_apply(struct shard *shard, struct work *work)
 {
     ASSERT(work->state == WORK_STATE_FINISHED);
@@ -290,9 +263,7 @@ void progress_file_on_removed(struct shard *shard)
     struct shard_progress_file *progress_file = &shard->progress_file;
     progress_file->may_exist = false;
     progress_file->may_list_live_logs = false;
-    /* The progress file held the time since deletion of every deleted log that is
-     * still on disk. Write it again soon, or a restart would reset those times and keep the logs on
-     * disk for longer. */
+    /* Write the file again soon, or a restart would reset the other logs' grace periods. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + PROGRESS_FILE_INTERVAL_NS;
     progress_file->due_ns = progress_file->due_ns == 0 || progress_file->due_ns > soon_ns
                                 ? soon_ns

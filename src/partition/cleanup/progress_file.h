@@ -12,14 +12,13 @@
  * the late side.
  *
  * A log that is deleted, restored and deleted again must start a full new grace period. So the
- * progress file is removed durably before a restore. An operator who restores a log by hand skips that
- * step, so the file is also removed before a deletion if it may still list a live log. Changing the
- * shard count creates new WAL directories; the file is kept in the shard's WAL directory so that a
- * file from before such a change is never read.
+ * progress file is removed durably before a restore. An operator who restores a log by hand skips
+ * that step, so the file is also removed before a deletion if it may still list a live log.
+ * Changing the shard count creates new WAL directories; the file is kept in the shard's WAL
+ * directory so that a file from before such a change is never read.
  *
  * Invariants:
- *   NTE-1  the progress file records how long ago each deleted log was deleted, and never overstates
- *          that time
+ *   NTE-1  the progress file never overstates how long ago a log was deleted
  *
  * Threads: the shard's thread; write_file runs on the thread pool.
  */
@@ -36,27 +35,16 @@ struct shard;
 #define PROGRESS_FILE_NEW_NAME \
     "notes.new" /* Temporary name of the file while it is being written. */
 
-/** Load the state that progress_file_save() stored for @shard: how far the background scrub has come, and
- * how long each deleted log has been waiting for its files to be removed. Call after the shard has
- * built its list of deleted logs. A missing or unreadable progress file is ignored. Blocks. */
+/** Read the file, once the shard has listed its deleted logs. Errors are ignored. Blocks. */
 void progress_file_load(struct shard *shard);
 
-/** Start saving two things, if they have changed and a save is due: how far the background scrub
- * has come, and how long each deleted log has been waiting for its files to be removed. */
+/** Start writing the file if that is due. */
 void shard_progress_file_step(struct shard *shard);
 
-/** At close, save the progress file and wait for the write. The file records how far the background
- * scan for corruption has come, and how long ago each deleted log was deleted. Errors are
- * ignored. */
+/** Write the file when the shard closes. Errors are ignored. Blocks. */
 void progress_file_save(struct shard *shard);
 
-/**
- * Durably remove the progress file, which records how long ago each deleted log was deleted. Call
- * before restoring a log, and before deleting a log that the file may still list from an earlier
- * deletion. Otherwise the old entry could get the log's data removed too early (NTE-1). Blocks.
- *
- * Any thread may call this, but not while the file is being written.
- */
+/** Durably remove the file (NTE-1). Blocks. Any thread may call this, but not during a write. */
 MUST_CHECK enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *reterr);
 
 /** Record that progress_file_remove() has succeeded. */

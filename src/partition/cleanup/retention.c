@@ -54,17 +54,12 @@ int64_t retention_limit(uint64_t limit)
 
 int64_t retention_age_ms(uint64_t limit_ms)
 {
-    /* Retention measures a record's age from the last clock reading that the log stored before the
-     * record. Readings are stored only periodically, so the age can be too high by up to
-     * CLOCK_RECORD_INTERVAL_MS. Add that much to the limit, so that no record expires early. */
     int64_t age_ms = retention_limit(limit_ms);
     bool has_space =
         age_ms < INT64_MAX - CLOCK_RECORD_INTERVAL_MS && !MUTANT(expires_by_stamp_alone);
     return age_ms > 0 && has_space ? age_ms + CLOCK_RECORD_INTERVAL_MS : age_ms;
 }
 
-/* Return whether the log has no data from @offset onward, only control batches that store the
- * time. */
 static bool has_only_clock_records(const struct partition *partition, int64_t offset)
 {
     ASSERT(partition->clock.idle_start <= partition->clock.idle_end);
@@ -74,10 +69,7 @@ static bool has_only_clock_records(const struct partition *partition, int64_t of
            offset >= partition->clock.idle_start;
 }
 
-/* Return the time at which the next segment expires or rolls by age, or INT64_MAX if none will.
- * Ages are measured against the newest clock reading that was written to the log, not against the
- * wall clock, so the segment expires or rolls only once such a reading reaches the returned
- * time. */
+/* Return the time that a clock record must reach to expire or roll a segment, or INT64_MAX. */
 static int64_t next_expiry_ms(const struct partition *partition)
 {
     ASSERT(partition->offset_start <= partition->offset_end);
@@ -92,8 +84,7 @@ static int64_t next_expiry_ms(const struct partition *partition)
         return INT64_MAX;
     }
     if (options->retention_ms > 0) {
-        /* Ages are measured from clock records (control batches that store the time). The log has
-         * none yet, so one is due now. */
+        /* A log without a clock record needs one now. */
         wanted_ms =
             partition->clock.newest_ms == 0
                 ? 0
@@ -110,9 +101,7 @@ static int64_t next_expiry_ms(const struct partition *partition)
     return may_roll && roll_ms < wanted_ms ? roll_ms : wanted_ms;
 }
 
-/* Retention uses the time recorded in the log. Append a control record with the current time if
- * that would expire or roll a segment. Only an idle log needs this, since appends record the time
- * themselves. */
+/* Append a clock record to an idle log if that would expire or roll a segment. */
 static void retention_advance_clock(struct partition *partition)
 {
     ASSERT(!partition->is_deleting);

@@ -11,8 +11,8 @@
  * replica repairs it from its peers (partition/replica/repair.c).
  *
  * Logs are visited in log id order, so a pass can resume after a restart
- * (partition/cleanup/progress_file.h) and finishes even if the store is never open for long. The scrub
- * starts a minute after startup.
+ * (partition/cleanup/progress_file.h) and finishes even if the store is never open for long. The
+ * scrub starts a minute after startup.
  */
 #include <stdio.h>
 
@@ -54,8 +54,8 @@ void shard_scrub_report(const struct shard *shard, struct shard_scrub_report *re
 {
     *ret_report = shard->scrub.report;
     ret_report->bytes = shard->counters.scrub_bytes;
-ret_report->damages = shard->counters.scrub_corruptions;
-ret_report->repairs = shard->repairs;
+    ret_report->damages = shard->counters.scrub_corruptions;
+    ret_report->repairs = shard->repairs;
 }
 
 /* -- A pass -- */
@@ -151,8 +151,7 @@ static void pass_next(struct shard *shard)
     }
 }
 
-/* Return whether the scrub (the background check for corruption) must pause, because more important
- * work needs the disk or most of the shard's background jobs are in use. */
+/* Return whether more important work needs the disk, or most of the shard's job slots. */
 static bool scrub_must_yield(const struct shard *shard)
 {
     uint32_t busy = 0;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A deleted log is kept for a grace period. The elapsed time is measured on the monotonic clock, so
- * a wall clock jump never removes data early. It is saved to disk (progress_file.h), so that the count
- * continues after a restart.
+ * a wall clock jump never removes data early. It is saved to disk (progress_file.h), so that the
+ * count continues after a restart.
  */
 #include "partition/cleanup/trash.h"
 
@@ -310,11 +310,8 @@ static enum pyr_err deleted_register(struct shard *shard,
         is_match = entries.count == 0;
         io_entries_free(shard->io, &entries);
     }
-    enum pyr_err name_err = is_match && strchr(name, '~')
-                                ? name_complete(shard, entry, path, id, name, reterr)
-                                : PYR_OK;
-    if (name_err != PYR_OK) {
-        return name_err;
+    if (is_match && strchr(name, '~')) {
+        TRY(name_complete(shard, entry, path, id, name, reterr));
     }
     if (is_match) {
         struct deleted *deleted = deleted_add(shard, name, id);

@@ -83,10 +83,9 @@ struct log_state {
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;
     struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
-    bool
-        /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
+    /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
          * data. */
-        has_relaxed_acks;
+    bool has_relaxed_acks;
     bool is_replicated;
     bool is_inline;           /* The log has no directory; see partition/shard/inline_log.h. */
     int64_t inline_committed; /* The commit offset of an inline log. */
@@ -97,10 +96,9 @@ struct log_state {
     /* The log positions that peers have acknowledged, encoded by partition/replica/peer_acks.c.
      * Borrowed. */
     struct bytes peer_acks;
-    struct quorum_position
-        /* Where the log ended before damage cut off its last batches; see
+    /* Where the log ended before damage cut off its last batches; see
          * partition/log/lost_tail.c. */
-        previous_log_end;
+    struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,
      * which the caller copies there. */
     size_t cached_bytes;

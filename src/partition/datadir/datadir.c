@@ -349,6 +349,22 @@ static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
     return io_dir_sync(dir->io, dir->path, reterr);
 }
 
+static enum pyr_err open_locked(struct dir *dir, uint32_t shards, struct pyr_error *reterr)
+{
+    /* Another process may have created the store while this one waited for the lock. */
+    enum dir_content content = CONTENT_FOREIGN;
+    TRY(content_read(dir, &content, reterr));
+    if (content == CONTENT_STORE) {
+        TRY(marker_read(dir, reterr));
+    } else {
+        TRY(dir_init_store(dir, shards, reterr));
+    }
+    if (dir->is_new) {
+        TRY(create_wal_dir(dir, reterr));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err dir_open(struct io_loop *loop,
                       const struct dir_options *options,
                       struct dir *ret_dir,
@@ -374,20 +390,8 @@ enum pyr_err dir_open(struct io_loop *loop,
     if (content == CONTENT_EMPTY && options->must_exist) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no Pyralog data in '%s'", dir.path);
     }
-    enum pyr_err err = lock_acquire(&dir, loop, reterr);
-    if (err != PYR_OK) {
-        return err; /* FLD-2 */
-    }
-
-    /* Another process may have created the store while this one waited for the lock. */
-    err = content_read(&dir, &content, reterr);
-    if (err == PYR_OK) {
-        err = content == CONTENT_STORE ? marker_read(&dir, reterr)
-                                       : dir_init_store(&dir, options->shards, reterr);
-    }
-    if (err == PYR_OK && dir.is_new) {
-        err = create_wal_dir(&dir, reterr);
-    }
+    TRY(lock_acquire(&dir, loop, reterr)); /* FLD-2 */
+    enum pyr_err err = open_locked(&dir, options->shards, reterr);
     if (err != PYR_OK) {
         dir_close(&dir);
         return err;

@@ -8,9 +8,7 @@ void partition_purge_below(struct partition *partition, int64_t offset)
 {
     ASSERT(offset <= partition->offset_committed);
 
-    if (offset > partition->cleaned.purge_wanted) {
-        partition->cleaned.purge_wanted = offset;
-    }
+    partition->cleaned.purge_wanted = MAX(offset, partition->cleaned.purge_wanted);
 }
 
 void partition_drop_keyless(struct partition *partition, int64_t offset)

@@ -27,9 +27,8 @@
 #include "partition/state/clock_record.h"
 #include "record/control.h"
 
-/* Return whether the last segment, which ends at @end, holds just one clock record (a control batch
- * that sets the log's time). Such a segment is so small that it can be read from partition->flush.tail,
- * the in-memory copy of its last disk block. */
+/* Return whether the last segment, which ends at @end, holds just one clock record. Such a segment
+ * fits into the in-memory copy of its last block. */
 static bool is_single_clock_record(const struct partition *partition, const struct segment_end *end)
 {
     ASSERT(partition->flush.tail_bytes < BLOCK_BYTES);
@@ -44,9 +43,8 @@ static bool is_single_clock_record(const struct partition *partition, const stru
            header.base_offset == end->segment && clock_read(batch, &header, &clock_ms);
 }
 
-/* Initialize the log's own clock, which retention uses, to the newest time recorded in the log. Use
- * the wall clock instead if no time is recorded, or if the operator has confirmed that a large jump
- * in the wall clock is correct (@accepts_step). */
+/* Let the clock run on from the newest clock record, or from the wall clock if there is none or the
+ * operator has accepted a jump. */
 static void clock_set_base(struct partition *partition, bool accepts_step)
 {
     struct io *io = partition->shard->io;
@@ -61,9 +59,7 @@ void clock_start(struct partition *partition, bool accepts_step)
     ASSERT(partition->clock.newest_ms >= 0);
 
     clock_set_base(partition, accepts_step);
-    /* Retention measures age by clock records, which are control batches that store the time. If
-     * the last segment holds only one such record, note that it has no data to expire, so that
-     * retention appends no more of them. Missing this case only costs one extra clock record. */
+    /* Recognize a log without data to expire. Missing one only costs an extra clock record. */
     struct segment_end end = segment_log_end(partition->segments);
     if (partition->clock.idle_end == 0 && partition->clock.newest_ms > 0 &&
         end.offset == partition->offset_end && is_single_clock_record(partition, &end)) {

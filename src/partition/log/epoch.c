@@ -60,9 +60,7 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     if (partition->entry_number > 0) {
         return PYR_OK;
     }
-    /* The log has no WAL entry yet, so write one that records the replica's current epoch (Raft's
-     * currentTerm). A checkpoint may already hold this epoch; replaying the entry is harmless,
-     * because recovery keeps the highest epoch that it finds. */
+    /* Replaying this promise is harmless, because recovery keeps the highest epoch. */
     struct wal_entry entry = {.kind = WAL_ENTRY_PROMISE,
                               .epoch = partition->epoch,
                               .commit_lag = wal_commit_lag(0, 0)};

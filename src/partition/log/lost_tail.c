@@ -18,8 +18,7 @@
 
 enum { ROWS = 16 };
 
-/* The epoch history that the log had before its damaged tail was dropped, tracked during WAL
- * replay. */
+/* The epochs of the log as it was before the loss, tracked during WAL replay. */
 struct lost_tail {
     struct epoch_table epochs;
     struct epoch_row rows[ROWS];
@@ -73,9 +72,7 @@ void lost_tail_on_truncate(struct partition *partition, int64_t offset)
     ASSERT(partition->is_replicated);
     ASSERT(offset >= 0);
 
-    /* A replica that lost the end of its log to corruption remembers its old log end, and refuses
-     * to vote for shorter logs, which might lack committed data. A truncation ends that
-     * restriction, because it comes from an elected leader, which has all committed data. */
+    /* A truncation comes from an elected leader, which has all committed data. */
     if (!partition->lost_tail) {
         lost_tail_forget(partition);
     } else if (offset > 0 && offset < partition->lost_tail->epochs.offset_end) {

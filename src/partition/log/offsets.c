@@ -10,16 +10,13 @@ struct target {
     bool is_record_offset;
 };
 
-/* Return whether @offset is at or before @target. @offset counts all log entries, including those
- * hidden from users, such as leader changes. If target.is_record_offset, @target counts only user
- * records, so the @internal_count hidden entries before @offset are subtracted first. */
+/* Return whether the raw @offset, after @internal_count internal entries, is not past @target. */
 static bool is_reached(struct target target, int64_t offset, int64_t internal_count)
 {
     return offset - (target.is_record_offset ? internal_count : 0) <= target.offset;
 }
 
-/* Count the log entries before @target that users do not see, such as leader changes. Scans @chunk
- * from the last index entry at or before @target. */
+/* Count the internal entries before @target, scanning @chunk from its nearest index entry. */
 static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct target target)
 {
     struct cache_mark from = {0};
@@ -43,8 +40,7 @@ static int64_t chunk_internal_count(const struct cache_chunk *chunk, struct targ
     return count;
 }
 
-/* Return the number of internal entries (control records that users never see) before @target, or
- * -1 if @target is older than the batches in the cache. */
+/* Return the number of internal entries before @target, or -1 if it is no longer cached. */
 static int64_t cached_internal_count(const struct partition *partition, struct target target)
 {
     const struct cache_chunk *first = partition->cached.first;

@@ -87,8 +87,7 @@ MUST_CHECK enum pyr_err partition_promise(struct partition *partition,
                                           int32_t epoch,
                                           struct pyr_error *reterr);
 
-/** Return the highest epoch passed to partition_promise() that is on stable storage. Like Raft's
- * current term, it obliges the replica to reject leaders of lower epochs. */
+/** Return the highest promised epoch that is on stable storage. */
 int32_t partition_promise_durable(const struct partition *partition);
 
 /* An offset range written in one epoch. */

@@ -153,7 +153,6 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->options = (struct partition_options){.is_cached = true};
     partition->is_replicated = state->is_replicated;
     partition->epoch = state->promised_epoch;
-    /* The replica's current epoch (Raft's currentTerm) was read from disk, so it is durable. */
     partition->epoch_durable = state->promised_epoch;
     partition->entry_number = state->entry_number;
     partition->entry_checkpointed = state->entry_number;
@@ -166,13 +165,11 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->compaction.retaining_to = state->retaining_to;
     partition->compaction.retaining_since_ms = state->retaining_since_ms;
     partition->cleaned.purge_wanted = state->purged_to;
-    partition->checkpoint.written.purge = state->purged_to;
-    partition->checkpoint.durable.purge = state->purged_to;
     partition->cleaned.purged_to = state->purged_to;
-    partition->checkpoint.written.segment = state->segment_base;
-    partition->checkpoint.durable.segment = state->segment_base;
-    partition->checkpoint.written.start = state->offset_start;
-    partition->checkpoint.durable.start = state->offset_start;
+    partition->checkpoint.written = (struct checkpoint_marks){.start = state->offset_start,
+                                                              .segment = state->segment_base,
+                                                              .purge = state->purged_to};
+    partition->checkpoint.durable = partition->checkpoint.written;
     peer_acks_store(partition, state->peer_acks);
     partition->previous_log_end = state->previous_log_end;
     partition->checkpoint.relaxed_ack =
@@ -204,7 +201,8 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
         return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
     }
     struct bytes_mut tail = {partition->flush.tail, partition->flush.tail_bytes};
-    int error = io_path_read(io, path, tail, (int64_t)end.bytes - partition->flush.tail_bytes, &count);
+    int error =
+        io_path_read(io, path, tail, (int64_t)end.bytes - partition->flush.tail_bytes, &count);
     if (error != 0 || count != partition->flush.tail_bytes) {
         return err_set_errno(reterr, error != 0 ? error : EIO, "cannot read the end of '%s'", path);
     }
@@ -234,18 +232,14 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     if (!lost_tail_start(partition, state)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
     }
-    partition->cleaned.end = MIN(partition->cleaned.end, left.offset_end);
-    if (partition->cleaned.purged_to > partition->cleaned.end) {
-        partition->cleaned.purge_wanted = partition->cleaned.end;
-        partition->checkpoint.written.purge = partition->cleaned.end;
-        partition->checkpoint.durable.purge = partition->cleaned.end;
-        partition->cleaned.purged_to = partition->cleaned.end;
-    }
+    int64_t cleaned_to = MIN(partition->cleaned.end, left.offset_end);
+    cleaned_on_install(partition, cleaned_to, MIN(partition->cleaned.purged_to, cleaned_to));
     partition->offset_start = left.offset_start;
-    partition->checkpoint.written.start = left.offset_start;
-    partition->checkpoint.durable.start = left.offset_start;
-    partition->checkpoint.written.segment = left.offset_end;
-    partition->checkpoint.durable.segment = left.offset_end;
+    partition->checkpoint.written =
+        (struct checkpoint_marks){.start = left.offset_start,
+                                  .segment = left.offset_end,
+                                  .purge = partition->cleaned.purged_to};
+    partition->checkpoint.durable = partition->checkpoint.written;
     struct pyr_error ignored; /* The original error is more informative. */
     TRY(partition_segments_open(partition, &left, ret_found, &ignored));
     int64_t record_end = segment_log_record_offset(partition->segments, left.offset_end);
@@ -272,11 +266,8 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     }
     const struct digest_entry *end = &manifest.end;
     if (state->offset_end < end->offset) {
-        /* Installing segments copied from other replicas has replaced the whole log, so the log's
-         * earlier WAL entries are obsolete. */
-        if (manifest.entry_number > state->entry_number) {
-            state->entry_number = manifest.entry_number;
-        }
+        /* The install has replaced the whole log, so its earlier WAL entries are obsolete. */
+        state->entry_number = MAX(manifest.entry_number, state->entry_number);
         state->cached = (struct bytes){0};
         state->offset_end = end->offset;
         state->digest = end->digest;
@@ -289,12 +280,8 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
         state->segment_position = 0;
         state->tail = (struct bytes){0};
     }
-    if (manifest.offset_start > state->offset_start) {
-        state->offset_start = manifest.offset_start;
-    }
-    if (manifest.record_start > state->record_start) {
-        state->record_start = manifest.record_start;
-    }
+    state->offset_start = MAX(manifest.offset_start, state->offset_start);
+    state->record_start = MAX(manifest.record_start, state->record_start);
     state->is_replicated = true;
     state->cleaned_to = manifest.cleaned_to;
     state->purged_to = manifest.purged_to;
@@ -320,11 +307,11 @@ static enum pyr_err inline_recover(struct log_load *load)
     }
     struct io_stat stat;
     bool has_segments = false;
-    err = io_stat(io, dir, &stat) == ENOENT
-              ? PYR_OK
-              : dir_has_segments(io, dir, &has_segments, &load->error);
+    if (io_stat(io, dir, &stat) != ENOENT) {
+        TRY(dir_has_segments(io, dir, &has_segments, &load->error));
+    }
     load->state.is_inline = !has_segments;
-    return err;
+    return PYR_OK;
 }
 
 /* Repair a replica's partition.metadata from the checkpoint. Return whether it was damaged. */
@@ -356,6 +343,16 @@ static void partition_set_ends(struct partition *partition)
     partition->cached.internal_count = segment_log_end(partition->segments).internal_count;
 }
 
+static void partition_free(struct partition *partition)
+{
+    struct io *io = partition->shard->io;
+    segment_log_close(partition->segments);
+    lost_tail_free(partition);
+    io_free(io, partition->peer_acks);
+    io_free(io, partition->flush.tail);
+    io_free(io, partition);
+}
+
 void log_load_run(struct log_load *load)
 {
     ASSERT(!load->partition); /* PAR-7 */
@@ -365,15 +362,16 @@ void log_load_run(struct log_load *load)
     }
     bool has_install_file = false;
     bool is_repaired = metadata_repair(load);
-    load->err =
-        load->state.is_inline && !MUTANT(inline_dir_ignored) ? inline_recover(load) : PYR_OK;
+    load->err = PYR_OK;
+    if (load->state.is_inline && !MUTANT(inline_dir_ignored)) {
+        load->err = inline_recover(load);
+    }
     if (load->err == PYR_OK && !load->state.is_inline) {
         load->err = install_recover(load, &has_install_file);
     }
     if (load->err != PYR_OK) {
         return;
     }
-    struct io *io = load->shard->io;
     const struct log_state *state = &load->state;
     struct partition *partition = partition_alloc(load->shard, state);
     if (!partition) {
@@ -405,11 +403,7 @@ void log_load_run(struct log_load *load)
                                                 &load->found, &load->error);
     }
     if (load->err != PYR_OK) {
-        segment_log_close(partition->segments);
-        lost_tail_free(partition);
-        io_free(io, partition->peer_acks);
-        io_free(io, partition->flush.tail);
-        io_free(io, partition);
+        partition_free(partition);
         return;
     }
     partition_set_ends(partition);
@@ -606,9 +600,5 @@ void log_unload(struct shard *shard, struct partition *partition)
 {
     compaction_stop(partition);
     cache_clear(&shard->cache, &partition->cached);
-    segment_log_close(partition->segments);
-    lost_tail_free(partition);
-    io_free(shard->io, partition->peer_acks);
-    io_free(shard->io, partition->flush.tail);
-    io_free(shard->io, partition);
+    partition_free(partition);
 }

@@ -48,9 +48,7 @@ enum pyr_err dir_has_segments(struct io *io,
     return PYR_OK;
 }
 
-/* Check whether the log directory @path has a valid deleted.state file. Deleting a log writes this
- * file. Undoing the deletion moves the directory back but removes the file only later, so finding
- * the file here means that the log was recently restored. */
+/* Check whether the log directory @path has a valid deleted.state file. */
 static enum pyr_err dir_has_state(struct io *io,
                                   const char *path,
                                   const struct log_id *id,
@@ -100,10 +98,7 @@ static bool orphan_inspect(struct log_load *load)
     return err == PYR_OK && !orphan->has_state && !orphan->has_segments;
 }
 
-/* Handle a log directory that the checkpoint does not list. If it is invalid, move it to
- * quarantine. If its log is empty, add the log to the shard, or quarantine it if another log has
- * the same id. A later recovery step handles logs that have segments or that were being restored
- * after a deletion. */
+/* Quarantine an invalid or duplicate orphan, and add an empty one. The others come later. */
 static enum pyr_err orphan_on_loaded(struct log_loader *loader,
                                      struct log_load *load,
                                      struct pyr_error *reterr)
@@ -122,9 +117,7 @@ static enum pyr_err orphan_on_loaded(struct log_loader *loader,
     return partition ? log_load_add_to_shard(load, loader->report, reterr) : PYR_OK;
 }
 
-/* Open @orphan, a deleted log that was being restored when the node crashed, using the state saved
- * in its deleted.state file. If another log has the same id, move the directory to quarantine
- * instead. */
+/* Open @orphan from its deleted.state file, or quarantine it if another log has its id. */
 static enum pyr_err orphan_restore(struct shard *shard,
                                    struct shard_orphan *orphan,
                                    struct shard_report *report,

@@ -344,9 +344,7 @@ static enum pyr_err recover_number(struct partition *partition,
                                                                : partition->entry_seen);
     }
     partition->entry_seen = entry->number;
-    if (entry->number > partition->entry_number) {
-        partition->entry_number = entry->number;
-    }
+    partition->entry_number = MAX(entry->number, partition->entry_number);
     return PYR_OK;
 }
 
@@ -475,9 +473,7 @@ static enum pyr_err recover_entry(struct shard *shard,
         return PYR_OK;
     }
     TRY(recover_number(partition, &entry->entry, reterr));
-    if (entry->entry.epoch > partition->epoch) {
-        partition->epoch = entry->entry.epoch;
-    }
+    partition->epoch = MAX(entry->entry.epoch, partition->epoch);
     if (partition->is_replicated && entry->entry.number <= partition->entry_checkpointed &&
         !MUTANT(covered_entries_replayed)) {
         /* The checkpoint covers this entry. Replaying it could undo a later truncation or
@@ -549,21 +545,16 @@ static enum pyr_err recover_wal(struct shard *shard,
 {
     const struct wal_replay_entry *entry = NULL;
     TRY(wal_replay_next(shard->wal, &entry, reterr));
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && entry) {
+    while (entry) {
         shard->position_end = entry->position_end;
-        err = recover_entry(shard, entry, report, reterr);
+        enum pyr_err err = recover_entry(shard, entry, report, reterr);
         if (err == PYR_ERR_CORRUPT) {
             char path[PATH_BYTES_MAX];
             int64_t position = wal_replay_locate(shard->wal, entry, path);
             err_wrap(reterr, "'%s' at position %" PRId64, path, position);
         }
-        if (err == PYR_OK) {
-            err = wal_replay_next(shard->wal, &entry, reterr);
-        }
-    }
-    if (err != PYR_OK) {
-        return err;
+        TRY(err);
+        TRY(wal_replay_next(shard->wal, &entry, reterr));
     }
     struct wal_replay_report found;
     wal_replay_report(shard->wal, &found);
@@ -593,22 +584,12 @@ enum pyr_err recovery_run(struct shard *shard,
     ASSERT(shard->partition_count == 0);
 
     shard->is_recovering = true;
-    enum pyr_err err = deleted_find(shard, report, reterr);
-    if (err == PYR_OK) {
-        err = recover_checkpoint(shard, report, reterr);
-    }
-    if (err == PYR_OK) {
-        err = orphans_find(shard, report, reterr);
-    }
-    if (err == PYR_OK) {
-        err = recover_wal(shard, report, reterr);
-    }
-    if (err == PYR_OK) {
-        err = recover_segment_ends(shard, reterr);
-    }
-    if (err == PYR_OK) {
-        err = orphans_quarantine_rest(shard, report, reterr);
-    }
+    TRY(deleted_find(shard, report, reterr));
+    TRY(recover_checkpoint(shard, report, reterr));
+    TRY(orphans_find(shard, report, reterr));
+    TRY(recover_wal(shard, report, reterr));
+    TRY(recover_segment_ends(shard, reterr));
+    TRY(orphans_quarantine_rest(shard, report, reterr));
     shard->is_recovering = false;
-    return err;
+    return PYR_OK;
 }

@@ -65,7 +65,8 @@ static int64_t leader_limit(struct replica *replica, int64_t wanted)
         return limit;
     }
     replica->compaction_waits_ns = 0;
-    replica->compaction_waits_expired += replica->compaction_waits_expired < WAIT_DOUBLINGS_MAX;
+    replica->compaction_waits_expired =
+        MIN(replica->compaction_waits_expired + 1, WAIT_DOUBLINGS_MAX);
     return wanted;
 }
 

@@ -153,29 +153,30 @@ static enum pyr_err effect_run(struct replica *replica,
     switch (effect->kind) {
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
-        counts->promises += err == PYR_OK;
-        /* The replica has promised to reject lower epochs. Report that status change to the code
-         * that hosts the replica before sending any message that depends on it. */
+        if (err == PYR_OK) {
+            counts->promises++;
+        }
+        /* The node must learn of the promise before any message that depends on it is sent. */
         replica_notify_owner(replica);
         break;
     case CONSENSUS_EFFECT_TRUNCATE:
-        err = run_truncate(replica, effect->offset, reterr);
-        counts->truncations += err == PYR_OK;
+        TRY(run_truncate(replica, effect->offset, reterr));
+        counts->truncations++;
         break;
     case CONSENSUS_EFFECT_RESET_LOG:
-        err =
-            install_snapshot_apply(replica, &effect->message.as.install_snapshot, *batches, reterr);
-        counts->resets += err == PYR_OK;
-        batches->count = err == PYR_OK ? 0 : batches->count;
+        TRY(install_snapshot_apply(replica, &effect->message.as.install_snapshot, *batches,
+                                   reterr));
+        counts->resets++;
+        batches->count = 0;
         break;
     case CONSENSUS_EFFECT_APPEND:
-        err = run_append(replica, effect->offset, batches, reterr);
-        counts->appends += err == PYR_OK;
+        TRY(run_append(replica, effect->offset, batches, reterr));
+        counts->appends++;
         break;
     case CONSENSUS_EFFECT_START_EPOCH:
-        err = clock_append_record(partition, reterr);
-        counts->epoch_starts += err == PYR_OK;
-        if (MUTANT(sequences_lost_at_failover) && err == PYR_OK && replica->state.is_known) {
+        TRY(clock_append_record(partition, reterr));
+        counts->epoch_starts++;
+        if (MUTANT(sequences_lost_at_failover) && replica->state.is_known) {
             producers_reset(&replica->state.producers, partition->offset_end);
         }
         break;
@@ -211,10 +212,8 @@ static enum pyr_err effect_run(struct replica *replica,
 
 /* -- Deferred effects -- */
 
-/* The replica carries out the actions that consensus requests in order. If an append is waiting for
- * cache or WAL space, let later commit offset updates skip ahead of it, capped at the current log
- * end. Committing lets batches be flushed to segments, which frees the space that the append
- * needs. */
+/* Let commits overtake a deferred append, up to the current log end. Committed batches can be
+ * flushed, which frees the space that the append needs. */
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;

@@ -96,7 +96,9 @@ static void job_run(struct io_job *job)
         if (!install->is_repair) { /* CMP-4 */
             err = segment_file_replace(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL);
         }
-        err = err == PYR_OK ? segment_install_commit(&install->files) : err;
+        if (err == PYR_OK) {
+            err = segment_install_commit(&install->files);
+        }
     } else {
         err = segment_install_finish(install->io, install->dir, &manifest, NULL);
         if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
@@ -419,8 +421,7 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg)
     }
     install->leader = msg->envelope.from;
     install->is_canceled |= !is_useful(install, &offered);
-    /* Wait until any repair of a damaged local segment (repair.c) has finished. While it uses that
-     * segment, the local segments cannot be replaced with those copied from the leader. */
+    /* A segment cannot be replaced while repair.c is using it. */
     if (install->is_canceled || install->state != INSTALL_STAGED || replica->repair ||
         replica->partition->shard->checkpoint.count < install->checkpoints) {
         return false; /* CMP-2 */
@@ -557,8 +558,7 @@ static void staging_step(struct replica_install *install, bool is_due)
     }
 }
 
-/* Take the next step in switching the log to segments copied from other replicas. The switch has
- * begun on disk and cannot be abandoned, so a disk job that failed is retried. */
+/* The switch has begun on disk and cannot be abandoned, so a job that failed is retried. */
 static void switching_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -576,9 +576,7 @@ static void switching_step(struct replica_install *install, bool is_due)
             job_start(install, INSTALL_FINISHING);
         }
     } else {
-        /* The segments copied from other replicas are complete. If they repair corrupt data, start
-         * using them now. If this follower copied them to catch up, it starts using them later,
-         * when it resets its log and calls install_apply(). */
+        /* A repair switches now. A follower that is catching up switches when it resets its log. */
         if (install->state == INSTALL_COMMITTING) {
             install->state = INSTALL_COMMITTED;
         }

@@ -66,9 +66,7 @@ void install_snapshot_send(struct replica *replica,
     }
 }
 
-/* If *@payload starts with a manifest (a description of the segments to copy from the leader),
- * decode it and advance *@payload to the snapshot that follows. Returns whether there was a
- * manifest. */
+/* If *@payload starts with a segment manifest, decode it, skip it and return true. */
 static bool manifest_take(struct bytes *payload, struct segment_manifest *ret_manifest)
 {
     if (!segment_manifest_decode(*payload, ret_manifest)) {
@@ -132,18 +130,16 @@ static enum pyr_err reset_check(struct replica *replica,
     struct partition *partition = replica->partition;
 
     replica_unreserve(replica);
-    enum pyr_err err = partition_reset_check(partition, reterr);
-    /* Segments copied from peers bypass the WAL. They must not hold an epoch above the highest one
-     * that this replica has durably recorded (PAR-8), so wait until its current epoch is on
-     * disk. */
+    TRY(partition_reset_check(partition, reterr));
+    /* PAR-8: installed segments bypass the WAL, so the promised epoch must be durable first. */
     bool is_busy = !replica_snapshot_is_idle(replica) || install_is_committing(replica) ||
                    (has_segments && partition_promise_durable(partition) < partition->epoch);
-    if (err == PYR_OK && is_busy) {
-        err = err_set(reterr, PYR_ERR_BUSY,
-                      "log '%s': cannot install a snapshot until pending writes finish; retry",
-                      partition->name);
+    if (is_busy) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': cannot install a snapshot until pending writes finish; retry",
+                       partition->name);
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err install_snapshot_apply(struct replica *replica,
@@ -162,25 +158,22 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     ASSERT(err == PYR_OK); /* MEM-3 */
     uint64_t records = 0;
     if (!has_segments || !install_is_committing(replica)) {
-        err = reset_check(replica, has_segments, reterr);
-        err = err == PYR_OK ? config_reset_check(replica, &info, reterr) : err;
-        if (err == PYR_OK) {
-            err = quarantine_tail(replica, partition->offset_committed, &records, reterr);
-        }
-        if (err == PYR_OK && has_segments && install_commit(replica, payload)) {
+        TRY(reset_check(replica, has_segments, reterr));
+        TRY(config_reset_check(replica, &info, reterr));
+        TRY(quarantine_tail(replica, partition->offset_committed, &records, reterr));
+        if (has_segments && install_commit(replica, payload)) {
             replica_snapshot_await(replica, info.position);
             replica->counts.records_quarantined += records;
             records = 0;
         }
     }
-    if (err == PYR_OK) {
-        err = has_segments ? install_apply(replica, reterr)
-                           : reset_to_empty(replica, head, payload, &info, reterr);
+    if (has_segments) {
+        TRY(install_apply(replica, reterr));
+    } else {
+        TRY(reset_to_empty(replica, head, payload, &info, reterr));
     }
-    if (err == PYR_OK) {
-        replica->counts.records_quarantined += records;
-        replica->quarantined_end = 0;
-        config_reset(replica, &info);
-    }
-    return err;
+    replica->counts.records_quarantined += records;
+    replica->quarantined_end = 0;
+    config_reset(replica, &info);
+    return PYR_OK;
 }

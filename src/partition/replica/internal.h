@@ -97,18 +97,16 @@ struct replica {
      * machine. */
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
-    uint64_t
-        /* The time at which the leader set catch_up_end, the offset that learners must reach to
+    /* The time at which the leader set catch_up_end, the offset that learners must reach to
          * become voters. 0 if no learner is catching up. */
-        catch_up_ns;
+    uint64_t catch_up_ns;
     uint64_t copy_bytes_per_s; /* See replica_set_copy_rate(). */
     struct io_timer timer;
     struct replica_turn turn;
     /* The replica's status as last reported to the code that opened it. */
     struct replica_observed observed;
-    int64_t
-        /* On the leader: the highest offset that it may have acknowledged before fsync. */
-        relaxed_ack_max;
+    /* On the leader: the highest offset that it may have acknowledged before fsync. */
+    int64_t relaxed_ack_max;
     struct pyr_error failure;
     bool is_stopping;
     bool has_reserved; /* Space at the log end is reserved for a batch that a caller is building. */
@@ -191,8 +189,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error);
 /** Schedule @replica, which waits for cache or WAL space, to try again. */
 void replica_schedule_retry(struct replica *replica);
 
-/** Pass newly received heartbeats to the consensus state machine. Does nothing while actions that
- * it requested earlier are waiting for cache or WAL space. */
+/** Pass newly received heartbeats to the core, unless effects are deferred. */
 void replica_poll_heartbeats(struct replica *replica);
 
 /** Call the options.changed callback of @replica if its status (such as its leader, epoch or commit
@@ -306,17 +303,14 @@ void effects_run(struct replica *replica, struct bytes batches);
 /** Retry the deferred effects. */
 void effects_resume(struct replica *replica);
 
-/** Apply the commit offset @committed from a heartbeat of peer @number, the leader of @epoch, while
- * an append is waiting for write cache or WAL space. Advancing the commit offset lets that space be
- * freed. */
+/** Apply @committed from a heartbeat of peer @number, the leader of @epoch, while an append is
+ * deferred. That frees the space for the append. */
 void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int64_t committed);
 
-/** @replica has log writes that wait for cache or WAL space. If the first is an append, return the
- * time at which to abandon it. Otherwise return UINT64_MAX. */
+/** Return when to abandon the first deferred effect if it is an append, or else UINT64_MAX. */
 uint64_t effects_deadline_ns(const struct replica *replica);
 
-/** Drop the rest of a leader's APPEND message that is waiting for cache or WAL space. The batches
- * already appended stay. */
+/** Drop the rest of a deferred APPEND message. The batches already appended stay. */
 void effects_abandon_append(struct replica *replica);
 
 /** Discard the deferred effects. */
@@ -398,13 +392,10 @@ MUST_CHECK enum pyr_err quarantine_tail(struct replica *replica,
  * acks before fsync or unclean elections, the offset that a write quorum holds. */
 int64_t propose_acknowledged_end(const struct replica *replica);
 
-/** If @replica should start or stop acknowledging writes before fsync, arrange to record that in
- * the shard's next checkpoint (the file that saves the state of its logs). The replica starts only
- * once that checkpoint is durable. */
+/** Have the next checkpoint record whether @replica uses relaxed acknowledgements. */
 void relaxed_ack_update(struct replica *replica, bool is_stopping);
 
-/** Tell the consensus state machine which acknowledgements it may send before fsync. Returns false
- * if nothing changed. */
+/** Tell the core which relaxed acknowledgements it may send. Returns false if none are new. */
 bool relaxed_ack_report(struct replica *replica);
 
 /** Return PYR_OK if this replica accepts appends. */
@@ -421,6 +412,12 @@ MUST_CHECK enum pyr_err propose_control(struct replica *replica,
                                         const struct control *control,
                                         struct replica_proposal *ret_proposal,
                                         struct pyr_error *reterr);
+
+/** Like propose_control(), but reserve the space first. */
+MUST_CHECK enum pyr_err propose_new_control(struct replica *replica,
+                                            const struct control *control,
+                                            struct replica_proposal *ret_proposal,
+                                            struct pyr_error *reterr);
 
 /* -- log_start.c -- */
 
@@ -582,8 +579,7 @@ void replica_state_stop(struct replica *replica);
 /** Return whether no snapshot is being written. */
 bool replica_snapshot_is_idle(const struct replica *replica);
 
-/** Free the state that @replica derived from its log, and the buffer of any finished snapshot
- * write. */
+/** Free the derived state, and the buffer of any finished snapshot write. */
 void replica_state_free(struct replica *replica);
 
 #endif /* REPLICA_INTERNAL_H */

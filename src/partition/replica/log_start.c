@@ -88,7 +88,7 @@ static enum pyr_err start_check(struct replica *replica,
     if (!replica_can_propose(replica)) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': the leader is not ready; retry", name);
     }
-    if ((offset < 0 || offset > committed)) {
+    if (offset < 0 || offset > committed) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log '%s': offset %" PRId64 " is past the high watermark %" PRId64, name,
                        offset, committed);
@@ -102,19 +102,12 @@ static enum pyr_err start_propose(struct replica *replica,
                                   struct replica_proposal *ret_proposal,
                                   struct pyr_error *reterr)
 {
-    struct bytes_mut space;
     const struct control control = {.type = CONTROL_START,
                                     .as.start = offset,
                                     .record_start = record_offset};
-    enum pyr_err err = replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr);
-    if (err == PYR_OK) {
-        err = propose_control(replica, &control, ret_proposal, reterr);
-        replica_unreserve(replica);
-    }
-    if (err == PYR_OK) {
-        clock_note_idle(replica->partition, ret_proposal->offset);
-    }
-    return err;
+    TRY(propose_new_control(replica, &control, ret_proposal, reterr));
+    clock_note_idle(replica->partition, ret_proposal->offset);
+    return PYR_OK;
 }
 
 enum pyr_err replica_delete_before(struct replica *replica,
@@ -123,10 +116,10 @@ enum pyr_err replica_delete_before(struct replica *replica,
                                    struct pyr_error *reterr)
 {
     const struct partition *partition = replica->partition;
-    enum pyr_err err = start_check(replica, offset, partition->offset_committed, reterr);
     *ret_proposal = (struct replica_proposal){0};
-    if (err != PYR_OK || offset <= partition->offset_start) {
-        return err;
+    TRY(start_check(replica, offset, partition->offset_committed, reterr));
+    if (offset <= partition->offset_start) {
+        return PYR_OK;
     }
     return start_propose(replica, offset, partition_record_offset(partition, offset), ret_proposal,
                          reterr);
@@ -139,10 +132,10 @@ enum pyr_err replica_delete_records(struct replica *replica,
 {
     const struct partition *partition = replica->partition;
     struct record_bounds bounds = partition_record_bounds(partition);
-    enum pyr_err err = start_check(replica, record_offset, bounds.committed, reterr);
     *ret_proposal = (struct replica_proposal){0};
-    if (err != PYR_OK || record_offset <= bounds.start) {
-        return err;
+    TRY(start_check(replica, record_offset, bounds.committed, reterr));
+    if (record_offset <= bounds.start) {
+        return PYR_OK;
     }
     int64_t offset = record_offset == bounds.committed
                          ? partition->offset_committed
@@ -160,9 +153,7 @@ static void report_first_offset(struct replica *replica)
     const struct partition *partition = replica->partition;
     struct consensus *consensus = &replica->consensus;
     ASSERT(partition->offset_start <= partition->offset_committed);
-    /* The consensus state machine moves its log start past the committed offset only when it asks
-     * for the local log to be emptied and restarted at a later offset. Until that request has run,
-     * replica_has_deferred() is true. */
+    /* The core's log start is ahead only while a reset of the log is deferred. */
     ASSERT(replica_has_deferred(replica) ||
            consensus->log_start.end <= partition->offset_committed);
 

@@ -40,8 +40,7 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
         partition->peer_acks = is_ours ? io_alloc(io, peer_acks.count, 1) : NULL;
         partition->peer_acks_bytes = partition->peer_acks ? (uint32_t)peer_acks.count : 0;
     }
-    /* @peer_acks lists how much of the log each peer has acknowledged. If the allocation failed, do
-     * not store it: the list only helps a peer to detect that its disk has lost writes. */
+    /* A failed allocation is tolerable: the list only helps a peer's rollback check. */
     if (partition->peer_acks_bytes > 0) {
         memcpy(partition->peer_acks, peer_acks.data, partition->peer_acks_bytes);
     }

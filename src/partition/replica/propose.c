@@ -56,12 +56,10 @@ enum pyr_err replica_reserve(struct replica *replica,
     /* A conditional append that is refused (wrong expected offset or stale fencing token) is
      * replaced by a control batch, so reserve at least enough for one. */
     size_t least = CONTROL_BATCH_BYTES_MAX;
-    enum pyr_err err = propose_check(replica, reterr);
-    if (err == PYR_OK) {
-        err = partition_reserve(replica->partition, MAX(bytes, least), ret_space, reterr);
-    }
-    replica->has_reserved = err == PYR_OK;
-    return err;
+    TRY(propose_check(replica, reterr));
+    TRY(partition_reserve(replica->partition, MAX(bytes, least), ret_space, reterr));
+    replica->has_reserved = true;
+    return PYR_OK;
 }
 
 void replica_unreserve(struct replica *replica)
@@ -128,6 +126,18 @@ enum pyr_err propose_control(struct replica *replica,
     if (err != PYR_OK && replica->has_reserved) {
         memcpy(space, held, sizeof held);
     }
+    return err;
+}
+
+enum pyr_err propose_new_control(struct replica *replica,
+                                 const struct control *control,
+                                 struct replica_proposal *ret_proposal,
+                                 struct pyr_error *reterr)
+{
+    struct bytes_mut space;
+    TRY(replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr));
+    enum pyr_err err = propose_control(replica, control, ret_proposal, reterr);
+    replica_unreserve(replica);
     return err;
 }
 

@@ -32,7 +32,9 @@ static uint64_t count_data_records(struct bytes batches)
 static void write_done(struct io_task *task)
 {
     struct replica *replica = task->job.ctx;
-    replica->partition->quarantined += task->err == PYR_OK && replica->write->is_new;
+    if (task->err == PYR_OK && replica->write->is_new) {
+        replica->partition->quarantined++;
+    }
     replica_schedule(replica);
 }
 
@@ -80,11 +82,12 @@ enum pyr_err quarantine_tail(struct replica *replica,
         struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &place);
         uint64_t found = count_data_records(part);
         bool is_due = found > 0 && offset >= replica->quarantined_end;
-        enum pyr_err err = is_due ? write_quarantine_file(replica, offset, part, reterr) : PYR_OK;
-        cache_chunk_release(chunk);
-        if (err != PYR_OK) {
-            return err;
+        enum pyr_err err = PYR_OK;
+        if (is_due) {
+            err = write_quarantine_file(replica, offset, part, reterr);
         }
+        cache_chunk_release(chunk);
+        TRY(err);
         ASSERT(place.offset > offset);
         offset = place.offset;
         replica->quarantined_end = is_due ? offset : replica->quarantined_end;

@@ -82,10 +82,9 @@ static enum pyr_err msg_dispatch(struct replica *replica,
      * log. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
-    enum pyr_err err = has_own ? PYR_OK : config_admit(replica, msg->batches, reterr);
-    if (err != PYR_OK) {
+    if (!has_own && config_admit(replica, msg->batches, reterr) != PYR_OK) {
         replica->counts.msgs_busy++;
-        return err;
+        return PYR_ERR_BUSY;
     }
     note_catch_up_target(replica->partition, &msg->message);
     note_follower_is_up(replica, msg);
@@ -124,7 +123,10 @@ static enum pyr_err msg_route(struct replica *replica,
     }
     if (kind == CONSENSUS_INSTALL_SNAPSHOT) {
         struct peer_msg offer = *msg;
-        return install_on_offer(replica, &offer) ? msg_dispatch(replica, &offer, reterr) : PYR_OK;
+        if (install_on_offer(replica, &offer)) {
+            TRY(msg_dispatch(replica, &offer, reterr));
+        }
+        return PYR_OK;
     }
     return msg_dispatch(replica, msg, reterr);
 }

@@ -204,17 +204,13 @@ enum pyr_err config_reset_check(struct replica *replica,
     ASSERT(replica->membership.is_known);
     ASSERT(cursor->position.end > 0);
 
-    enum pyr_err err = PYR_OK;
-    if (cursor->has_members) {
-        err = peers_reserve(replica, peer_count_of(&cursor->members));
+    if (cursor->has_members && (peers_reserve(replica, peer_count_of(&cursor->members)) != PYR_OK ||
+                                membership_reserve(&replica->membership, 1) != PYR_OK)) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': out of memory for its replica configuration",
+                       replica->partition->name);
     }
-    if (err == PYR_OK && cursor->has_members) {
-        err = membership_reserve(&replica->membership, 1);
-    }
-    return err == PYR_OK ? PYR_OK
-                         : err_set(reterr, PYR_ERR_BUSY,
-                                   "log '%s': out of memory for its replica configuration",
-                                   replica->partition->name);
+    return PYR_OK;
 }
 
 void config_reset(struct replica *replica, const struct snapshot_info *cursor)
@@ -247,8 +243,7 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
-    if (replica->partition->checkpoint
-            .is_previous_end_unsaved) { /* See partition/log/lost_tail.c. */
+    if (replica->partition->checkpoint.is_previous_end_unsaved) { /* See log/lost_tail.c. */
         replica->is_config_unknown = true;
         replica->state_retry_ns = io_now_mono_ns(replica->partition->shard->io) +
                                   replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
@@ -273,7 +268,9 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
                            replica->partition->name);
         }
     }
-    membership->changes += membership->count > 0;
+    if (membership->count > 0) {
+        membership->changes++;
+    }
     replica_sync_core(replica);
     peer_acks_restore(replica);
     return PYR_OK;
@@ -502,22 +499,18 @@ static enum pyr_err change_step(struct replica *replica,
                                 struct pyr_error *reterr)
 {
     struct membership_row row = {.config = *wanted};
-    enum pyr_err err = PYR_OK;
     ASSERT(consensus_can_reconfigure(&replica->consensus)); /* RPL-9 */
 
     if (!same_voters(now, wanted) && !learners_admit(now, wanted, &row)) {
         row = (struct membership_row){.is_joint = true, .config = *now, .next = *wanted};
         row.config.learner_count = 0;
-        err = catch_up_check(replica, wanted, reterr);
+        TRY(catch_up_check(replica, wanted, reterr));
     }
-    if (err == PYR_OK) {
-        err = row_append(replica, &row, reterr);
-        replica_sync_core(replica);
-    }
-    return err == PYR_OK
-               ? err_set(reterr, PYR_ERR_BUSY, "log '%s': a reconfiguration is in progress",
-                         replica->partition->name)
-               : err;
+    enum pyr_err err = row_append(replica, &row, reterr);
+    replica_sync_core(replica);
+    TRY(err);
+    return err_set(reterr, PYR_ERR_BUSY, "log '%s': a reconfiguration is in progress",
+                   replica->partition->name);
 }
 
 void replica_config(const struct replica *replica, struct replica_config *ret_config)

@@ -158,10 +158,11 @@ static bool accept_peer_snapshot(struct replica *replica, struct bytes payload)
     enum pyr_err err = replica_snapshot_write(replica, payload, NULL);
     if (file_write_is_running(replica->write)) {
         replica->state_retry_ns = UINT64_MAX;
-        err = PYR_OK;
+    } else if (err != PYR_OK) {
+        return false;
     }
-    replica->counts.configs_recovered += err == PYR_OK;
-    return err == PYR_OK;
+    replica->counts.configs_recovered++;
+    return true;
 }
 
 /* -- Repairing local damage -- */

@@ -86,8 +86,7 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(!replica->is_stopping);
 
-    /* While log writes wait for cache or WAL space, consensus timeouts are not processed. Waking up
-     * for them would cause a busy loop, so use the deadline of the waiting writes. */
+    /* Timeouts are not processed meanwhile, so waking up for them would be a busy loop. */
     if (replica_has_deferred(replica)) {
         return effects_deadline_ns(replica);
     }

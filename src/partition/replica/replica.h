@@ -119,9 +119,8 @@ struct replica_counts {
     uint64_t steps;
     uint64_t promises;
     uint64_t truncations;
-    uint64_t
-        /* Records that an unclean election truncated, and that were saved to a separate file. */
-        records_quarantined;
+    /* Records that an unclean election truncated, and that were saved to a separate file. */
+    uint64_t records_quarantined;
     uint64_t starts;         /* Times that the log start offset advanced. */
     uint64_t snapshots_sent; /* Snapshots sent to followers. */
     uint64_t resets;         /* Resets of this log from a leader's snapshot. */
@@ -144,8 +143,7 @@ struct replica_counts {
     uint64_t repairs;           /* Damaged ranges repaired. */
     uint64_t configs_recovered; /* Configurations recovered from a peer's snapshot. */
     uint64_t repairs_failed;    /* Repair attempts that failed. */
-    /* Times that the state derived from the log (such as producer state) was rebuilt, including at
-     * open. */
+    /* Times that the derived state was rebuilt, including at open. */
     uint64_t state_builds;
     /* Times that state such as producer state was rebuilt from a snapshot, not the whole log. */
     uint64_t snapshots_loaded;
@@ -280,8 +278,7 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
                                               struct replica_proposal *ret_proposal,
                                               struct pyr_error *reterr);
 
-/** Like replica_delete_before(), but takes an offset as clients see it, which counts only records
- * and skips the log's internal control batches (partition/log/offsets.h). */
+/** Like replica_delete_before(), for a record offset. */
 MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
                                                int64_t record_offset,
                                                struct replica_proposal *ret_proposal,
@@ -326,10 +323,9 @@ struct replica_request {
     /* Fencing token; the append is refused if the log's token is higher. CONDITION_NONE skips the
      * check. */
     int64_t token;
-    int64_t
-        /* Append only if the log has no data batch at or after this offset. CONDITION_NONE skips
+    /* Append only if the log has no data batch at or after this offset. CONDITION_NONE skips
          * the check. */
-        expected_end;
+    int64_t expected_end;
     /* Monotonic time at which the first record arrived, or 0 for now. The topic's fsync interval
      * counts from this time. */
     uint64_t since_ns;
@@ -363,8 +359,7 @@ struct replica_response {
      * position of the control batch that logs this failure. The offset is -1 if nothing was
      * written. */
     struct replica_proposal proposal;
-    /* proposal.offset converted to the offsets that clients see, which do not count control batches
-     * (partition/log/offsets.h); -1 if nothing was written. */
+    /* The record offset of `proposal`; -1 if nothing was written. */
     int64_t record_offset;
 
     /* The remaining fields determine when the response may be sent; see
@@ -380,8 +375,8 @@ struct replica_response {
 
 /**
  * Append a batch if it meets the conditions in @request and passes the idempotent producer checks.
- * The caller has built the batch @data at the start of the space from replica_reserve(), and guarantees
- * that it passes batch_verify().
+ * The caller has built the batch @data at the start of the space from replica_reserve(), and
+ * guarantees that it passes batch_verify().
  *
  * On PYR_OK, *@ret_response holds the outcome and the reservation is consumed. PYR_ERR_NOT_LEADER
  * cancels the reservation. The other errors change nothing and keep the reservation: PYR_ERR_BUSY
@@ -545,8 +540,7 @@ bool replica_is_caught_up(const struct replica *replica);
  * (as in Raft's ReadIndex). If so, it has everything that was committed before then. */
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns);
 
-/* A linearizable read in which this replica first asks a quorum of voters where their logs end. The
- * caller owns the struct and must not move it while the read is in progress. */
+/* A quorum read. The caller owns the struct and must not move it while the read runs. */
 struct replica_read {
     struct quorum_read inner;
     struct replica_read *next; /* In the replica's list of reads. */
@@ -560,9 +554,8 @@ MUST_CHECK enum pyr_err replica_read_start(struct replica *replica,
                                            struct replica_read *read,
                                            struct pyr_error *reterr);
 
-/** Return the state of the linearizable @read, which asks a quorum of voters where their logs end,
- * and resend any overdue request. After QUORUM_READ_DONE the log may be read up to its commit
- * offset. */
+/** Return the state of @read, and resend any overdue request. After QUORUM_READ_DONE the log may be
+ * read up to its commit offset. */
 enum quorum_read_state replica_read_step(struct replica *replica, struct replica_read *read);
 
 /** Finish or cancel @read. */

@@ -97,10 +97,10 @@ static void charge_throttle(struct replica *replica,
     if (!throttle_debt_is_due(&stream->debt, partition->offset_end) &&
         !is_stalled(replica, now_ns)) {
         stream->throttled_until_ns = throttle_schedule(&partition->shard->throttle, bytes, now_ns);
-        if (next_ns > stream->throttled_until_ns) {
-            stream->throttled_until_ns = next_ns;
+        stream->throttled_until_ns = MAX(next_ns, stream->throttled_until_ns);
+        if (stream->throttled_until_ns > now_ns) {
+            replica->counts.throttles++;
         }
-        replica->counts.throttles += stream->throttled_until_ns > now_ns;
     }
 }
 

@@ -107,9 +107,7 @@ static bool is_following(const struct replica *replica)
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
     *ret_epoch = replica->consensus.promised_epoch;
-    /* A new leader must not send heartbeats until it has appended the first batch of its epoch. On
-     * a leader, replica_has_deferred() is true only while that append waits for cache or WAL
-     * space. */
+    /* A new leader sends no heartbeats while the first batch of its epoch is deferred. */
     return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
            !replica_has_deferred(replica);
 }
@@ -217,8 +215,7 @@ bool replica_on_heartbeat(struct replica *replica,
     ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
-        /* The sender leads a newer epoch, so drop any append from an earlier leader that is still
-         * waiting for cache or WAL space. */
+        /* Any deferred append comes from a deposed leader. */
         effects_abandon_append(replica);
     }
     if (replica_has_deferred(replica)) {

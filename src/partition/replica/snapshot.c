@@ -236,8 +236,8 @@ static enum pyr_err build_continue(struct replica *replica)
     enum pyr_err err = build->task.err;
 
     if (!build->state.is_known) {
-        err = snapshot_load(replica, snapshot);
-        return err == PYR_OK ? apply_log(replica, replica->state.conditions.offset_end) : err;
+        TRY(snapshot_load(replica, snapshot));
+        return apply_log(replica, replica->state.conditions.offset_end);
     }
     if (err == PYR_ERR_CORRUPT) {
         replica->damage =
@@ -247,10 +247,11 @@ static enum pyr_err build_continue(struct replica *replica)
     replica->state = build->state;
     build->state = (struct partition_state){0};
     partition_state_commit(&replica->state, replica->partition->offset_committed);
-    if (err == PYR_OK && run->data.count > 0) {
-        err = apply_batches(&replica->state, run->data);
+    TRY(err);
+    if (run->data.count > 0) {
+        TRY(apply_batches(&replica->state, run->data));
     }
-    return err == PYR_OK ? apply_log(replica, run->offset_next) : err;
+    return apply_log(replica, run->offset_next);
 }
 
 void replica_state_cancel_build(struct replica *replica)
@@ -317,7 +318,7 @@ bool replica_state_build(struct replica *replica)
                      err == PYR_OK ? NULL : err_text(err));
     if (replica->state_failure != PYR_OK) {
         uint64_t wait_ns = STATE_RETRY_NS << replica->state_failures;
-        replica->state_failures += replica->state_failures < STATE_RETRY_DOUBLINGS;
+        replica->state_failures = MIN(replica->state_failures + 1, STATE_RETRY_DOUBLINGS);
         replica->state_retry_ns = io_now_mono_ns(partition->shard->io) + wait_ns;
         partition_state_clear(&replica->state);
         return true;

@@ -53,8 +53,7 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
     if (offset_end == 0) {
         return (struct replica_proposal){0};
     }
-    /* The epoch table covers every batch, except a control batch that this leader has just appended
-     * to record the time. That batch has the current epoch. */
+    /* The epoch table lacks only a clock record that this leader has just appended. */
     bool is_told = offset_end <= epochs->offset_end;
     return (struct replica_proposal){.epoch = is_told ? epochs_before(epochs, offset_end)
                                                       : replica->partition->epoch,
@@ -142,9 +141,7 @@ static struct replica_response response_appended(const struct replica *replica,
         .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
 }
 
-/* Record that @batch was rejected because its expected end offset or fencing token was wrong. This
- * appends a control batch that uses up the producer sequence numbers of @batch, so that the
- * producer's next batch leaves no gap. */
+/* Append the control batch that uses up the sequence numbers of the refused @batch. */
 static enum pyr_err append_refusal(struct replica *replica,
                                    const struct batch_sequence *batch,
                                    enum condition_reason reason,
@@ -242,8 +239,7 @@ enum pyr_err replica_append_if(struct replica *replica,
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
         *ret_response = response_of(replica, &result);
-        /* The batch is not appended, but reserving space for it may have appended a control record
-         * with the current time (for retention). That record must be replicated. */
+        /* Reserving space may have appended a clock record, which must be replicated. */
         replica_schedule(replica);
         return PYR_OK;
     case CONDITION_REFUSE:
@@ -277,17 +273,14 @@ enum pyr_err replica_raise_token(struct replica *replica,
                                  struct replica_response *ret_response,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = check_can_validate(replica, reterr);
-    if (err == PYR_OK && token < 0) {
-        err = err_set(reterr, PYR_ERR_INVALID, "log '%s': the fencing token must be >= 0",
-                      replica->partition->name);
+    TRY(check_can_validate(replica, reterr));
+    if (token < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "log '%s': the fencing token must be >= 0",
+                       replica->partition->name);
     }
-    if (err == PYR_OK && replica->has_reserved) {
-        err = err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way",
-                      replica->partition->name);
-    }
-    if (err != PYR_OK) {
-        return err;
+    if (replica->has_reserved) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way",
+                       replica->partition->name);
     }
     const struct conditions *conditions = &replica->state.conditions;
     if (token <= conditions->token) {
@@ -303,18 +296,11 @@ enum pyr_err replica_raise_token(struct replica *replica,
         ret_response->record_offset = -1;
         return PYR_OK;
     }
-    struct bytes_mut space;
     struct replica_proposal proposal;
     const struct control control = {.type = CONTROL_TOKEN, .as.token = token};
-    err = replica_reserve(replica, CONTROL_BATCH_BYTES_MAX, &space, reterr);
-    if (err == PYR_OK) {
-        err = propose_control(replica, &control, &proposal, reterr);
-        replica_unreserve(replica);
-    }
-    if (err == PYR_OK) {
-        *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
-    }
-    return err;
+    TRY(propose_new_control(replica, &control, &proposal, reterr));
+    *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
+    return PYR_OK;
 }
 
 enum replica_commit_status replica_response_status(struct replica *replica,

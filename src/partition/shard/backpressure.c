@@ -24,9 +24,7 @@
 #include "base/mutant.h"
 #include "partition/shard/internal.h"
 
-/* Give @partition the turn to catch up on batches of earlier leader epochs. Those batches cannot
- * commit until all have arrived, so when the write cache is short of space, only one log at a time
- * may add them. The lowest log id wins: return false if a log with a lower id has the turn. */
+/* Give @partition the turn to catch up. Return false if a log with a lower id has it. */
 static bool claim_catch_up_turn(struct partition *partition)
 {
     struct shard *shard = partition->shard;
@@ -68,8 +66,6 @@ enum pyr_err uncommitted_check(struct partition *partition,
     uint64_t most = MIN(share, UNCOMMITTED_BYTES_MAX);
     uint64_t log_max = most / UNCOMMITTED_LOG_SHARE * slack;
     bool is_old = slack > 1 && partition->epoch_last != partition->epoch;
-    /* While the log is catching up on earlier leader epochs, allow more uncommitted bytes in the
-     * write cache: nothing can commit until the log has all batches of those epochs. */
     if (is_old) {
         most = MIN(share, UNCOMMITTED_OLD_BYTES_MAX);
     }

@@ -214,8 +214,7 @@ size_t checkpoint_entry_write(const struct partition *partition,
     return bytes;
 }
 
-/* Return where the log ended before recovery dropped a damaged tail, or zero once the segments
- * reach that position again. */
+/* Return the log's previous end (log/lost_tail.c), or zero once the segments reach it again. */
 static struct quorum_position entry_previous_end(const struct partition *partition,
                                                  const struct segment_end *end)
 {
@@ -244,9 +243,7 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     return MAX(line, partition->checkpoint.written.purge);
 }
 
-/* Fill @state with the log's checkpoint entry, as of the end of its synced data. A replicated log
- * records the current time in control batches, to measure age for retention. The entry saves the
- * newest such time in the synced data; recovery reads later times from the log itself. */
+/* The entry describes the log as of the end of its synced data. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
     ASSERT(partition->offset_written <= partition->offset_end);

@@ -90,7 +90,6 @@ static int32_t epoch_before_end(const struct partition *partition)
     return epoch;
 }
 
-
 void partition_commit_truncated(struct partition *partition, int64_t offset)
 {
     cache_truncate(&partition->shard->cache, &partition->cached, offset);

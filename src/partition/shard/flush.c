@@ -139,15 +139,9 @@ static struct bytes span_of(const struct partition *partition, const struct cach
     return (struct bytes){chunk->data + chunk->bytes_written, bytes_end - chunk->bytes_written};
 }
 
-/*
- * Return how many bytes of @span precede its first clock record (a control batch that holds the
- * current time). If @takes_first, ignore a clock record at the very start of @span.
- *
- * The caller ends its segment write there, so that a clock record is always first in a write.
- * The reason is that a segment stores the time of its latest clock record, and a write passes just
- * one such time. If the clock record came later in the write, the segment could fill up before
- * reaching it, and would store the time of a record that it does not hold.
- */
+/* Return how many bytes of @span precede its first clock record, ignoring a leading one if
+ * @takes_first. A clock record must be first in its write. Otherwise the segment could fill up
+ * before reaching it, and would store the time of a record that it does not hold. */
 static size_t clock_record_position(struct bytes span, bool takes_first)
 {
     int64_t clock_ms = 0;
@@ -209,9 +203,7 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
     ASSERT(parts->count > 0);
 }
 
-/* Return the timestamp from which retention measures the age of @parts, the batches being flushed.
- * In a replicated log, timestamps come from control batches. Use the last one in or before @parts,
- * because a later control batch may not be committed yet. */
+/* Return the last clock record in or before @parts. A later one may not be committed yet. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
     ASSERT(partition->flush.clock_written_ms <= partition->clock.newest_ms);
@@ -221,8 +213,7 @@ static int64_t parts_clock(const struct partition *partition, const struct work_
     }
     struct bytes first = parts->spans[0];
     struct batch_header header = batch_header_of(first);
-    /* Check only the first batch for a timestamp. A control batch that stores the time is always
-     * first in @parts, because parts_acquire() starts a new write at each one. */
+    /* parts_acquire() starts a new write at each clock record. */
     first.count = header.bytes;
     return clock_after_batches(first, partition->flush.clock_written_ms);
 }
@@ -310,9 +301,7 @@ void flush_roll_idle(struct partition *partition)
     }
     int64_t base = 0;
     bool is_due = segment_roll_due_ms(partition->segments, &base) <= partition->clock.newest_ms;
-    /* The active segment has no timestamp if it was written before the log first recorded the
-     * wall-clock time. Retention then takes its age from the start time of the next segment, so
-     * roll now to create that segment. */
+    /* A segment from before the first clock record takes its age from the next one, so roll. */
     is_due |= partition->clock.newest_ms > 0 && segment_log_clock(partition->segments) == 0 &&
               segment_log_end(partition->segments).bytes > 0;
     work->parts.count = 0;
@@ -410,8 +399,7 @@ static void append_apply(struct partition *partition, struct work *work)
     cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
     uncommitted_shrink_cache(shard);
     partition->offset_written = segment_log_end(partition->segments).offset;
-    /* clock_written_ms is the newest wall-clock time stored in the segments, for retention. A job
-     * that wrote nothing must not advance it: the job's batches will go into the next segment. */
+    /* If the job wrote nothing, its clock record goes into the next segment. */
     if (bytes > 0) {
         partition->flush.clock_written_ms = work->parts.clock_ms;
     }
@@ -424,8 +412,7 @@ static void append_apply(struct partition *partition, struct work *work)
          * at once. */
         partition->flush.since_ns =
             is_cut_short ? partition->flush.since_ns : io_now_mono_ns(shard->io);
-        /* If only part of the cached data was written, put the log first in the list of logs to
-         * flush. The first log's deadline sets the flush timer. */
+        /* The deadline of the first dirty log sets the flush timer. */
         partition->flush.continues = is_cut_short;
         dirty_link(partition, is_cut_short || partition->flush.is_large);
     }

@@ -122,7 +122,7 @@ struct shard_inline_logs {
 };
 
 struct shard_retention {
-    int64_t agreed_offset_ms; /* See shard_set_agreed_clock(). */
+    int64_t agreed_offset_ms;       /* See shard_set_agreed_clock(). */
     bool has_removals;              /* Signal: some log has segments to remove. */
     struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
 };
@@ -272,9 +272,7 @@ MUST_CHECK enum pyr_err uncommitted_check(struct partition *partition,
                                           uint64_t slack,
                                           struct pyr_error *reterr);
 
-/** When the write cache is short of space, lagging logs take turns using it to catch up. End the
- * turn of @partition, if it has the turn. Call this once @partition has received a batch of the
- * current leader epoch. */
+/** End the catch-up turn of @partition, if any. It has received a batch of the current epoch. */
 void uncommitted_release_turn(struct partition *partition);
 
 /** Raise the cache limit to fit a batch of @bytes that @partition needs in order to commit. Returns
@@ -297,8 +295,7 @@ void shard_flush_request(struct shard *shard);
 /** Request a checkpoint if @err indicates that the WAL is full. */
 void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err);
 
-/** Return an unused entry of the shard's fixed array of background jobs, or NULL if all are
- * busy. */
+/** Return an unused job slot, or NULL if all are busy. */
 struct work *shard_work_free(struct shard *shard);
 
 /** Schedule the shard's first retention and compaction check. */
@@ -352,17 +349,14 @@ void shard_disk_has_space(struct shard *shard);
 /** Start the writes to segments that are due. */
 void shard_flush_step(struct shard *shard);
 
-/** Set up @work, an unused background job, to write the cached batches of @partition to a segment.
- * Returns false if no such write can start now. */
+/** Plan a flush of @partition in the unused @work. Returns false if none can start now. */
 bool flush_plan_append(struct partition *partition, struct work *work);
 
-/** Prepare a job in the unused @work that syncs the segments of @partition. Returns false if no
- * sync can start. */
+/** Plan a sync of @partition in the unused @work. Returns false if none can start now. */
 bool flush_plan_sync(struct partition *partition, struct work *work);
 
-/** Start a new segment in the idle, unreplicated @partition if the active one is too old. A
- * replicated log needs no such call: its leader appends a control batch with the current time when
- * a segment gets too old, and writing that batch starts the new segment. */
+/** Roll the idle, unreplicated @partition if its active segment is too old. A replicated log rolls
+ * when its leader's next clock record is flushed. */
 void flush_roll_idle(struct partition *partition);
 
 /** Apply the result of the finished background job @work, and mark @work as free for reuse. */

@@ -51,11 +51,9 @@ struct work_parts {
     struct cache_chunk *chunks[FLUSH_PARTS_MAX];
     struct bytes spans[FLUSH_PARTS_MAX];
     size_t count;
-    /* A log periodically stores the current time, which retention uses to measure age. This is the
-     * latest time stored up to the end of this write's data. */
+    /* The newest clock record up to the end of this write. */
     int64_t clock_ms;
-    /* True if this write was cut short so that it ends just before a clock record: a control batch
-     * in which the leader stores the current time, used to measure the age of data. */
+    /* The write was cut short before a clock record. */
     bool ends_at_clock_record;
 };
 
@@ -68,8 +66,7 @@ struct deleted_clear {
     int error;
 };
 
-/* A background job that writes the progress file (cleanup/progress_file.h). The file records how far the
- * periodic scan for corruption has got, and how long ago each deleted log was deleted. */
+/* WORK_PROGRESS_FILE; see cleanup/progress_file.h. */
 struct progress_file_write {
     struct io *io;
     char dir[PATH_BYTES_MAX]; /* The WAL directory. */

@@ -61,8 +61,7 @@ struct partition_options {
 MUST_CHECK enum pyr_err compaction_settings_check(const struct pyr_compaction *settings,
                                                   struct pyr_error *reterr);
 
-/* A WAL entry that has been appended but is not durable yet. It holds a batch, a log truncation or
- * the replica's new epoch (like persisting currentTerm in Raft). */
+/* A WAL entry that is not durable yet: a batch, a truncation, a reset or a promise. */
 struct partition_pending {
     struct partition *partition;
     uint64_t position; /* The entry is durable once the WAL is synced up to here. */

@@ -81,10 +81,9 @@ struct shard_report {
     uint64_t indexes_rebuilt;
     uint64_t quarantined;
     bool was_clean;
-    bool
-        /* The shard count changed, so each log was recovered twice: in its old shard, then in its
+    /* The shard count changed, so each log was recovered twice: in its old shard, then in its
          * new one. `batches` and `records` count only the first recovery. */
-        was_resharded;
+    bool was_resharded;
     char truncate_reason[160];
 };
 

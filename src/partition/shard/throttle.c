@@ -5,13 +5,11 @@
 #include "partition/partition_limits.h"
 
 enum {
-    /* The delay between sends to a lagging follower changes in steps of 1/STEP_PARTS of its
-     * value. */
+    /* The pause between sends changes in steps of 1/STEP_PARTS of its value. */
     STEP_PARTS = 512,
     LATE_STEPS = 99,
-    /* Each slow commit lengthens the delay between sends to lagging followers. A very slow commit
-     * counts as several, but at most this many, so that one disk stall does not throttle followers
-     * for long. */
+    /* A very slow commit counts as several, but at most this many, so that one disk stall does not
+     * throttle followers for long. */
     LATE_COMMITS_MAX = 8,
     STEPS_MAX = STEP_PARTS / 2,
     /* The estimate of normal commit latency adapts slowly: it changes in steps of
@@ -26,13 +24,10 @@ enum {
     DEBT_PIECES = 16,
 };
 
-/* The leader throttles lagging followers with a delay between sends. Each fast commit shortens that
- * delay by one step per STEP_NS since the previous commit, and by at least one step. */
+/* A fast commit shortens the pause by one step per STEP_NS since the previous commit. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
-/* A leader pauses between sends to a lagging follower so that the catch-up does not slow down
- * commits. This is the shortest pause. Each slow commit lengthens the pause by a percentage, so a
- * shorter one would take too long to grow. */
+/* The pause grows by a percentage, so a shorter one would take too long to grow. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
 /* Return @value_ns, a send delay or a latency estimate, adjusted for one commit. One step is
@@ -59,9 +54,8 @@ static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
     return pace->scheduled_ns > 0 && now_ns < pace->scheduled_ns + QUIET_NS;
 }
 
-/* Return the new delay between messages to a lagging follower, after a commit that took @spent_ns.
- * Those messages compete with client writes, so a slow commit lengthens the delay. A very slow
- * commit counts as several slow ones, because only some commits are timed. */
+/* Return the pause after a commit that took @spent_ns. A very slow commit counts as several slow
+ * ones, because only some commits are timed. */
 static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
 {
     uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;

@@ -116,9 +116,7 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
     conditions->last_data_offset = batch->is_control ? conditions->last_data_offset : offset_end;
     conditions->token = MAX(batch->token, conditions->token);
     conditions->start = MAX(batch->start, conditions->start);
-    if (batch->record_start > conditions->record_start) {
-        conditions->record_start = batch->record_start;
-    }
+    conditions->record_start = MAX(batch->record_start, conditions->record_start);
 }
 
 int64_t conditions_start(const struct conditions *conditions)

@@ -125,8 +125,7 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 /** Return the committed log start offset, or 0 if it cannot be determined. */
 int64_t conditions_start(const struct conditions *conditions);
 
-/** Return the committed log start offset as users see it, that is, not counting internal entries
- * such as the start of a leader epoch (partition/log/offsets.h). */
+/** Return the committed log start as a record offset. */
 int64_t conditions_record_start(const struct conditions *conditions);
 
 /** Advance the commit offset to @offset_end. Changes below it can no longer be truncated, so drop

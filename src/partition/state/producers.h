@@ -123,8 +123,7 @@ struct producer_clock {
 struct producer_undo {
     int64_t offset_end; /* End offset of the batch. */
     int64_t before;     /* End offset of the previously applied batch. */
-    /* Index in the producer table; PRODUCER_NO_ROW for a control batch that only records the
-     * current time. */
+    /* Index in the producer table; PRODUCER_NO_ROW for a clock record. */
     int32_t row;
     int64_t id;
     int64_t stamp_ms;

@@ -120,8 +120,7 @@ uint8_t *partition_state_encode(const struct partition_state *state,
 struct snapshot_info {
     /* The snapshot's end offset, and the epoch of the last batch that it covers. */
     struct quorum_position position;
-    /* The newest wall-clock time that the log had recorded when the snapshot was taken, or 0.
-     * Retention measures age against this time. */
+    /* The log's newest clock record when the snapshot was taken, or 0. */
     int64_t clock_ms;
     bool has_members; /* `members` is set. */
     struct membership_row members;

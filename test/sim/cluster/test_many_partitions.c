@@ -4,7 +4,8 @@
  * stall, fail and return. Virtual time stands still while a shard runs, so a simulated node is
  * never overloaded. The tests count the work that would overload a real one.
  *
- * Covers partition/replica/timeout_queue.c, partition/replica/scheduler.c and node/peer/heartbeat.c.
+ * Covers partition/replica/timeout_queue.c, partition/replica/scheduler.c and
+ * node/peer/heartbeat.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"

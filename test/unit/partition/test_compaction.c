@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests when a log is compacted: partition/cleanup/compaction.c, on a simulated disk and clock.
+ * Tests when a log is compacted: partition/cleanup/compaction.c and partition/log/cleaned.c, on a
+ * simulated disk and clock.
  */
 #include "fault/shard_case.h"
 #include "lib/case.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests that grace periods and the scrub position survive restarts: partition/cleanup/progress_file.c, with
- * trash.c and scrub.c.
+ * Tests that grace periods and the scrub position survive restarts:
+ * partition/cleanup/progress_file.c, with trash.c and scrub.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
