@@ -4,7 +4,7 @@
 #include <inttypes.h>
 
 #include "admin/format.h"
-#include "admin/json.h"
+#include "base/json.h"
 #include "record/partitioner.h"
 
 /* -- Topics -- */
@@ -25,136 +25,121 @@ enum batch_codec topic_codec(const struct wire_settings *settings)
     return (enum batch_codec)(settings->compression > 0 ? settings->compression - 1 : 0);
 }
 
-void topic_put_json(FILE *out, const struct wire_topic *topic)
+void topic_put_json(struct json *json, const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
-    char id[2 * sizeof topic->topic.value + 1];
-    format_hex(topic->topic.value, sizeof topic->topic.value, id);
-    (void)fprintf(out, "{\"topic\":");
-    json_string_to(out, topic->name);
-    json_field_to(out, true, "id", id);
-    json_field_to(out, true, "sync", topic_sync(topic));
-    json_field_to(out, true, "compression", batch_codec_name(topic_codec(settings)));
-    (void)fprintf(
-        out,
-        ",\"version\":%" PRIu64 ",\"partition_count\":%" PRIu32 ",\"replication_factor\":%" PRIu32
-        ",\"write_quorum\":%" PRIu32 ",\"read_quorum\":%" PRIu32 ",\"sync_interval_ms\":%" PRIu32
-        ",\"segment_bytes\":%" PRIu64 ",\"retention_ms\":%" PRIu64 ",\"retention_bytes\":%" PRIu64
-        ",\"min_compaction_lag_ms\":%" PRIu64 ",\"max_compaction_lag_ms\":%" PRIu64
-        ",\"tombstone_retention_ms\":%" PRIu64 ",\"dirty_percent\":%" PRIu32,
-        topic->version, topic->partition_count, settings->replication_factor,
-        settings->write_quorum, settings->read_quorum, settings->sync_interval_ms,
-        settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
-        settings->retention_ms, settings->retention_bytes, settings->min_compaction_lag_ms,
-        settings->max_compaction_lag_ms, settings->tombstone_retention_ms, settings->dirty_percent);
     uint8_t policy = (uint8_t)(settings->cleanup_policy - PYR_CLEANUP_DELETE);
-    json_field_to(out, true, "cleanup_policy",
+    json_put_string(json, "topic", topic->name);
+    json_put_hex(json, "id", (struct bytes){topic->topic.value, sizeof topic->topic.value});
+    json_put_text(json, "sync", topic_sync(topic));
+    json_put_text(json, "compression", batch_codec_name(topic_codec(settings)));
+    json_put_uint(json, "version", topic->version);
+    json_put_uint(json, "partition_count", topic->partition_count);
+    json_put_uint(json, "replication_factor", settings->replication_factor);
+    json_put_uint(json, "write_quorum", settings->write_quorum);
+    json_put_uint(json, "read_quorum", settings->read_quorum);
+    json_put_uint(json, "sync_interval_ms", settings->sync_interval_ms);
+    json_put_uint(json, "segment_bytes",
+                  settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT);
+    json_put_uint(json, "retention_ms", settings->retention_ms);
+    json_put_uint(json, "retention_bytes", settings->retention_bytes);
+    json_put_uint(json, "min_compaction_lag_ms", settings->min_compaction_lag_ms);
+    json_put_uint(json, "max_compaction_lag_ms", settings->max_compaction_lag_ms);
+    json_put_uint(json, "tombstone_retention_ms", settings->tombstone_retention_ms);
+    json_put_uint(json, "dirty_percent", settings->dirty_percent);
+    json_put_text(json, "cleanup_policy",
                   policy < TOPIC_CLEANUP_COUNT ? topic_cleanup_names[policy] : "unknown");
     if (settings->table == WIRE_TABLE_ON) {
-        (void)fprintf(
-            out, ",\"table\":{\"partitioner\":\"%s\",\"memory_bytes\":%" PRIu64 ",\"indexes\":",
-            partitioner_name(settings->table_partitioner), settings->table_memory_bytes);
-        json_string_to(out, settings->table_indexes);
-        (void)fprintf(out, "}");
+        json_begin_object(json, "table");
+        json_put_text(json, "partitioner", partitioner_name(settings->table_partitioner));
+        json_put_uint(json, "memory_bytes", settings->table_memory_bytes);
+        json_put_string(json, "indexes", settings->table_indexes);
+        json_end(json);
     }
 }
 
 /* -- Tables -- */
 
-void table_put_entry(FILE *out,
+void table_put_entry(struct json *json,
                      const struct pyr_kv_entry *entry,
                      uint32_t partition,
                      bool with_value)
 {
-    (void)fputc('{', out);
-    json_portable_field(out, false, "key", (struct bytes){entry->key, entry->key_bytes});
+    json_begin_object(json, NULL);
+    json_put_portable(json, "key", (struct bytes){entry->key, entry->key_bytes});
     if (with_value) {
-        json_portable_field(out, true, "value", (struct bytes){entry->value, entry->value_bytes});
+        json_put_portable(json, "value", (struct bytes){entry->value, entry->value_bytes});
     }
-    (void)fprintf(out, ",\"partition\":%" PRIu32 ",\"version\":%" PRId64 "}", partition,
-                  entry->version);
-}
-
-void table_put_stat(FILE *out, uint32_t partition, const struct pyr_kv_stat *stat)
-{
-    (void)fprintf(out,
-                  "{\"partition\":%" PRIu32 ",\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64
-                  ",\"bytes_max\":%" PRIu64 ",\"version_end\":%" PRId64
-                  ",\"snapshot_version\":%" PRId64 ",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 "}",
-                  partition, stat->keys, stat->bytes, stat->bytes_max, stat->version_end,
-                  stat->snapshot_version, stat->hits, stat->misses);
+    json_put_uint(json, "partition", partition);
+    json_put_int(json, "version", entry->version);
+    json_end(json);
 }
 
 /* -- Partitions -- */
 
-static void put_replica(FILE *out,
-                        const struct view_partition *partition,
-                        const struct view_replica *replica)
+static void put_replica(struct json *json, const struct view_replica *replica)
 {
-    (void)fprintf(out, "{\"node\":%" PRId32 ",\"is_up\":%s", replica->node.value,
-                  replica->has_response ? "true" : "false");
+    int64_t lag = view_lag(replica->partition, replica);
+    json_begin_object(json, NULL);
+    json_put_int(json, "node", replica->node.value);
+    json_put_bool(json, "is_up", replica->has_response);
     if (replica->has_response) {
-        (void)fprintf(out, ",\"committed\":%" PRId64 ",\"end\":%" PRId64, replica->committed,
-                      replica->end);
+        json_put_int(json, "committed", replica->status.committed);
+        json_put_int(json, "end", replica->status.end);
     }
-    if (view_lag(partition, replica) >= 0) {
-        (void)fprintf(out, ",\"lag\":%" PRId64, view_lag(partition, replica));
+    if (lag >= 0) {
+        json_put_int(json, "lag", lag);
     }
-    if (replica->is_joining) {
-        (void)fprintf(out, ",\"is_joining\":true");
+    if (replica->status.is_joining) {
+        json_put_bool(json, "is_joining", true);
     }
-    if (replica->quarantined > 0) {
-        (void)fprintf(out, ",\"quarantine\":%" PRIu64, replica->quarantined);
+    if (replica->status.quarantined > 0) {
+        json_put_uint(json, "quarantine", replica->status.quarantined);
     }
-    (void)fprintf(out, "}");
+    json_end(json);
 }
 
-static void put_partition(FILE *out, const struct view_partition *partition)
+static void put_partition(struct json *json, const struct view_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
-    (void)fprintf(out, "{\"topic\":");
-    json_string_to(out, partition->topic->name);
-    (void)fprintf(out,
-                  ",\"partition\":%" PRIu32 ",\"leader\":%" PRId32 ",\"epoch\":\"%" PRId32
-                  ".%" PRId32 "\"",
-                  partition->row->number, partition->leader.value, partition->epoch / EPOCH_NODES,
-                  partition->epoch % EPOCH_NODES);
+    json_begin_object(json, NULL);
+    json_put_string(json, "topic", partition->topic->name);
+    json_put_uint(json, "partition", partition->row->number);
+    json_put_int(json, "leader", partition->leader.value);
+    json_put_text(json, "epoch", format_epoch(partition->epoch).text);
     if (leader) {
-        (void)fprintf(out, ",\"start\":%" PRId64 ",\"committed\":%" PRId64 ",\"bytes\":%" PRIu64,
-                      leader->start, leader->committed, leader->bytes);
+        json_put_int(json, "start", leader->status.start);
+        json_put_int(json, "committed", leader->status.committed);
+        json_put_uint(json, "bytes", leader->status.bytes);
     }
-    (void)fprintf(out, ",\"replicas\":[");
+    json_begin_array(json, "replicas");
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        (void)fprintf(out, "%s", index > 0 ? "," : "");
-        put_replica(out, partition, &partition->replicas[index]);
+        put_replica(json, &partition->replicas[index]);
     }
-    (void)fprintf(out, "]");
+    json_end(json);
     if (partition->is_failing) {
-        (void)fprintf(out, ",\"is_failing\":true");
+        json_put_bool(json, "is_failing", true);
     }
     if (partition->row->is_moving) {
-        (void)fprintf(out, ",\"is_moving\":true,\"leaving\":[");
+        json_put_bool(json, "is_moving", true);
+        json_begin_array(json, "leaving");
         for (uint32_t index = 0; index < partition->row->leaving_count; index++) {
-            (void)fprintf(out, "%s%" PRId32, index > 0 ? "," : "",
-                          partition->row->leavings[index].node.value);
+            json_put_int(json, NULL, partition->row->leavings[index].node.value);
         }
-        (void)fprintf(out, "]");
+        json_end(json);
     }
-    (void)fprintf(out, "}");
+    json_end(json);
 }
 
-void view_put_partitions(FILE *out, const struct view *view)
+void view_put_partitions(struct json *json, const struct view *view)
 {
-    const char *comma = "";
-    (void)fprintf(out, ",\"partitions\":[");
+    json_begin_array(json, "partitions");
     for (uint32_t index = 0; index < view->partition_count; index++) {
         if (view_lists(view, view->partitions[index].topic)) {
-            (void)fprintf(out, "%s", comma);
-            put_partition(out, &view->partitions[index]);
-            comma = ",";
+            put_partition(json, &view->partitions[index]);
         }
     }
-    (void)fprintf(out, "]}\n");
+    json_end(json);
 }
 
 /* -- Health -- */
@@ -169,30 +154,30 @@ void tally_add(struct tally *tally, const struct view_partition *partition)
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
         int64_t lag = view_lag(partition, replica);
-        is_short |=
-            !replica->has_response || replica->is_joining || replica->role == VIEW_ROLE_STOPPED;
+        is_short |= !replica->has_response || replica->status.is_joining ||
+                    replica->status.role == REPORTED_STOPPED;
         if (tally->max_lag >= 0 && (lag < 0 || lag > tally->max_lag)) {
             tally->max_lag = lag;
         }
     }
     tally->under_replicated += is_short;
     tally->are_sums_unknown |= !leader;
-    tally->records += leader ? leader->committed - leader->start : 0;
-    tally->bytes += leader ? leader->bytes : 0;
+    tally->records += leader ? leader->status.committed - leader->status.start : 0;
+    tally->bytes += leader ? leader->status.bytes : 0;
 }
 
-static void put_tally(FILE *out, const struct tally *tally)
+static void put_tally(struct json *json, const struct tally *tally)
 {
-    (void)fprintf(out,
-                  ",\"online\":%" PRIu32 ",\"under_replicated\":%" PRIu32 ",\"failing\":%" PRIu32,
-                  tally->online, tally->under_replicated, tally->failing);
-    json_number_or_null(out, "max_lag", tally->max_lag >= 0, (uint64_t)tally->max_lag);
-    json_number_or_null(out, "records", !tally->are_sums_unknown, (uint64_t)tally->records);
-    json_number_or_null(out, "bytes", !tally->are_sums_unknown, tally->bytes);
+    json_put_uint(json, "online", tally->online);
+    json_put_uint(json, "under_replicated", tally->under_replicated);
+    json_put_uint(json, "failing", tally->failing);
+    json_put_known(json, "max_lag", tally->max_lag >= 0, (uint64_t)tally->max_lag);
+    json_put_known(json, "records", !tally->are_sums_unknown, (uint64_t)tally->records);
+    json_put_known(json, "bytes", !tally->are_sums_unknown, tally->bytes);
 }
 
-/* Write @topic as an unclosed object. Its partitions in @view start at index @first. */
-static void put_topic(FILE *out,
+/* Write @topic into the open object. Its partitions in @view start at index @first. */
+static void put_topic(struct json *json,
                       const struct view *view,
                       const struct wire_topic *topic,
                       uint32_t first)
@@ -201,96 +186,107 @@ static void put_topic(FILE *out,
     for (uint32_t index = first; index < first + topic->partition_count; index++) {
         tally_add(&tally, &view->partitions[index]);
     }
-    topic_put_json(out, topic);
-    put_tally(out, &tally);
+    topic_put_json(json, topic);
+    put_tally(json, &tally);
 }
 
-void view_put_topic(FILE *out, const struct view *view)
+void view_put_topic(struct json *json, const struct view *view)
 {
-    put_topic(out, view, view->response->topics, 0);
-    view_put_partitions(out, view);
+    put_topic(json, view, view->response->topics, 0);
+    view_put_partitions(json, view);
 }
 
-void view_put_topics(FILE *out, const struct view *view)
+void view_put_topics(struct json *json, const struct view *view)
 {
-    const char *comma = "";
     uint32_t first = 0;
-    (void)fputs("{\"topics\":[", out);
+    json_begin_array(json, "topics");
     for (uint32_t index = 0; index < view->response->topic_count; index++) {
         const struct wire_topic *topic = &view->response->topics[index];
         if (view_lists(view, topic)) {
-            (void)fputs(comma, out);
-            put_topic(out, view, topic, first);
-            (void)fputc('}', out);
-            comma = ",";
+            json_begin_object(json, NULL);
+            put_topic(json, view, topic, first);
+            json_end(json);
         }
         first += topic->partition_count;
     }
-    (void)fputs("]}\n", out);
+    json_end(json);
 }
 
-void view_put_cluster(FILE *out, const struct view *view)
+void view_list_nodes(FILE *out, struct json *json, const struct view *view)
+{
+    static const struct listing_column columns[] = {
+        {"node", "NODE", 5, CELL_NUMBER},
+        {"address", " ADDRESS", -24, CELL_TEXT},
+        {"http_address", NULL, 0, CELL_TEXT},
+        {"rack", NULL, 0, CELL_TEXT},
+        {"is_up", "STATE", -10, CELL_FLAG},
+        {"leads", "LEADERS", 8, CELL_NUMBER},
+        {"replicas", "REPLICAS", 8, CELL_NUMBER},
+        {"quarantine", NULL, 0, CELL_OPTIONAL},
+        {0},
+    };
+    const struct listing listing = listing_begin(out, json, "nodes", columns);
+    for (uint32_t index = 0; index < view->response->node_count; index++) {
+        const struct view_node *node = &view->nodes[index];
+        int64_t quarantined = (int64_t)node->status.quarantined;
+        LISTING_ROW(&listing, {.number = node->row->node.value}, {.bytes = node->row->address},
+                    {.text = node->status.http_address}, {.bytes = node->row->rack},
+                    {.number = node->is_up, .text = node->is_up ? "up" : "down"},
+                    {.number = node->leads}, {.number = node->replicas},
+                    {.number = quarantined > 0 ? quarantined : -1});
+    }
+    listing_end(&listing);
+}
+
+void view_put_cluster(struct json *json, const struct view *view)
 {
     const struct wire_metadata_response *response = view->response;
-    char id[2 * sizeof response->cluster.value + 1];
-    format_hex(response->cluster.value, sizeof response->cluster.value, id);
-    json_open_object(out, "cluster", id);
-    (void)fprintf(out, ",\"controller\":%" PRId32 ",\"nodes\":[", response->controller.value);
-    for (uint32_t index = 0; index < response->node_count; index++) {
-        const struct view_node *node = &view->nodes[index];
-        (void)fprintf(out, "%s{\"node\":%" PRId32 ",\"address\":", index > 0 ? "," : "",
-                      node->row->node.value);
-        json_string_to(out, node->row->address);
-        json_field_to(out, true, "http_address", node->http_address);
-        (void)fputs(",\"rack\":", out);
-        json_string_to(out, node->row->rack);
-        (void)fprintf(out, ",\"is_up\":%s,\"leads\":%" PRIu32 ",\"replicas\":%" PRIu32,
-                      node->is_up ? "true" : "false", node->leads, node->replicas);
-        if (node->quarantined > 0) {
-            (void)fprintf(out, ",\"quarantine\":%" PRIu64, node->quarantined);
-        }
-        (void)fputc('}', out);
-    }
+    json_put_hex(json, "cluster",
+                 (struct bytes){response->cluster.value, sizeof response->cluster.value});
+    json_put_int(json, "controller", response->controller.value);
+    view_list_nodes(NULL, json, view);
     struct tally tally = {.partitions = 0};
     for (uint32_t index = 0; index < view->partition_count; index++) {
         if (view_lists(view, view->partitions[index].topic)) {
             tally_add(&tally, &view->partitions[index]);
         }
     }
-    (void)fprintf(out, "],\"partition_count\":%" PRIu32, tally.partitions);
-    put_tally(out, &tally);
+    json_put_uint(json, "partition_count", tally.partitions);
+    put_tally(json, &tally);
 }
 
-void findings_put_fields(FILE *out, const struct findings *findings)
+void findings_put_fields(struct json *json, const struct findings *findings)
 {
-    (void)fprintf(out, "\"is_healthy\":%s,\"findings\":[",
-                  findings->problem_count == 0 ? "true" : "false");
+    json_put_bool(json, "is_healthy", findings->problem_count == 0);
+    json_begin_array(json, "findings");
     for (uint32_t index = 0; index < findings->count; index++) {
         const struct finding *finding = &findings->rows[index];
-        (void)fprintf(out, "%s{", index > 0 ? "," : "");
-        json_field_to(out, false, "kind", finding->kind);
-        json_field_to(out, true, "what", finding->what);
-        json_field_to(out, true, "why", finding->why);
-        json_field_to(out, true, "next", finding->next);
-        (void)fprintf(out, ",\"is_warning\":%s}", finding->is_warning ? "true" : "false");
+        json_begin_object(json, NULL);
+        json_put_text(json, "kind", finding->kind);
+        json_put_text(json, "what", finding->what);
+        json_put_text(json, "why", finding->why);
+        json_put_text(json, "next", finding->next);
+        json_put_bool(json, "is_warning", finding->is_warning);
+        json_end(json);
     }
-    (void)fprintf(out, "],\"omitted\":%" PRIu32, findings->omitted);
+    json_end(json);
+    json_put_uint(json, "omitted", findings->omitted);
 }
 
 void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats)
 {
-    (void)fputc('{', out);
-    findings_put_fields(out, findings);
-    (void)fprintf(out, ",\"appends\":%" PRIu64, stats.appends);
-    json_number_or_null(out, "append_ns_p50", stats.appends > 0, stats.p50_ns);
-    json_number_or_null(out, "append_ns_p99", stats.appends > 0, stats.p99_ns);
-    json_number_or_null(out, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
-    (void)fputs("}\n", out);
+    struct json json = json_start(out);
+    findings_put_fields(&json, findings);
+    json_put_uint(&json, "appends", stats.appends);
+    json_put_known(&json, "append_ns_p50", stats.appends > 0, stats.p50_ns);
+    json_put_known(&json, "append_ns_p99", stats.appends > 0, stats.p99_ns);
+    json_put_known(&json, "flush_ns_p50", stats.disk_ns > 0, stats.disk_ns);
+    json_finish(&json);
 }
 
 /* -- Groups -- */
 
-const char *group_state_name(enum pyr_group_state state)
+static const char *group_state_name(enum pyr_group_state state)
 {
     static const char *const names[] = {[PYR_GROUP_EMPTY] = "empty",
                                         [PYR_GROUP_PREPARING_REBALANCE] = "joining",
@@ -299,42 +295,85 @@ const char *group_state_name(enum pyr_group_state state)
     return (size_t)state < COUNT_OF(names) ? names[state] : "?";
 }
 
-void group_put_entry(FILE *out, bool is_next, const struct pyr_group_entry *group, int64_t lag)
+struct listing groups_begin(FILE *out, struct json *json)
 {
-    (void)fputs(is_next ? "," : "", out);
-    json_open_object(out, "group", group->name);
-    json_field_to(out, true, "state", group_state_name(group->state));
-    if (lag >= 0) {
-        (void)fprintf(out, ",\"lag\":%" PRId64, lag);
-    }
-    (void)fprintf(out, ",\"members\":%" PRIu32 "}", group->member_count);
+    static const struct listing_column columns[] = {
+        {"group", "GROUP", -40, CELL_TEXT},
+        {"state", "STATE", -12, CELL_TEXT},
+        {"lag", NULL, 0, CELL_OPTIONAL},
+        {"members", "MEMBERS", 8, CELL_NUMBER},
+        {0},
+    };
+    return listing_begin(out, json, "groups", columns);
 }
 
-void group_put_json(FILE *out, const char *name, const struct pyr_group *group)
+void group_put_entry(struct listing listing, const struct pyr_group_entry *group, int64_t lag)
 {
-    json_open_object(out, "group", name);
-    json_field_to(out, true, "state", group_state_name(group->state));
-    (void)fprintf(out, ",\"generation\":%" PRId32 ",\"members\":[", group->generation);
+    LISTING_ROW(&listing, {.text = group->name}, {.text = group_state_name(group->state)},
+                {.number = lag}, {.number = group->member_count});
+}
+
+static void list_members(FILE *out, struct json *json, const struct pyr_group *group)
+{
+    static const struct listing_column columns[] = {
+        {NULL, "MEMBER", 6, CELL_NUMBER},
+        {"member", " ID", -40, CELL_TEXT},
+        {"instance", NULL, 0, CELL_TEXT},
+        {"client", "CLIENT", 0, CELL_TEXT},
+        {0},
+    };
+    const struct listing listing = listing_begin(out, json, "members", columns);
     for (size_t index = 0; index < group->member_count; index++) {
-        (void)fputs(index > 0 ? "," : "", out);
-        json_open_object(out, "member", group->members[index].id);
-        json_field_to(out, true, "instance", group->members[index].instance);
-        json_field_to(out, true, "client", group->members[index].client);
-        (void)fputc('}', out);
+        const struct pyr_group_member *member = &group->members[index];
+        LISTING_ROW(&listing, {.number = (int64_t)index + 1}, {.text = member->id},
+                    {.text = member->instance}, {.text = member->client});
     }
-    (void)fputs("],\"partitions\":[", out);
+    listing_end(&listing);
+}
+
+static void list_offsets(FILE *out, struct json *json, const struct pyr_group *group)
+{
+    static const struct listing_column columns[] = {
+        {"log", "PARTITION", -32, CELL_TEXT},
+        {"topic", NULL, 0, CELL_TEXT},
+        {"partition", NULL, 0, CELL_NUMBER},
+        {"offset", "COMMITTED", 13, CELL_OFFSET},
+        {"end", "END OFFSET", 13, CELL_OFFSET},
+        {"lag", "LAG", 11, CELL_COUNT},
+        {"member", NULL, 0, CELL_TEXT},
+        {NULL, "MEMBER", 7, CELL_COUNT},
+        {0},
+    };
+    const struct listing listing = listing_begin(out, json, "partitions", columns);
     for (size_t index = 0; index < group->partition_count; index++) {
         const struct pyr_group_partition *row = &group->partitions[index];
         char log[LOG_NAME_BYTES_MAX];
         (void)snprintf(log, sizeof log, "%s-%" PRIu32, row->topic, row->partition);
-        (void)fputs(index > 0 ? "," : "", out);
-        json_open_object(out, "log", log);
-        json_field_to(out, true, "topic", row->topic);
-        (void)fprintf(out, ",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"end\":%" PRId64,
-                      row->partition, row->offset, row->offset_end);
-        json_number_or_null(out, "lag", row->lag >= 0, (uint64_t)row->lag);
-        json_field_to(out, true, "member", row->member ? row->member->id : "");
-        (void)fputc('}', out);
+        LISTING_ROW(&listing, {.text = log}, {.text = row->topic}, {.number = row->partition},
+                    {.number = row->offset}, {.number = row->offset_end}, {.number = row->lag},
+                    {.text = row->member ? row->member->id : ""},
+                    {.number = row->member ? row->member - group->members + 1 : -1});
     }
-    (void)fputs("]}\n", out);
+    listing_end(&listing);
+}
+
+void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_group *group)
+{
+    if (is_json) {
+        struct json json = json_start(out);
+        json_put_text(&json, "group", name);
+        json_put_text(&json, "state", group_state_name(group->state));
+        json_put_int(&json, "generation", group->generation);
+        list_members(out, &json, group);
+        list_offsets(out, &json, group);
+        json_finish(&json);
+        return;
+    }
+    (void)fprintf(out, "group %s: %s, members: %zu\n\n", PRINTABLE(name),
+                  group_state_name(group->state), group->member_count);
+    if (group->member_count > 0) {
+        list_members(out, NULL, group);
+        (void)fputc('\n', out);
+    }
+    list_offsets(out, NULL, group);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Describes a cluster in JSON, for both the CLI's --json and the HTTP API.
+ * Describes a cluster in JSON, for both the CLI's --json and the HTTP API. The view_put_*
+ * functions write into an open object. The listings print a text table to @out if their
+ * @json is NULL.
  */
 #ifndef ADMIN_DESCRIBE_H
 #define ADMIN_DESCRIBE_H
@@ -10,6 +12,7 @@
 #include "pyralog.h"
 
 #include "admin/diagnosis.h"
+#include "admin/listing.h"
 #include "record/batch.h"
 
 /* Sync policy names, indexed by policy number. */
@@ -30,22 +33,18 @@ const char *topic_sync(const struct wire_topic *topic);
 /** Return the codec that the topic @settings select. */
 enum batch_codec topic_codec(const struct wire_settings *settings);
 
-/** Write the settings of @topic as a JSON object, left unclosed so that the caller can add
- * fields. */
-void topic_put_json(FILE *out, const struct wire_topic *topic);
+/** Write the name and settings of @topic into the open object. */
+void topic_put_json(struct json *json, const struct wire_topic *topic);
 
 /** Write @entry of a table, which is in @partition, as a JSON object. */
-void table_put_entry(FILE *out,
+void table_put_entry(struct json *json,
                      const struct pyr_kv_entry *entry,
                      uint32_t partition,
                      bool with_value);
 
-/** Write @stat, the statistics of @partition of a table, as a JSON object. */
-void table_put_stat(FILE *out, uint32_t partition, const struct pyr_kv_stat *stat);
-
-/** Write the JSON field "partitions" and close the enclosing object. Internal topics are left out
+/** Write the JSON field "partitions". Internal topics are left out
  * if @view hides them. */
-void view_put_partitions(FILE *out, const struct view *view);
+void view_put_partitions(struct json *json, const struct view *view);
 
 /* Health counts for a set of partitions. */
 struct tally {
@@ -63,27 +62,30 @@ struct tally {
 void tally_add(struct tally *tally, const struct view_partition *partition);
 
 /** Write the settings, health and partitions of the only topic of @view. */
-void view_put_topic(FILE *out, const struct view *view);
+void view_put_topic(struct json *json, const struct view *view);
 
 /** Write the settings and health of the topics that @view lists. */
-void view_put_topics(FILE *out, const struct view *view);
+void view_put_topics(struct json *json, const struct view *view);
 
-/** Write the nodes and the health of the listed topics of @view, as an unclosed object. */
-void view_put_cluster(FILE *out, const struct view *view);
+/** List the nodes of @view. */
+void view_list_nodes(FILE *out, struct json *json, const struct view *view);
 
-/** Write the verdict and the @findings as fields of a JSON object, without a leading comma. */
-void findings_put_fields(FILE *out, const struct findings *findings);
+/** Write the nodes and the health of the listed topics of @view. */
+void view_put_cluster(struct json *json, const struct view *view);
+
+/** Write the verdict and the @findings as fields of a JSON object. */
+void findings_put_fields(struct json *json, const struct findings *findings);
 
 /** Write the result of a diagnosis. */
 void findings_put_json(FILE *out, const struct findings *findings, struct append_latency stats);
 
-/** Return the name of @state, such as "stable". */
-const char *group_state_name(enum pyr_group_state state);
+/** Begin a listing of consumer groups. */
+struct listing groups_begin(FILE *out, struct json *json);
 
-/** Write one entry of a list of groups, after a comma if @is_next. A negative @lag is left out. */
-void group_put_entry(FILE *out, bool is_next, const struct pyr_group_entry *group, int64_t lag);
+/** Add @group to the @listing from groups_begin. A negative @lag is left out. */
+void group_put_entry(struct listing listing, const struct pyr_group_entry *group, int64_t lag);
 
 /** Write the members and offsets of the @group called @name. */
-void group_put_json(FILE *out, const char *name, const struct pyr_group *group);
+void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_group *group);
 
 #endif /* ADMIN_DESCRIBE_H */

@@ -6,6 +6,7 @@
 #include "admin/diagnosis.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
 #include <string.h>
 #include <time.h>
 
@@ -52,10 +53,10 @@ static enum pyr_err poll_again(struct client *client,
     view_close(client, diagnosis->now);
     diagnosis->now = NULL;
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-    enum pyr_err err = view_open(client, NULL, &diagnosis->now, reterr);
+    TRY(view_open(client, NULL, &diagnosis->now, reterr));
     diagnosis->first = 0;
-    diagnosis->count = err == PYR_OK ? diagnosis->now->partition_count + 1 : 0;
-    return err;
+    diagnosis->count = diagnosis->now->partition_count + 1;
+    return PYR_OK;
 }
 
 enum pyr_err diagnosis_open(struct client *client,
@@ -64,15 +65,15 @@ enum pyr_err diagnosis_open(struct client *client,
                             struct pyr_error *reterr)
 {
     struct diagnosis diagnosis = {.first = 0};
-    enum pyr_err err = view_open(client, NULL, &diagnosis.before, reterr);
-    if (err == PYR_OK && diagnosis.before->is_filtered) {
-        err = err_set(reterr, PYR_ERR_DENIED,
-                      "permission denied: a diagnosis must see all topics, which takes an ACL that "
-                      "allows 'describe' on the cluster");
+    TRY(view_open(client, NULL, &diagnosis.before, reterr));
+    if (diagnosis.before->is_filtered) {
+        diagnosis_close(client, &diagnosis);
+        return err_set(
+            reterr, PYR_ERR_DENIED,
+            "permission denied: a diagnosis must see all topics, which takes an ACL that "
+            "allows 'describe' on the cluster");
     }
-    if (err == PYR_OK) {
-        err = poll_again(client, pause_ms, &diagnosis, reterr);
-    }
+    enum pyr_err err = poll_again(client, pause_ms, &diagnosis, reterr);
     if (err != PYR_OK) {
         diagnosis_close(client, &diagnosis);
         return err;
@@ -119,7 +120,7 @@ bool node_is_seen_by_peers(const struct view *view, struct node_id node)
 
 bool replica_serves(const struct view *view, const struct view_replica *replica)
 {
-    return replica->has_response ? replica->role != VIEW_ROLE_STOPPED
+    return replica->has_response ? replica->status.role != REPORTED_STOPPED
                                  : node_is_seen_by_peers(view, replica->node);
 }
 
@@ -144,7 +145,8 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
     const struct view_replica *leader = leader_before(diagnosis, replica->partition);
     /* A new leader's log can be shorter than that of the previous one. */
     return replica->has_response && !replica->cannot_write &&
-           (!leader || replica->end >= leader->end || view_lag(replica->partition, replica) == 0);
+           (!leader || replica->status.end >= leader->status.end ||
+            view_lag(replica->partition, replica) == 0);
 }
 
 uint32_t partition_election_quorum(const struct view_partition *partition)
@@ -170,11 +172,12 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
     bool is_changing = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = view_voter(partition, index);
-        bool serves = !node_id_equal(replica->node, gone) && !replica->is_joining &&
+        bool serves = !node_id_equal(replica->node, gone) && !replica->status.is_joining &&
                       replica_serves(diagnosis->now, replica);
-        is_changing |= serves && replica->is_changing;
+        is_changing |= serves && replica->status.is_changing;
         serving += serves;
-        in_sync += serves && !replica->is_recovering && replica_is_in_sync(diagnosis, replica);
+        in_sync +=
+            serves && !replica->status.is_recovering && replica_is_in_sync(diagnosis, replica);
     }
     if (serving < partition_election_quorum(partition)) {
         return IMPACT_NO_LEADER;
@@ -189,6 +192,15 @@ enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
 }
 
 /* -- Message formatting -- */
+
+void finding_say(char *text, const char *format, ...)
+{
+    size_t bytes = strlen(text);
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text + bytes, FINDING_BYTES - bytes, format, arguments);
+    va_end(arguments);
+}
 
 struct finding *finding_add(struct findings *findings, const char *kind)
 {
@@ -231,16 +243,25 @@ static bool has_lost_replica(const struct view_replica *replica)
     bool has_begun = false;
     ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        has_begun |= partition->replicas[index].is_written;
+        has_begun |= partition->replicas[index].status.is_written;
     }
     bool is_missing = has_begun && replica->is_up && !replica->has_response;
-    return (replica->is_joining || is_missing) && partition->leader.value == 0 &&
+    return (replica->status.is_joining || is_missing) && partition->leader.value == 0 &&
            partition->row->leaving_count == 0;
 }
 
 static bool is_available(const struct view *view, const struct view_replica *replica)
 {
     return replica_serves(view, replica) && !has_lost_replica(replica);
+}
+
+static uint32_t available_count(const struct view *view, const struct view_partition *partition)
+{
+    uint32_t count = 0;
+    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
+        count += is_available(view, view_voter(partition, index));
+    }
+    return count;
 }
 
 /* Return a bitmask of the nodes whose replica of @partition is unavailable. */
@@ -266,14 +287,11 @@ enum trouble {
 
 static enum trouble trouble_of(const struct view *view, const struct view_partition *partition)
 {
-    uint32_t serving = 0;
     if (partition->leader.value == 0) {
         return TROUBLE_LEADER;
     }
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_available(view, view_voter(partition, index));
-    }
-    return serving < copies_needed(partition) ? TROUBLE_APPENDS : TROUBLE_NONE;
+    return available_count(view, partition) < copies_needed(partition) ? TROUBLE_APPENDS
+                                                                       : TROUBLE_NONE;
 }
 
 /* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
@@ -282,10 +300,10 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
 {
     int32_t node = 0;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
-        struct node_id awaited = partition->replicas[index].awaited;
+        struct node_id awaited = partition->replicas[index].status.awaited;
         const struct view_replica *its =
             awaited.value > 0 ? view_replica(partition, awaited) : NULL;
-        if (its && its->has_response && !its->is_joining && is_available(view, its)) {
+        if (its && its->has_response && !its->status.is_joining && is_available(view, its)) {
             /* The awaited node is available. Remember it, but keep looking: an awaited node that is
              * unavailable takes priority. */
             node = node > 0 ? node : awaited.value;
@@ -319,18 +337,17 @@ static void group_add(struct group *group, const struct view_partition *partitio
     }
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = view_voter(partition, index);
-        bool is_longer = replica->has_response && replica->since_ms > group->since_ms;
-        group->since_ms = is_longer ? replica->since_ms : group->since_ms;
-        group->failed_elections = MAX(replica->failed_elections, group->failed_elections);
+        group->since_ms = MAX(replica->status.since_ms, group->since_ms);
+        group->failed_elections = MAX(replica->status.failed_elections, group->failed_elections);
     }
 }
 
 /* Append the partition names of @group: "orders-0, orders-1 and 7 more". */
-static void put_group(const struct group *group, struct strbuf *text)
+static void put_group(const struct group *group, char *text)
 {
-    strbuf_put(text, group->names);
+    finding_say(text, "%s", group->names);
     if (group->count > NAMED_MAX) {
-        strbuf_format(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
+        finding_say(text, " and %" PRIu32 " more", group->count - NAMED_MAX);
     }
 }
 
@@ -355,18 +372,18 @@ static bool hosts_replica(const struct view *view,
 static void put_nodes(const struct view *view,
                       const struct view_partition *partition,
                       bool serves,
-                      struct strbuf *text)
+                      char *text)
 {
     uint32_t count = 0;
     uint32_t put = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         count += hosts_replica(view, partition, &view->nodes[index], serves);
     }
-    strbuf_put(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
+    finding_say(text, count == 1 ? "node " : count == 0 ? "no node" : "nodes ");
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         if (hosts_replica(view, partition, &view->nodes[index], serves)) {
             const char *comma = put == 0 ? "" : put + 1 == count ? " and " : ", ";
-            strbuf_format(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
+            finding_say(text, "%s%" PRId32, comma, view->nodes[index].row->node.value);
             put++;
         }
     }
@@ -376,30 +393,27 @@ static void put_nodes(const struct view *view,
 static void put_recovery_advice(const struct view *view,
                                 const struct view_partition *partition,
                                 uint32_t missing,
-                                struct strbuf *text)
+                                char *text)
 {
-    uint32_t silent = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        silent += !is_available(view, view_voter(partition, index));
-    }
-    strbuf_put(text, "Bring ");
+    uint32_t silent = partition->row->replica_count - available_count(view, partition);
+    finding_say(text, "Bring ");
     if (missing < silent) {
-        strbuf_format(text, "%s of ", missing == 1 ? "one" : format_count(missing).text);
+        finding_say(text, "%s of ", missing == 1 ? "one" : format_count(missing).text);
     }
     put_nodes(view, partition, false, text);
-    strbuf_put(text,
-               " back with the original disk. The acknowledged records are on it, and recovery "
-               "is automatic.");
+    finding_say(text,
+                " back with the original disk. The acknowledged records are on it, and recovery "
+                "is automatic.");
 }
 
 /* Append the nodes that are up but have lost their replica. Return whether there are any. */
-static bool put_lost_replicas(const struct view_partition *partition, struct strbuf *text)
+static bool put_lost_replicas(const struct view_partition *partition, char *text)
 {
     bool has_any = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         if (has_lost_replica(&partition->replicas[index])) {
-            strbuf_format(text, " Node %" PRId32 " is up but has lost its replica.",
-                          partition->replicas[index].node.value);
+            finding_say(text, " Node %" PRId32 " is up but has lost its replica.",
+                        partition->replicas[index].node.value);
             has_any = true;
         }
     }
@@ -413,55 +427,52 @@ static void report_leaderless(const struct view *view,
                               struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_leader");
-    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
-    struct strbuf why = strbuf_of(finding->why, sizeof finding->why);
-    struct strbuf next = strbuf_of(finding->next, sizeof finding->next);
     const struct view_partition *partition = group->first;
     uint32_t needed = partition_election_quorum(partition);
-    uint32_t serving = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_available(view, view_voter(partition, index));
-    }
-    put_group(group, &what);
-    strbuf_format(&what, " ha%s no leader", group->count == 1 ? "s" : "ve");
+    uint32_t serving = available_count(view, partition);
+    put_group(group, finding->what);
+    finding_say(finding->what, " ha%s no leader", group->count == 1 ? "s" : "ve");
     if (group->since_ms > 0) {
-        strbuf_format(&what, ", for %s", format_span(group->since_ms).text);
+        finding_say(finding->what, ", for %s", format_span(group->since_ms).text);
     }
-    strbuf_put(&what, partition == view->meta ? ": topics cannot be created or changed."
-                                              : ": reads and writes fail.");
+    finding_say(finding->what, partition == view->meta ? ": topics cannot be created or changed."
+                                                       : ": reads and writes fail.");
     int32_t awaited = awaited_node(view, partition);
     if (serving >= needed && awaited > 0) {
-        strbuf_format(&why,
-                      "Replicas crashed after acknowledging unsynced writes; those records may now "
-                      "exist only on node %" PRId32 ".",
-                      awaited);
-        (void)put_lost_replicas(partition, &why);
-        strbuf_format(&next,
-                      "Bring node %" PRId32
-                      " back with the original disk; recovery is automatic. If that disk is "
-                      "permanently lost, run pyralog cluster elect --without=%" PRId32 ".",
-                      awaited, awaited);
+        finding_say(finding->why,
+                    "Replicas crashed after acknowledging unsynced writes; those records may now "
+                    "exist only on node %" PRId32 ".",
+                    awaited);
+        (void)put_lost_replicas(partition, finding->why);
+        finding_say(finding->next,
+                    "Bring node %" PRId32
+                    " back with the original disk; recovery is automatic. If that disk is "
+                    "permanently lost, run pyralog cluster elect --without=%" PRId32 ".",
+                    awaited, awaited);
         return;
     }
-    strbuf_format(&why, "An election needs %" PRIu32 " of %s; ", needed,
-                  plural(partition->row->replica_count, "replica").text);
+    finding_say(finding->why, "An election needs %" PRIu32 " of %s; ", needed,
+                plural(partition->row->replica_count, "replica").text);
     if (serving < needed) {
-        strbuf_put(&why, serving > 0 ? "only " : "");
-        put_nodes(view, partition, true, &why);
-        strbuf_put(&why, serving > 1 ? " are available." : " is available.");
-        put_recovery_advice(view, partition, needed - serving, &next);
-        if (put_lost_replicas(partition, &why)) {
-            strbuf_put(&next, " If the old disks are permanently lost, run pyralog cluster elect.");
+        finding_say(finding->why, "%s", serving > 0 ? "only " : "");
+        put_nodes(view, partition, true, finding->why);
+        finding_say(finding->why, serving > 1 ? " are available." : " is available.");
+        put_recovery_advice(view, partition, needed - serving, finding->next);
+        if (put_lost_replicas(partition, finding->why)) {
+            finding_say(finding->next,
+                        " If the old disks are permanently lost, run pyralog cluster elect.");
         }
         return;
     }
-    strbuf_format(&why, "%" PRIu32 " are available", serving);
+    finding_say(finding->why, "%" PRIu32 " are available", serving);
     if (group->failed_elections > 0) {
-        strbuf_format(&why, ", and %" PRIu32 " elections have failed", group->failed_elections);
+        finding_say(finding->why, ", and %" PRIu32 " elections have failed",
+                    group->failed_elections);
     }
-    strbuf_put(&why, ".");
-    strbuf_put(&next, "Retry in a few seconds. If the problem persists, check the network between "
-                      "the nodes, and their logs.");
+    finding_say(finding->why, ".");
+    finding_say(finding->next,
+                "Retry in a few seconds. If the problem persists, check the network between "
+                "the nodes, and their logs.");
 }
 
 static void report_under_quorum(const struct view *view,
@@ -469,24 +480,18 @@ static void report_under_quorum(const struct view *view,
                                 struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_appends");
-    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
-    struct strbuf why = strbuf_of(finding->why, sizeof finding->why);
-    struct strbuf next = strbuf_of(finding->next, sizeof finding->next);
     const struct view_partition *partition = group->first;
     uint32_t wanted = copies_needed(partition);
-    uint32_t serving = 0;
-    for (uint32_t index = 0; index < partition->row->replica_count; index++) {
-        serving += is_available(view, view_voter(partition, index));
-    }
-    put_group(group, &what);
-    strbuf_format(&what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
-    strbuf_format(&why, "%s %s, and only ",
-                  wanted > partition->topic->settings.write_quorum ? "min.insync.replicas requires"
-                                                                   : "The write quorum is",
-                  plural(wanted, "replica").text);
-    put_nodes(view, partition, true, &why);
-    strbuf_put(&why, serving == 1 ? " is available." : " are available.");
-    put_recovery_advice(view, partition, wanted - serving, &next);
+    uint32_t serving = available_count(view, partition);
+    put_group(group, finding->what);
+    finding_say(finding->what, " can be read, but reject%s appends.", group->count == 1 ? "s" : "");
+    finding_say(finding->why, "%s %s, and only ",
+                wanted > partition->topic->settings.write_quorum ? "min.insync.replicas requires"
+                                                                 : "The write quorum is",
+                plural(wanted, "replica").text);
+    put_nodes(view, partition, true, finding->why);
+    finding_say(finding->why, serving == 1 ? " is available." : " are available.");
+    put_recovery_advice(view, partition, wanted - serving, finding->next);
 }
 
 /* Report the partition at @index, and all others with the same problem, as one finding. */
@@ -520,16 +525,15 @@ static void report_failed_replicas(const struct view_partition *partition,
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (!replica->has_response || replica->role != VIEW_ROLE_STOPPED) {
+        if (!replica->has_response || replica->status.role != REPORTED_STOPPED) {
             continue;
         }
         struct finding *finding = finding_add(findings, "replica_failed");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "The replica of %s on node %" PRId32 " has failed.", partition->name,
-                       replica->node.value);
-        (void)snprintf(finding->why, sizeof finding->why, "%s", replica->error);
-        (void)snprintf(
-            finding->next, sizeof finding->next,
+        finding_say(finding->what, "The replica of %s on node %" PRId32 " has failed.",
+                    partition->name, replica->node.value);
+        finding_say(finding->why, "%s", replica->status.error);
+        finding_say(
+            finding->next,
             "Restart node %" PRId32
             ". If that does not help, start it with an empty data directory so that it replicates "
             "from the others. Keep the old directory, which may hold additional records.",
@@ -545,8 +549,8 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
 {
     const struct view_replica *leader = view_find_leader(partition);
     const struct view_replica *before = leader_before(diagnosis, partition);
-    bool is_stuck = leader && before && leader->committed == before->committed &&
-                    before->end > before->committed;
+    bool is_stuck = leader && before && leader->status.committed == before->status.committed &&
+                    before->status.end > before->status.committed;
     /* With a relaxed sync policy, records are committed only when their fsync is due. */
     const struct wire_settings *settings = &partition->topic->settings;
     bool may_wait = settings->sync != 0 && settings->sync_interval_ms > CONFIRM_MS / 2;
@@ -554,18 +558,18 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
         return;
     }
     struct finding *finding = finding_add(findings, "appends_stalled");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "Appends to %s are stalled: %s uncommitted on node %" PRId32 ", the leader.",
-                   partition->name,
-                   plural((uint64_t)(leader->end - leader->committed), "record").text,
-                   leader->node.value);
-    (void)snprintf(finding->why, sizeof finding->why,
-                   "The write quorum is %s; the followers are up but are not acknowledging.",
-                   plural(partition->topic->settings.write_quorum, "replica").text);
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Fix any other problems reported here, and check the replicas' disks. To list "
-                   "the replicas, run pyralog topic describe %.*s.",
-                   (int)partition->topic->name.count, (const char *)partition->topic->name.data);
+    finding_say(finding->what,
+                "Appends to %s are stalled: %s uncommitted on node %" PRId32 ", the leader.",
+                partition->name,
+                plural((uint64_t)(leader->status.end - leader->status.committed), "record").text,
+                leader->node.value);
+    finding_say(finding->why,
+                "The write quorum is %s; the followers are up but are not acknowledging.",
+                plural(partition->topic->settings.write_quorum, "replica").text);
+    finding_say(finding->next,
+                "Fix any other problems reported here, and check the replicas' disks. To list "
+                "the replicas, run pyralog topic describe %.*s.",
+                (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 
 static void collect_findings(const struct diagnosis *diagnosis, struct findings *ret_findings)

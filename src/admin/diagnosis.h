@@ -21,12 +21,17 @@
 /* Maximum number of findings, and the size of each text buffer. */
 enum { FINDINGS_MAX = 64, FINDING_BYTES = 640 };
 
+/* A result of `pyralog why` or `pyralog doctor`. */
 struct finding {
     const char *kind;         /* Machine-readable name, such as "node_down". */
     bool is_warning;          /* Clients are served, so the finding does not change the verdict. */
     char what[FINDING_BYTES]; /* The problem and its duration. */
     char why[FINDING_BYTES];  /* The cause and consequences; may be empty. */
     char next[FINDING_BYTES]; /* The suggested action. */
+    /* Only admin/doctor.h sets the remaining members. */
+    char effect[FINDING_BYTES]; /* What to expect from the action. */
+    const char *source;         /* Where the evidence is from: "metrics", "config" or "host". */
+    const struct doctor_node *node;
 };
 
 struct findings {
@@ -121,6 +126,9 @@ const struct view_partition *partition_before(const struct diagnosis *diagnosis,
 /** Add an empty finding of @kind. Never fails: when the list is full, the finding is only
  * counted. */
 struct finding *finding_add(struct findings *findings, const char *kind);
+
+/** Append printf-formatted text to @text, which is one of the texts of a finding. */
+void finding_say(char *text, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /** Find the problems of the nodes that host the selected partitions. */
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings);

@@ -34,12 +34,9 @@ static uint64_t silent_ms(const struct view *view, struct node_id node)
 {
     uint64_t least_ms = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
-        const struct view_node *other = &view->nodes[index];
-        for (uint32_t number = 0; other->is_up && number < other->peer_count; number++) {
-            const struct view_peer *peer = &other->peers[number];
-            bool is_its = node_id_equal(peer->node, node) && peer->silent_ms > 0;
-            least_ms = is_its && (least_ms == 0 || peer->silent_ms < least_ms) ? peer->silent_ms
-                                                                               : least_ms;
+        const struct reported_peer *peer = node_find_peer(&view->nodes[index], node);
+        if (peer && peer->silent_ms > 0 && (least_ms == 0 || peer->silent_ms < least_ms)) {
+            least_ms = peer->silent_ms;
         }
     }
     return least_ms;
@@ -55,17 +52,16 @@ static void report_node_down(const struct view *view,
         return; /* The node was decommissioned, and the operator was told to stop it. */
     }
     struct finding *finding = finding_add(findings, "node_down");
-    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
     uint64_t since_ms = silent_ms(view, node->row->node);
     bool is_refused = strstr(node->trouble, "refused") != NULL;
     bool is_heard = !is_refused && node_is_seen_by_peers(view, node->row->node);
-    strbuf_format(&what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
-                  (int)node->row->address.count, (const char *)node->row->address.data);
+    finding_say(finding->what, "Node %" PRId32 " (%.*s) is not responding", node->row->node.value,
+                (int)node->row->address.count, (const char *)node->row->address.data);
     if (!is_heard && since_ms > 0) {
-        strbuf_format(&what, ", and no other node has heard from it for %s",
-                      format_span(since_ms).text);
+        finding_say(finding->what, ", and no other node has heard from it for %s",
+                    format_span(since_ms).text);
     }
-    strbuf_put(&what, ".");
+    finding_say(finding->what, ".");
     const char *why =
         "Its machine is down or unreachable, or its process is suspended or blocked on disk I/O.";
     const char *next = "Check whether the machine is reachable. If so, `ps -o pid,stat,wchan:20 -C "
@@ -84,8 +80,8 @@ static void report_node_down(const struct view *view,
         next = "Check the firewall for that port, and the node's network.advertised_address. Look "
                "for accept_failed in its log.";
     }
-    (void)snprintf(finding->why, sizeof finding->why, "%s", why);
-    (void)snprintf(finding->next, sizeof finding->next, "%s", next);
+    finding_say(finding->why, "%s", why);
+    finding_say(finding->next, "%s", next);
 }
 
 static void report_unresponsive_shards(const struct view_node *node, struct findings *findings)
@@ -94,30 +90,19 @@ static void report_unresponsive_shards(const struct view_node *node, struct find
         return;
     }
     struct finding *finding = finding_add(findings, "shard_unresponsive");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " responds, but %" PRIu32 " of its %" PRIu32 " shards do not.",
-                   node->row->node.value, node->shards_unresponsive, node->shards);
-    (void)snprintf(finding->why, sizeof finding->why,
-                   "Each shard has its own thread and WAL. These shards are hung or overloaded.");
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Retry. If the problem persists, restart the node; kill -9 is safe.");
-}
-
-/* Return the status of the link to @to as reported by @from, or NULL. */
-static const struct view_peer *peer_of(const struct view_node *from, const struct view_node *to)
-{
-    uint32_t index = 0;
-    ASSERT(from->peer_count <= CONFIG_NODES_MAX);
-    while (index < from->peer_count && !node_id_equal(from->peers[index].node, to->row->node)) {
-        index++;
-    }
-    return index < from->peer_count ? &from->peers[index] : NULL;
+    finding_say(finding->what,
+                "Node %" PRId32 " responds, but %" PRIu32 " of its %" PRIu32 " shards do not.",
+                node->row->node.value, node->shards_unresponsive, node->status.shards);
+    finding_say(finding->why,
+                "Each shard has its own thread and WAL. These shards are hung or overloaded.");
+    finding_say(finding->next,
+                "Retry. If the problem persists, restart the node; kill -9 is safe.");
 }
 
 static bool has_wrong_address(const struct view *view, const struct view_node *node)
 {
-    return node->listed_address[0] && node->peer_address[0] &&
-           strcmp(node->listed_address, node->peer_address) != 0 &&
+    return node->listed_address[0] && node->status.peer_address[0] &&
+           strcmp(node->listed_address, node->status.peer_address) != 0 &&
            !node_is_seen_by_peers(view, node->row->node);
 }
 
@@ -128,13 +113,12 @@ static bool report_unreachable_peers(const struct view *view,
 {
     if (has_wrong_address(view, node)) {
         struct finding *finding = finding_add(findings, "peer_unreachable");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "No other node can reach node %" PRId32 ".", node->row->node.value);
-        (void)snprintf(finding->why, sizeof finding->why,
-                       "It listens on %.100s, but its address in the cluster is %.100s.",
-                       node->peer_address, node->listed_address);
-        (void)snprintf(
-            finding->next, sizeof finding->next,
+        finding_say(finding->what, "No other node can reach node %" PRId32 ".",
+                    node->row->node.value);
+        finding_say(finding->why, "It listens on %.100s, but its address in the cluster is %.100s.",
+                    node->status.peer_address, node->listed_address);
+        finding_say(
+            finding->next,
             "Correct its node.cluster_nodes and network.peer_address and restart it, or run "
             "pyralog cluster set-address. If both addresses are right, check the firewall.");
         return true;
@@ -142,8 +126,8 @@ static bool report_unreachable_peers(const struct view *view,
     bool has_unreachable_peer = false;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
-        const struct view_peer *there = peer_of(node, other);
-        const struct view_peer *back = peer_of(other, node);
+        const struct reported_peer *there = node_find_peer(node, other->row->node);
+        const struct reported_peer *back = node_find_peer(other, node->row->node);
         if (!other->is_up || !there || there->is_live) {
             continue;
         }
@@ -154,18 +138,18 @@ static bool report_unreachable_peers(const struct view *view,
             continue;
         }
         struct finding *finding = finding_add(findings, "peer_unreachable");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       is_mutual ? "Nodes %" PRId32 " and %" PRId32
-                                   " cannot reach each other, although both respond to this client."
-                                 : "Node %" PRId32 " cannot reach node %" PRId32
-                                   ", although both respond to this client.",
-                       node->row->node.value, other->row->node.value);
-        (void)snprintf(finding->why, sizeof finding->why,
-                       "The link between them is down, so partitions led by one are not replicated "
-                       "to the other.");
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Check the network and firewall between them for the port in "
-                       "network.peer_address. The replicas will catch up automatically.");
+        finding_say(finding->what,
+                    is_mutual ? "Nodes %" PRId32 " and %" PRId32
+                                " cannot reach each other, although both respond to this client."
+                              : "Node %" PRId32 " cannot reach node %" PRId32
+                                ", although both respond to this client.",
+                    node->row->node.value, other->row->node.value);
+        finding_say(finding->why,
+                    "The link between them is down, so partitions led by one are not replicated "
+                    "to the other.");
+        finding_say(finding->next,
+                    "Check the network and firewall between them for the port in "
+                    "network.peer_address. The replicas will catch up automatically.");
     }
     return has_unreachable_peer;
 }
@@ -179,23 +163,23 @@ static void report_slow_links(const struct view *view,
 {
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *other = &view->nodes[index];
-        const struct view_peer *there = peer_of(node, other);
-        const struct view_peer *back = peer_of(other, node);
+        const struct reported_peer *there = node_find_peer(node, other->row->node);
+        const struct reported_peer *back = node_find_peer(other, node->row->node);
         bool is_reported = other < node && back && back->round_trip_ns >= ROUND_TRIP_NS;
         if (!there || !there->is_live || there->round_trip_ns < ROUND_TRIP_NS || is_reported) {
             continue;
         }
         struct finding *finding = finding_add(findings, "link_slow");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "The round-trip time from node %" PRId32 " to node %" PRId32 " is %s.",
-                       node->row->node.value, other->row->node.value,
-                       format_duration(there->round_trip_ns).text);
-        (void)snprintf(finding->why, sizeof finding->why,
-                       "This can delay appends. The network is slow, or one of the two machines is "
-                       "overloaded.");
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Measure the round-trip time with ping, and check the load on both machines "
-                       "(uptime, vmstat 1).");
+        finding_say(finding->what,
+                    "The round-trip time from node %" PRId32 " to node %" PRId32 " is %s.",
+                    node->row->node.value, other->row->node.value,
+                    format_duration(there->round_trip_ns).text);
+        finding_say(finding->why,
+                    "This can delay appends. The network is slow, or one of the two machines is "
+                    "overloaded.");
+        finding_say(finding->next,
+                    "Measure the round-trip time with ping, and check the load on both machines "
+                    "(uptime, vmstat 1).");
         return;
     }
 }
@@ -205,29 +189,28 @@ static void report_disk_space(const struct view_node *node, struct findings *fin
     enum { FORECAST_MS_MAX = 24 * 3600 * 1000 };
 
     int32_t id = node->row->node.value;
-    if (node->full_ms == 0 && node->time_left_ms == 0) {
+    if (node->disk.full_ms == 0 && node->disk.time_left_ms == 0) {
         return;
     }
-    struct finding *finding = finding_add(findings, node->full_ms > 0 ? "disk_full" : "disk_low");
-    if (node->full_ms > 0) {
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "The disk of node %" PRId32 " has been full for %s.", id,
-                       format_span(node->full_ms).text);
-        (void)snprintf(finding->why, sizeof finding->why,
-                       "It refuses produces, and its replicas may fall behind. Reads continue.");
+    struct finding *finding =
+        finding_add(findings, node->disk.full_ms > 0 ? "disk_full" : "disk_low");
+    if (node->disk.full_ms > 0) {
+        finding_say(finding->what, "The disk of node %" PRId32 " has been full for %s.", id,
+                    format_span(node->disk.full_ms).text);
+        finding_say(finding->why,
+                    "It refuses produces, and its replicas may fall behind. Reads continue.");
     } else {
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "Node %" PRId32 " has only %s of disk space left.", id,
-                       format_bytes(node->free_bytes).text);
-        (void)snprintf(finding->why, sizeof finding->why,
-                       "At the current rate, it will refuse produces in %s.",
-                       node->time_left_ms < FORECAST_MS_MAX ? format_span(node->time_left_ms).text
-                                                            : "more than a day");
+        finding_say(finding->what, "Node %" PRId32 " has only %s of disk space left.", id,
+                    format_bytes(node->disk.free_bytes).text);
+        finding_say(finding->why, "At the current rate, it will refuse produces in %s.",
+                    node->disk.time_left_ms < FORECAST_MS_MAX
+                        ? format_span(node->disk.time_left_ms).text
+                        : "more than a day");
     }
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Free space with pyralog topic delete, topic trim or topic alter "
-                   "--retention-size (for a table, pyralog kv del), or enlarge the disk. No "
-                   "restart is needed.");
+    finding_say(finding->next,
+                "Free space with pyralog topic delete, topic trim or topic alter "
+                "--retention-size (for a table, pyralog kv del), or enlarge the disk. No "
+                "restart is needed.");
 }
 
 /* Report a full, hung or slow disk. */
@@ -242,49 +225,48 @@ static void report_disk(const struct diagnosis *diagnosis,
     uint64_t flushes = 0;
     int32_t id = node->row->node.value;
     if (before) {
-        flushes = histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &p50_ns);
-        (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 99, &p99_ns);
+        flushes = histogram_delta(&before->flush_ns, &node->flush_ns, 50, &p50_ns);
+        (void)histogram_delta(&before->flush_ns, &node->flush_ns, 99, &p99_ns);
     }
     report_disk_space(node, findings);
-    if (node->flushing_ms >= VIEW_HANG_MS) {
+    if (node->disk.flushing_ms >= VIEW_HANG_MS) {
         finding = finding_add(findings, "disk_hangs");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "A WAL write on node %" PRId32 " has been pending for %s.", id,
-                       format_span(node->flushing_ms).text);
-        (void)snprintf(finding->why, sizeof finding->why,
-                       "Its disk is hung. Leadership is transferred to other nodes automatically.");
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Check the disk with dmesg and iostat -x 1. If it does not recover, stop "
-                       "the node; the others will continue.");
+        finding_say(finding->what, "A WAL write on node %" PRId32 " has been pending for %s.", id,
+                    format_span(node->disk.flushing_ms).text);
+        finding_say(finding->why,
+                    "Its disk is hung. Leadership is transferred to other nodes automatically.");
+        finding_say(finding->next,
+                    "Check the disk with dmesg and iostat -x 1. If it does not recover, stop "
+                    "the node; the others will continue.");
     } else if (flushes >= FLUSHES_MIN && p50_ns >= FLUSH_NS) {
         finding = finding_add(findings, "disk_slow");
-        (void)snprintf(finding->what, sizeof finding->what,
-                       "The disk of node %" PRId32 " is slow: fsync p50 is %s, p99 is %s.", id,
-                       format_duration(p50_ns).text, format_duration(p99_ns).text);
-        (void)snprintf(finding->why, sizeof finding->why, "This latency is added to every append.");
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Check for other writers (iostat -x 1, iotop). Meanwhile, move leadership "
-                       "away: pyralog cluster transfer --from=%" PRId32 ".",
-                       id);
+        finding_say(finding->what,
+                    "The disk of node %" PRId32 " is slow: fsync p50 is %s, p99 is %s.", id,
+                    format_duration(p50_ns).text, format_duration(p99_ns).text);
+        finding_say(finding->why, "This latency is added to every append.");
+        finding_say(finding->next,
+                    "Check for other writers (iostat -x 1, iotop). Meanwhile, move leadership "
+                    "away: pyralog cluster transfer --from=%" PRId32 ".",
+                    id);
     }
 }
 
 static void report_full_cache(const struct view_node *node, struct findings *findings)
 {
-    if (node->cache_bytes_max == 0 ||
-        node->cache_bytes * 100 / node->cache_bytes_max < CACHE_PERCENT) {
+    if (node->status.cache_bytes_max == 0 ||
+        node->status.cache_bytes * 100 / node->status.cache_bytes_max < CACHE_PERCENT) {
         return;
     }
     struct finding *finding = finding_add(findings, "cache_full");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "The write cache of node %" PRId32 " is full: %s of %s.", node->row->node.value,
-                   format_bytes(node->cache_bytes).text, format_bytes(node->cache_bytes_max).text);
-    (void)snprintf(finding->why, sizeof finding->why,
-                   "Appends wait for the cache to be flushed to segment files: data arrives faster "
-                   "than the disk can write it.");
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Reduce the producer rate, spread the partitions over more disks, or raise "
-                   "storage.cache_config.max_size.");
+    finding_say(finding->what, "The write cache of node %" PRId32 " is full: %s of %s.",
+                node->row->node.value, format_bytes(node->status.cache_bytes).text,
+                format_bytes(node->status.cache_bytes_max).text);
+    finding_say(finding->why,
+                "Appends wait for the cache to be flushed to segment files: data arrives faster "
+                "than the disk can write it.");
+    finding_say(finding->next,
+                "Reduce the producer rate, spread the partitions over more disks, or raise "
+                "storage.cache_config.max_size.");
 }
 
 /* Return the number of nodes that reported a clock, and count in *@ret_earlier those earlier than
@@ -295,9 +277,9 @@ static uint32_t count_clocks(const struct view *view, uint64_t wall_ms, uint32_t
     *ret_earlier = 0;
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        bool has_clock = node->is_up && node->wall_ms > 0;
+        bool has_clock = node->is_up && node->status.wall_ms > 0;
         count += has_clock;
-        *ret_earlier += has_clock && node->wall_ms < wall_ms;
+        *ret_earlier += has_clock && node->status.wall_ms < wall_ms;
     }
     return count;
 }
@@ -310,9 +292,9 @@ static uint64_t median_clock_ms(const struct view *view)
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
         uint32_t earlier = 0;
-        if (node->is_up && node->wall_ms > median_ms &&
-            count_clocks(view, node->wall_ms, &earlier) > 2 * earlier) {
-            median_ms = node->wall_ms;
+        if (node->is_up && node->status.wall_ms > median_ms &&
+            count_clocks(view, node->status.wall_ms, &earlier) > 2 * earlier) {
+            median_ms = node->status.wall_ms;
         }
     }
     return median_ms;
@@ -323,20 +305,18 @@ static void report_clock_skew(const struct view *view,
                               struct findings *findings)
 {
     uint64_t median_ms = median_clock_ms(view);
-    bool is_ahead = node->wall_ms > median_ms;
-    uint64_t off_ms = is_ahead ? node->wall_ms - median_ms : median_ms - node->wall_ms;
-    if (node->wall_ms == 0 || off_ms < CLOCK_MS) {
+    bool is_ahead = node->status.wall_ms > median_ms;
+    uint64_t off_ms =
+        is_ahead ? node->status.wall_ms - median_ms : median_ms - node->status.wall_ms;
+    if (node->status.wall_ms == 0 || off_ms < CLOCK_MS) {
         return;
     }
     struct finding *finding = finding_add(findings, "clock_skew");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "The clock of node %" PRId32 " is %s %s the other nodes.", node->row->node.value,
-                   format_span(off_ms).text, is_ahead ? "ahead of" : "behind");
-    (void)snprintf(finding->why, sizeof finding->why,
-                   "No records are lost, but time-based retention may be delayed.");
-    (void)snprintf(
-        finding->next, sizeof finding->next,
-        "Correct the clock and check time synchronization: timedatectl, chronyc tracking.");
+    finding_say(finding->what, "The clock of node %" PRId32 " is %s %s the other nodes.",
+                node->row->node.value, format_span(off_ms).text, is_ahead ? "ahead of" : "behind");
+    finding_say(finding->why, "No records are lost, but time-based retention may be delayed.");
+    finding_say(finding->next,
+                "Correct the clock and check time synchronization: timedatectl, chronyc tracking.");
 }
 
 /* -- Lag -- */
@@ -357,7 +337,7 @@ static void add_lag(const struct diagnosis *diagnosis,
     const struct view_partition *partition = replica->partition;
     const struct view_partition *then = view_partition(diagnosis->before, partition->name);
     int64_t lag = view_lag(partition, replica);
-    bool is_being_added = replica->is_joining && partition->row->leaving_count > 0;
+    bool is_being_added = replica->status.is_joining && partition->row->leaving_count > 0;
     if (lag <= 0 || is_being_added || replica_is_in_sync(diagnosis, replica)) {
         return;
     }
@@ -390,24 +370,22 @@ static void report_lag(const struct diagnosis *diagnosis,
         return;
     }
     struct finding *finding = finding_add(findings, "replica_lagging");
-    (void)snprintf(finding->what, sizeof finding->what,
-                   "Node %" PRId32 " lags by %s across %s; the largest lag is in %s.",
-                   node->row->node.value, plural(total_lag.records, "record").text,
-                   plural(total_lag.partitions, "partition").text, total_lag.worst->name);
+    finding_say(finding->what, "Node %" PRId32 " lags by %s across %s; the largest lag is in %s.",
+                node->row->node.value, plural(total_lag.records, "record").text,
+                plural(total_lag.partitions, "partition").text, total_lag.worst->name);
     uint64_t nearer =
         total_lag.before > total_lag.records ? total_lag.before - total_lag.records : 0;
     if (nearer > 0) {
-        (void)snprintf(finding->why, sizeof finding->why, "It is catching up at %s per second.",
-                       plural(nearer * 1000 / span_ms, "record").text);
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Wait about %s before stopping another node.",
-                       format_span(total_lag.records * span_ms / nearer).text);
+        finding_say(finding->why, "It is catching up at %s per second.",
+                    plural(nearer * 1000 / span_ms, "record").text);
+        finding_say(finding->next, "Wait about %s before stopping another node.",
+                    format_span(total_lag.records * span_ms / nearer).text);
         return;
     }
-    (void)snprintf(finding->why, sizeof finding->why, "It is not catching up.");
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Retry in a few seconds. If the lag persists, the lagging node's disk or "
-                   "network is too slow: check iostat -x 1 on that node, and pyralog top.");
+    finding_say(finding->why, "It is not catching up.");
+    finding_say(finding->next,
+                "Retry in a few seconds. If the lag persists, the lagging node's disk or "
+                "network is too slow: check iostat -x 1 on that node, and pyralog top.");
 }
 
 /* -- Missing and unconfirmed replicas -- */
@@ -423,83 +401,67 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
            before->is_up && !before->has_response;
 }
 
-static bool is_unconfirmed(const struct diagnosis *diagnosis, const struct view_replica *replica)
-{
-    ASSERT(diagnosis->now != NULL);
-    return replica->is_unconfirmed;
-}
-
-/* A problem that replicas can have, and the text that reports it to the user. */
-struct problem {
-    const char *kind;
-    bool (*has_it)(const struct diagnosis *diagnosis, const struct view_replica *replica);
-    const char *before; /* Text before the partition names. */
-    const char *after;  /* Text after the partition names. */
-    const char *why;
+/* The replicas on one node that have the same problem. */
+struct affected {
+    const struct view_partition *first;
+    uint32_t count;
 };
 
-/* If replicas on @node have @problem, add a finding without a suggested action. Return the finding,
- * or NULL. */
-static struct finding *report_replicas(const struct diagnosis *diagnosis,
-                                       const struct view_node *node,
-                                       const struct problem *problem,
-                                       struct findings *findings)
+static void affected_add(struct affected *affected, const struct view_partition *partition)
 {
-    const struct view_partition *first = NULL;
-    uint32_t count = 0;
-    for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
-        const struct view_partition *partition =
-            &diagnosis->now->partitions[diagnosis->first + index];
-        const struct view_replica *replica = view_replica(partition, node->row->node);
-        if (replica && problem->has_it(diagnosis, replica)) {
-            first = first ? first : partition;
-            count++;
-        }
+    if (affected->count++ == 0) {
+        affected->first = partition;
     }
-    if (!first) {
-        return NULL;
+}
+
+/* End the sentence @text with the names of the @affected partitions. */
+static void put_affected(struct affected affected, char *text)
+{
+    finding_say(text, " of %s", affected.first->name);
+    if (affected.count > 1) {
+        finding_say(text, " and of %s", plural(affected.count - 1, "other partition").text);
     }
-    struct finding *finding = finding_add(findings, problem->kind);
-    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
-    strbuf_format(&what, "Node %" PRId32 " %s %s", node->row->node.value, problem->before,
-                  first->name);
-    if (count > 1) {
-        strbuf_format(&what, " and of %s", plural(count - 1, "other partition").text);
-    }
-    strbuf_put(&what, problem->after);
-    (void)snprintf(finding->why, sizeof finding->why, "%s", problem->why);
-    return finding;
+    finding_say(text, ".");
 }
 
 static void report_replica_problems(const struct diagnosis *diagnosis,
                                     const struct view_node *node,
                                     struct findings *findings)
 {
-    static const struct problem missing = {.kind = "replica_missing",
-                                           .has_it = is_missing,
-                                           .before = "is missing its replica of",
-                                           .after = ".",
-                                           .why = "The replica is still being created, or creation "
-                                                  "failed (see replica_failed in the node's log)."};
-    static const struct problem unconfirmed = {
-        .kind = "replica_unconfirmed",
-        .has_it = is_unconfirmed,
-        .before = "is not serving the only replica of",
-        .after = ".",
-        .why = "Since it started, the node has not confirmed from the cluster metadata that it is "
-               "still assigned this replica, so the local copy could be stale."};
-    struct finding *finding = report_replicas(diagnosis, node, &missing, findings);
-    if (finding) {
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Retry in a few seconds, and do not stop another node meanwhile. If the "
-                       "problem persists, check the log of node %" PRId32 ".",
-                       node->row->node.value);
+    int32_t id = node->row->node.value;
+    struct affected missing = {0};
+    struct affected unconfirmed = {0};
+    for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
+        const struct view_partition *partition =
+            &diagnosis->now->partitions[diagnosis->first + index];
+        const struct view_replica *replica = view_replica(partition, node->row->node);
+        if (replica && is_missing(diagnosis, replica)) {
+            affected_add(&missing, partition);
+        } else if (replica && replica->status.is_unconfirmed) {
+            affected_add(&unconfirmed, partition);
+        }
     }
-    finding = report_replicas(diagnosis, node, &unconfirmed, findings);
-    if (finding) {
-        (void)snprintf(finding->next, sizeof finding->next,
-                       "Check that a majority of nodes is running and reachable from it. If so, "
-                       "run pyralog why without a topic to diagnose the metadata log.");
+    if (missing.first) {
+        struct finding *finding = finding_add(findings, "replica_missing");
+        finding_say(finding->what, "Node %" PRId32 " is missing its replica", id);
+        put_affected(missing, finding->what);
+        finding_say(finding->why, "The replica is still being created, or creation failed (see "
+                                  "replica_failed in the node's log).");
+        finding_say(finding->next,
+                    "Retry in a few seconds, and do not stop another node meanwhile. If the "
+                    "problem persists, check the log of node %" PRId32 ".",
+                    id);
+    }
+    if (unconfirmed.first) {
+        struct finding *finding = finding_add(findings, "replica_unconfirmed");
+        finding_say(finding->what, "Node %" PRId32 " is not serving the only replica", id);
+        put_affected(unconfirmed, finding->what);
+        finding_say(finding->why,
+                    "Since it started, the node has not confirmed from the cluster metadata that "
+                    "it is still assigned this replica, so the local copy could be stale.");
+        finding_say(finding->next,
+                    "Check that a majority of nodes is running and reachable from it. If so, "
+                    "run pyralog why without a topic to diagnose the metadata log.");
     }
 }
 
@@ -514,10 +476,11 @@ static bool problem_matters(const struct diagnosis *diagnosis,
     if (!partition) {
         return diagnosis->count > diagnosis->now->partition_count;
     }
-    if (problem->is_request && partition->leader.value == 0) {
+    if (problem->status.is_request && partition->leader.value == 0) {
         return false; /* The finding no_leader says more. */
     }
-    return node->omits_problems || (partition >= first && partition < first + diagnosis->count);
+    return node->status.omits_problems ||
+           (partition >= first && partition < first + diagnosis->count);
 }
 
 /* Report @problem, which @other_count more partitions on @node have too. */
@@ -526,34 +489,33 @@ static void report_problem(const struct view_node *node,
                            uint32_t other_count,
                            struct findings *findings)
 {
-    struct finding *finding =
-        finding_add(findings, problem->is_request ? "requests_failing" : "background_failing");
-    struct strbuf what = strbuf_of(finding->what, sizeof finding->what);
-    strbuf_format(&what, "On node %" PRId32 ", ", node->row->node.value);
-    strbuf_format(&what, problem->is_request ? "%s requests" : "background work (%s)",
-                  problem->activity);
+    struct finding *finding = finding_add(
+        findings, problem->status.is_request ? "requests_failing" : "background_failing");
+    finding_say(finding->what, "On node %" PRId32 ", ", node->row->node.value);
+    finding_say(finding->what, problem->status.is_request ? "%s requests" : "background work (%s)",
+                problem->status.activity);
     if (problem->partition) {
-        strbuf_format(&what, " for %s", problem->partition->name);
+        finding_say(finding->what, " for %s", problem->partition->name);
     }
     if (other_count > 0) {
-        strbuf_format(&what, " and %s%s", node->omits_problems ? "at least " : "",
-                      plural(other_count, "other partition").text);
+        finding_say(finding->what, " and %s%s", node->status.omits_problems ? "at least " : "",
+                    plural(other_count, "other partition").text);
     }
-    strbuf_format(&what, " %s been failing for %s.", problem->is_request ? "have" : "has",
-                  format_span(problem->duration_ms).text);
-    (void)snprintf(finding->why, sizeof finding->why, "Last error: %s", problem->error);
-    if (strcmp(problem->activity, "repair") == 0) {
-        (void)snprintf(
-            finding->next, sizeof finding->next,
-            "Check the disk with dmesg, and start any replica that is down. If there is "
-            "no other replica, restore the topic from a backup, or give up the damaged "
-            "records with pyralog topic trim; see Corrupt data in the operations guide.");
+    finding_say(finding->what, " %s been failing for %s.",
+                problem->status.is_request ? "have" : "has",
+                format_span(problem->status.duration_ms).text);
+    finding_say(finding->why, "Last error: %s", problem->status.error);
+    if (strcmp(problem->status.activity, "repair") == 0) {
+        finding_say(finding->next,
+                    "Check the disk with dmesg, and start any replica that is down. If there is "
+                    "no other replica, restore the topic from a backup, or give up the damaged "
+                    "records with pyralog topic trim; see Corrupt data in the operations guide.");
         return;
     }
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Fix the cause of that error. If it is unclear, see the other findings and the "
-                   "log of node %" PRId32 ".",
-                   node->row->node.value);
+    finding_say(finding->next,
+                "Fix the cause of that error. If it is unclear, see the other findings and the "
+                "log of node %" PRId32 ".",
+                node->row->node.value);
 }
 
 /* Report @problem, with all others on @node that concern its activity, unless one comes earlier. */
@@ -566,7 +528,7 @@ static void report_activity(const struct diagnosis *diagnosis,
     uint32_t other_count = 0;
     for (uint32_t index = 0; is_first && index < node->problem_count; index++) {
         const struct view_problem *other = &node->problems[index];
-        if (strcmp(other->activity, problem->activity) == 0 &&
+        if (strcmp(other->status.activity, problem->status.activity) == 0 &&
             problem_matters(diagnosis, node, other)) {
             is_first = other >= problem;
             other_count += other->partition != problem->partition;
@@ -602,7 +564,8 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
             report_activity(diagnosis, node, &node->problems[number], findings);
         }
         /* Report replication lag only if no network or disk problem already explains it. */
-        if (!has_unreachable_peer && node->full_ms == 0 && node->flushing_ms < VIEW_HANG_MS) {
+        if (!has_unreachable_peer && node->disk.full_ms == 0 &&
+            node->disk.flushing_ms < VIEW_HANG_MS) {
             report_lag(diagnosis, node, findings);
         }
     }
@@ -631,12 +594,12 @@ struct append_latency diagnosis_latency(const struct diagnosis *diagnosis)
         if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
             continue;
         }
-        const struct histogram *then = &before->work.produce_ns;
-        stats.appends += histogram_delta(then, &node->work.produce_ns, 50, &p50_ns);
+        const struct histogram *then = &before->produces.latency_ns;
+        stats.appends += histogram_delta(then, &node->produces.latency_ns, 50, &p50_ns);
         if (p50_ns > stats.p50_ns) {
             stats.p50_ns = p50_ns;
-            (void)histogram_delta(then, &node->work.produce_ns, 99, &stats.p99_ns);
-            (void)histogram_delta(&before->work.flush_ns, &node->work.flush_ns, 50, &stats.disk_ns);
+            (void)histogram_delta(then, &node->produces.latency_ns, 99, &stats.p99_ns);
+            (void)histogram_delta(&before->flush_ns, &node->flush_ns, 50, &stats.disk_ns);
         }
     }
     return stats;

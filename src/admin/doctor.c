@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/doctor.h"
 
+#include <cjson/cJSON.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
@@ -40,11 +41,9 @@ struct measure {
 struct rule {
     const char *kind;
     const char *source;
-    const char *texts[4]; /* See text_names. */
+    const char *texts[4]; /* The title, evidence, change and effect. */
     struct measure measures[MEASURES_MAX];
 };
-
-static const char *const text_names[] = {"title", "evidence", "change", "effect"};
 
 /* clang-format off */
 #define NOW(series)       {series, false, false, false}
@@ -89,7 +88,7 @@ enum pyr_err doctor_add_cluster(struct doctor *doctor,
         node->id = seen->row->node.value;
         node->tls = tls_context_retain(client_tls(client));
         http_auth_format(client_login_of(client), node->authorization);
-        memcpy(node->address, seen->http_address, sizeof node->address);
+        memcpy(node->address, seen->status.http_address, sizeof node->address);
         if (!seen->is_up) {
             (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
         }
@@ -125,7 +124,7 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
     size_t bytes = 0;
     FILE *out = open_memstream(&page, &bytes);
     if (!out) {
-        return err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory");
+        return err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory reading the node");
     }
     enum pyr_err err = doctor_fetch(node, path, out, &node->error);
     cJSON *root = fclose(out) == 0 ? cJSON_Parse(page) : NULL;
@@ -177,7 +176,7 @@ static void read_node(struct doctor_node *node, const char *path)
         err_wrap(&node->error, "read the metrics");
     }
     if (!out || fclose(out) != 0 || !node->after) {
-        (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory");
+        (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory reading the node");
     }
 }
 
@@ -190,13 +189,17 @@ void doctor_read(struct doctor *doctor)
     }
 }
 
-void doctor_load(struct doctor_node *node, const char *path)
+enum pyr_err doctor_load(struct doctor_node *node, const char *path, struct pyr_error *reterr)
 {
     read_node(node, path);
-    if (node->error.code == PYR_OK && !strstr(node->after, UPTIME)) {
-        (void)err_set(&node->error, PYR_ERR_INVALID, "'%s' does not contain Pyralog's metrics",
-                      path);
+    if (node->error.code != PYR_OK) {
+        *reterr = node->error;
+        return reterr->code;
     }
+    if (!strstr(node->after, UPTIME)) {
+        return err_set(reterr, PYR_ERR_INVALID, "'%s' does not contain Pyralog's metrics", path);
+    }
+    return PYR_OK;
 }
 
 void doctor_release(struct doctor *doctor)
@@ -207,6 +210,7 @@ void doctor_release(struct doctor *doctor)
         tls_context_release(doctor->nodes[index].tls);
         secret_erase(doctor->nodes[index].authorization, HTTP_AUTHORIZATION_BYTES);
     }
+    free(doctor->findings);
 }
 
 /* -- Rules -- */
@@ -290,25 +294,27 @@ static bool rule_holds(const struct rule *rule, struct outcome *outcome)
     return true;
 }
 
-static void put_value(struct strbuf *text, enum unit unit, double value)
+static void put_value(char *text, enum unit unit, double value)
 {
     double scaled = (unit == UNIT_TIME ? value * NS_PER_S : value) + 0.5;
     if (!(scaled >= 0 && scaled < (double)INT64_MAX)) {
-        strbuf_put(text, "(unknown)");
+        finding_say(text, "(unknown)");
     } else if (unit == UNIT_PERCENT) {
-        strbuf_format(text, "%.0f%%", value * 100);
+        finding_say(text, "%.0f%%", value * 100);
     } else if (unit == UNIT_DECIMAL) {
-        strbuf_format(text, "%.1f", value);
+        finding_say(text, "%.1f", value);
     } else if (unit == UNIT_TIME) {
         uint64_t ns = (uint64_t)scaled;
-        strbuf_put(text, (value < 60 ? format_duration(ns) : format_span(ns / NS_PER_MS)).text);
+        finding_say(text, "%s",
+                    (value < 60 ? format_duration(ns) : format_span(ns / NS_PER_MS)).text);
     } else {
-        strbuf_put(text, (unit == UNIT_BYTES ? format_bytes : format_count)((uint64_t)scaled).text);
+        finding_say(text, "%s",
+                    (unit == UNIT_BYTES ? format_bytes : format_count)((uint64_t)scaled).text);
     }
 }
 
 /* Append @pattern to @text, with its {fields} replaced; see doctor_rules.def. */
-static void put_text(struct strbuf *text,
+static void put_text(char *text,
                      const char *pattern,
                      const struct rule *rule,
                      const struct outcome *outcome)
@@ -316,7 +322,7 @@ static void put_text(struct strbuf *text,
     for (const char *open = strchr(pattern, '{'); open; open = strchr(pattern, '{')) {
         char label[TEXT_BYTES];
         int index = open[1] - '0';
-        strbuf_format(text, "%.*s", (int)(open - pattern), pattern);
+        finding_say(text, "%.*s", (int)(open - pattern), pattern);
         pattern = open + strcspn(open, "}") + 1;
         (void)snprintf(label, sizeof label, "%.*s=\"", (int)(pattern - open) - 2, open + 1);
         const char *found = strstr(outcome->top, label);
@@ -324,55 +330,68 @@ static void put_text(struct strbuf *text,
             put_value(text, rule->measures[index].unit, outcome->values[index]);
         } else if (found) {
             found += strlen(label);
-            strbuf_format(text, "%.*s", (int)strcspn(found, "\""), found);
+            finding_say(text, "%.*s", (int)strcspn(found, "\""), found);
         } else {
-            strbuf_format(text, "%" PRId32, outcome->node->id);
+            finding_say(text, "%" PRId32, outcome->node->id);
         }
     }
-    strbuf_put(text, pattern);
+    finding_say(text, "%s", pattern);
 }
 
-/* Add a finding to @findings if @rule holds for @node. Return false if out of memory. */
-static bool apply_rule(const struct rule *rule, const struct doctor_node *node, cJSON *findings)
+/* Add a finding to @doctor if @rule holds for @node. */
+static void apply_rule(struct doctor *doctor,
+                       const struct rule *rule,
+                       const struct doctor_node *node)
 {
     struct outcome outcome = {.node = node};
     bool is_unreachable = node->error.code != PYR_OK;
     if (is_unreachable != (rule == &rules[0]) || !rule_holds(rule, &outcome)) {
-        return true;
+        return;
     }
-    cJSON *finding = cJSON_CreateObject();
-    bool is_added = cJSON_AddItemToArray(findings, finding) &&
-                    cJSON_AddStringToObject(finding, "kind", rule->kind) &&
-                    cJSON_AddNumberToObject(finding, "node", node->id) &&
-                    cJSON_AddStringToObject(finding, "address", node->address) &&
-                    cJSON_AddStringToObject(finding, "source", rule->source);
-    for (size_t index = 0; index < COUNT_OF(text_names) && is_added; index++) {
-        char buffer[TEXT_BYTES];
-        struct strbuf text = strbuf_of(buffer, sizeof buffer);
+    struct finding *finding = &doctor->findings[doctor->finding_count++];
+    *finding = (struct finding){.kind = rule->kind, .source = rule->source, .node = node};
+    char *const texts[] = {finding->what, finding->why, finding->next, finding->effect};
+    for (size_t index = 0; index < COUNT_OF(texts); index++) {
         if (rule->texts[index]) {
-            put_text(&text, rule->texts[index], rule, &outcome);
+            put_text(texts[index], rule->texts[index], rule, &outcome);
         } else {
-            strbuf_put(&text, node->error.message);
+            finding_say(texts[index], "%s", node->error.message);
         }
-        is_added = cJSON_AddStringToObject(finding, text_names[index], buffer) != NULL;
     }
-    return is_added;
 }
 
-cJSON *doctor_report(const struct doctor *doctor, int64_t seconds)
+enum pyr_err doctor_examine(struct doctor *doctor, struct pyr_error *reterr)
 {
-    cJSON *report = cJSON_CreateObject();
-    bool is_whole = cJSON_AddNumberToObject(report, "seconds", (double)seconds) &&
-                    cJSON_AddNumberToObject(report, "nodes", doctor->count);
-    cJSON *findings = cJSON_AddArrayToObject(report, "findings");
-    for (size_t index = 0; index < COUNT_OF(rules) && findings; index++) {
+    doctor->findings = calloc(COUNT_OF(rules) * doctor->count + 1, sizeof *doctor->findings);
+    if (!doctor->findings) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the doctor's findings");
+    }
+    for (size_t index = 0; index < COUNT_OF(rules); index++) {
         for (uint32_t node = 0; node < doctor->count; node++) {
-            is_whole = is_whole && apply_rule(&rules[index], &doctor->nodes[node], findings);
+            apply_rule(doctor, &rules[index], &doctor->nodes[node]);
         }
     }
-    if (!is_whole || !findings) {
-        cJSON_Delete(report);
-        return NULL;
+    return PYR_OK;
+}
+
+void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds)
+{
+    struct json json = json_start(out);
+    json_put_int(&json, "seconds", seconds);
+    json_put_uint(&json, "nodes", doctor->count);
+    json_begin_array(&json, "findings");
+    for (uint32_t index = 0; index < doctor->finding_count; index++) {
+        const struct finding *finding = &doctor->findings[index];
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "kind", finding->kind);
+        json_put_int(&json, "node", finding->node->id);
+        json_put_text(&json, "address", finding->node->address);
+        json_put_text(&json, "source", finding->source);
+        json_put_text(&json, "title", finding->what);
+        json_put_text(&json, "evidence", finding->why);
+        json_put_text(&json, "change", finding->next);
+        json_put_text(&json, "effect", finding->effect);
+        json_end(&json);
     }
-    return report;
+    json_finish(&json);
 }

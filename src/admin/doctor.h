@@ -11,11 +11,10 @@
 #ifndef ADMIN_DOCTOR_H
 #define ADMIN_DOCTOR_H
 
-#include <cjson/cJSON.h>
 #include <stdio.h>
 
+#include "admin/diagnosis.h"
 #include "admin/http_auth.h"
-#include "admin/snapshot.h"
 
 enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60 };
 
@@ -33,6 +32,8 @@ struct doctor_node {
 struct doctor {
     struct doctor_node nodes[DOCTOR_NODES_MAX];
     uint32_t count;
+    struct finding *findings; /* Set by doctor_examine. */
+    uint32_t finding_count;
 };
 
 /** Add the nodes of the cluster, up to DOCTOR_NODES_MAX. Returns the errors of view_open. */
@@ -43,18 +44,21 @@ MUST_CHECK enum pyr_err doctor_add_cluster(struct doctor *doctor,
 /** Take the next reading of every node, and record the error of a node that cannot be read. */
 void doctor_read(struct doctor *doctor);
 
-/** Take the next reading of @node from the file @path, which holds only metrics. A failure is
- * recorded in the node. */
-void doctor_load(struct doctor_node *node, const char *path);
+/** Take the next reading of @node from the file @path, which holds only metrics. */
+MUST_CHECK enum pyr_err doctor_load(struct doctor_node *node,
+                                    const char *path,
+                                    struct pyr_error *reterr);
 
 /** Return the time between the two readings of @node, in seconds. */
 double doctor_seconds(const struct doctor_node *node);
 
-/** Apply the rules to the last two readings. Return the report, or NULL if out of memory. The
- * caller must free it with cJSON_Delete. */
-cJSON *doctor_report(const struct doctor *doctor, int64_t seconds);
+/** Apply the rules to the last two readings. Call it once. Fails with PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err doctor_examine(struct doctor *doctor, struct pyr_error *reterr);
 
-/** Free the readings of @doctor. */
+/** Write the findings of an examination that took @seconds. */
+void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds);
+
+/** Free the readings and findings of @doctor. */
 void doctor_release(struct doctor *doctor);
 
 /** Append the page @path of @node to @out. A status other than 200 is an error. */

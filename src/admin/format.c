@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 
 #define KIB_DOUBLE 1024.0
 
@@ -91,6 +92,13 @@ struct formatted format_time(int64_t ms)
     if (count > 0) {
         (void)snprintf(show.text, sizeof show.text, "%s.%03dZ", text, (int)(ms % 1000));
     }
+    return show;
+}
+
+struct formatted format_epoch(int32_t epoch)
+{
+    struct formatted show;
+    (void)snprintf(show.text, sizeof show.text, "%d.%d", epoch / EPOCH_NODES, epoch % EPOCH_NODES);
     return show;
 }
 

@@ -44,6 +44,9 @@ struct formatted format_span(uint64_t ms);
  * if @ms is negative. */
 struct formatted format_time(int64_t ms);
 
+/** Return the leader @epoch as log messages show it: "7.3" is node 3 in election round 7. */
+struct formatted format_epoch(int32_t epoch);
+
 /** Return a progress bar for @value out of @whole, at most @columns (up to 39) characters wide. */
 struct formatted format_bar(double value, double whole, int columns);
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-admin_deps = [client_dep, metadata_dep, quorum_dep, dep_cjson]
+admin_deps = [client_dep, metadata_dep, quorum_dep, stats_dep, dep_cjson]
 admin_lib = static_library('admin',
   'describe.c',
   'diagnosis.c',
@@ -8,6 +8,7 @@ admin_lib = static_library('admin',
   'format.c',
   'http_auth.c',
   'json.c',
+  'listing.c',
   'rates.c',
   'snapshot.c',
   'users.c',

@@ -19,21 +19,13 @@
 
 /* -- Parsing a shard's status -- */
 
-/* Missing fields, which older nodes omit, read as zero. */
-
-/* -- Fields -- */
-
+/* Return the number or flag @name. A missing field, which older nodes omit, reads as zero. */
 static uint64_t number_of(const cJSON *object, const char *name)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
     bool is_valid =
         cJSON_IsNumber(field) && field->valuedouble > 0 && field->valuedouble < (double)INT64_MAX;
-    return is_valid ? (uint64_t)field->valuedouble : 0;
-}
-
-static bool flag_of(const cJSON *object, const char *name)
-{
-    return cJSON_IsTrue(cJSON_GetObjectItemCaseSensitive(object, name));
+    return is_valid ? (uint64_t)field->valuedouble : (uint64_t)cJSON_IsTrue(field);
 }
 
 /* Copy the string field @name to @ret_text; a missing field gives "". */
@@ -59,58 +51,60 @@ static void merge_histogram(const cJSON *object, const char *name, struct histog
     }
 }
 
-/* -- Response sections -- */
-
-static uint64_t max_of(uint64_t one, uint64_t other)
+/* A role that this version does not know counts as stopped. */
+static enum reported_role role_of(const cJSON *object, const char *name)
 {
-    return MAX(one, other);
-}
-
-static void parse_wal(const cJSON *shard, struct view_node *node)
-{
-    const cJSON *wal = cJSON_GetObjectItemCaseSensitive(shard, "wal");
-    uint64_t cache_bytes = number_of(shard, "cache_bytes");
-    node->flushing_ms = max_of(node->flushing_ms, number_of(wal, "waiting_ms"));
-    node->full_ms = max_of(node->full_ms, number_of(wal, "full_ms"));
-    node->free_bytes = max_of(node->free_bytes, number_of(wal, "free_bytes"));
-    node->spare_bytes = number_of(wal, "spare_bytes");
-    node->time_left_ms = max_of(node->time_left_ms, number_of(wal, "time_left_ms"));
-    if (cache_bytes >= node->cache_bytes) {
-        node->cache_bytes = cache_bytes;
-        node->cache_bytes_max = number_of(shard, "cache_bytes_max");
+    char text[16];
+    enum reported_role role = REPORTED_FOLLOWER;
+    copy_string(object, name, text, sizeof text);
+    while (role < REPORTED_STOPPED && strcmp(text, reported_role_names[role]) != 0) {
+        role++;
     }
-    merge_histogram(wal, "flush_ns", &node->work.flush_ns);
+    return role;
 }
 
-static void parse_requests(const cJSON *shard, struct view_node *node)
+static void merge_number(const struct reported_field *field, void *object, uint64_t value)
 {
-    const cJSON *requests = cJSON_GetObjectItemCaseSensitive(shard, "requests");
-    const cJSON *produce = cJSON_GetObjectItemCaseSensitive(requests, "produce");
-    const cJSON *fetch = cJSON_GetObjectItemCaseSensitive(requests, "fetch");
-    struct view_counters *work = &node->work;
-    node->waiting += number_of(shard, "requests_waiting");
-    work->records_in += number_of(produce, "records");
-    work->bytes_in += number_of(produce, "bytes");
-    work->bytes_out += number_of(fetch, "bytes");
-    work->failed += number_of(produce, "failed") + number_of(fetch, "failed");
-    merge_histogram(produce, "latency_ns", &work->produce_ns);
+    void *member = (char *)object + field->offset;
+    uint64_t before = reported_get(field, object);
+    const uint64_t merged[] = {[REPORTED_LAST] = value,
+                               [REPORTED_SUM] = before + value,
+                               [REPORTED_MAX] = MAX(before, value),
+                               [REPORTED_MIN] = MIN(before, value)};
+    if (field->bytes == sizeof(bool)) {
+        *(bool *)member = merged[field->merge] != 0;
+    } else if (field->bytes == sizeof(uint32_t)) {
+        *(uint32_t *)member = (uint32_t)merged[field->merge];
+    } else {
+        *(uint64_t *)member = merged[field->merge];
+    }
 }
 
-/* Return the entry for the peer @id, adding it if needed; NULL if the table is full. */
-static struct view_peer *peer_find(struct view_node *node, struct node_id id)
+/* Merge the @fields of @json into the struct @object. This is the reverse of reported_put. */
+static void merge_fields(const cJSON *json, const struct reported_field *fields, void *object)
+{
+    for (const struct reported_field *field = fields; field->key; field++) {
+        void *member = (char *)object + field->offset;
+        if (field->type == REPORTED_HISTOGRAM) {
+            merge_histogram(json, field->key, member);
+        } else if (field->type == REPORTED_TEXT) {
+            copy_string(json, field->key, member, field->bytes);
+        } else if (field->type == REPORTED_ROLE) {
+            merge_number(field, object, role_of(json, field->key));
+        } else {
+            merge_number(field, object, number_of(json, field->key));
+        }
+    }
+}
+
+/* Return the index of the link from @node to @other, or node->peer_count if there is none. */
+static uint32_t peer_index(const struct view_node *node, struct node_id other)
 {
     uint32_t index = 0;
-    ASSERT(node->peer_count <= CONFIG_NODES_MAX);
-    while (index < node->peer_count && !node_id_equal(node->peers[index].node, id)) {
+    while (index < node->peer_count && !node_id_equal(node->peers[index].node, other)) {
         index++;
     }
-    if (index == CONFIG_NODES_MAX) {
-        return NULL;
-    }
-    if (index == node->peer_count) {
-        node->peers[node->peer_count++] = (struct view_peer){.node = id, .is_live = true};
-    }
-    return &node->peers[index];
+    return index;
 }
 
 static void parse_peers(const cJSON *shard, const struct view *view, struct view_node *node)
@@ -119,15 +113,16 @@ static void parse_peers(const cJSON *shard, const struct view *view, struct view
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "peers"))
     {
         struct node_id id = {(int32_t)number_of(row, "node")};
-        struct view_peer *peer = peer_find(node, id);
+        uint32_t index = peer_index(node, id);
         struct view_node *other = view_find_node(view, id);
         if (other && other->listed_address[0] == '\0') {
             copy_string(row, "address", other->listed_address, sizeof other->listed_address);
         }
-        if (peer) {
-            peer->is_live = peer->is_live && flag_of(row, "is_live");
-            peer->silent_ms = max_of(peer->silent_ms, number_of(row, "silent_ms"));
-            peer->round_trip_ns = max_of(peer->round_trip_ns, number_of(row, "round_trip_ns"));
+        if (index == node->peer_count && index < CONFIG_NODES_MAX) {
+            node->peers[node->peer_count++].is_live = true; /* Until a shard says otherwise. */
+        }
+        if (index < node->peer_count) {
+            merge_fields(row, reported_peer_fields, &node->peers[index]);
         }
     }
 }
@@ -135,7 +130,6 @@ static void parse_peers(const cJSON *shard, const struct view *view, struct view
 static void parse_problems(const cJSON *shard, const struct view *view, struct view_node *node)
 {
     const cJSON *row = NULL;
-    node->omits_problems |= flag_of(shard, "omits_problems");
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "problems"))
     {
         char name[LOG_NAME_BYTES_MAX];
@@ -145,54 +139,16 @@ static void parse_problems(const cJSON *shard, const struct view *view, struct v
             partition->is_failing = true;
         }
         if (node->problem_count == VIEW_PROBLEMS_MAX) {
-            node->omits_problems = true;
+            node->status.omits_problems = true;
         } else if (partition || name[0] == '\0') {
             struct view_problem *problem = &node->problems[node->problem_count++];
             problem->partition = partition;
-            problem->is_request = flag_of(row, "is_request");
-            problem->duration_ms = number_of(row, "ms");
-            copy_string(row, "activity", problem->activity, sizeof problem->activity);
-            copy_string(row, "error", problem->error, sizeof problem->error);
+            merge_fields(row, reported_problem_fields, &problem->status);
         }
     }
 }
 
 /* -- Replicas -- */
-
-static enum view_role role_of(const cJSON *row)
-{
-    static const char *const names[] = {"follower", "candidate", "leader"};
-    char name[16];
-    size_t role = 0;
-    copy_string(row, "role", name, sizeof name);
-    while (role < COUNT_OF(names) && strcmp(name, names[role]) != 0) {
-        role++;
-    }
-    return (enum view_role)role;
-}
-
-static void parse_replica(const cJSON *row, struct view_replica *replica)
-{
-    replica->has_response = true;
-    replica->is_joining = number_of(row, "joins") > 0;
-    replica->is_learner = number_of(row, "learner") > 0;
-    replica->is_recovering = number_of(row, "recovering") > 0;
-    replica->awaited.value = (int32_t)number_of(row, "awaits");
-    replica->is_changing = number_of(row, "changes") > 0;
-    replica->is_unconfirmed = number_of(row, "unconfirmed") > 0;
-    replica->is_written = number_of(row, "written") > 0;
-    replica->role = role_of(row);
-    replica->leader.value = (int32_t)number_of(row, "leader");
-    replica->epoch = (int32_t)number_of(row, "epoch");
-    replica->start = (int64_t)number_of(row, "start");
-    replica->committed = (int64_t)number_of(row, "commit");
-    replica->end = (int64_t)number_of(row, "end");
-    replica->bytes = number_of(row, "bytes");
-    replica->since_ms = number_of(row, "since_ms");
-    replica->failed_elections = (uint32_t)number_of(row, "failed_elections");
-    replica->quarantined = number_of(row, "quarantine");
-    copy_string(row, "error", replica->error, sizeof replica->error);
-}
 
 /* Believe the newest leader of the partition, or else the replica with the longest log. */
 static void parse_voters(const cJSON *row, const struct view_replica *replica, struct view *view)
@@ -200,9 +156,9 @@ static void parse_voters(const cJSON *row, const struct view_replica *replica, s
     struct view_partition *partition = &view->partitions[replica->partition - view->partitions];
     const cJSON *voters = cJSON_GetObjectItemCaseSensitive(row, "voters");
     int count = cJSON_GetArraySize(voters);
-    uint64_t rank = replica->role == VIEW_ROLE_LEADER
-                        ? (uint64_t)INT64_MAX + (uint32_t)replica->epoch
-                        : (uint64_t)replica->end;
+    uint64_t rank = replica->status.role == REPORTED_LEADER
+                        ? (uint64_t)INT64_MAX + (uint32_t)replica->status.epoch
+                        : (uint64_t)replica->status.end;
     if (count == 0 || rank < partition->voters_rank) {
         return;
     }
@@ -249,8 +205,10 @@ static void parse_replicas(const cJSON *shard, struct view *view, const struct v
         const struct view_partition *partition = view_partition(view, name);
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
         if (replica) { /* Skip partitions that are not in @view. */
-            parse_replica(row, replica);
-            replica->cannot_write = node->full_ms > 0 || node->flushing_ms >= VIEW_HANG_MS;
+            replica->has_response = true;
+            merge_fields(row, reported_replica_fields, &replica->status);
+            replica->cannot_write =
+                node->disk.full_ms > 0 || node->disk.flushing_ms >= VIEW_HANG_MS;
             parse_voters(row, replica, view);
         }
     }
@@ -269,15 +227,16 @@ uint32_t view_merge_status(struct view *view,
     if (shards > 0 && shards <= DIR_SHARDS_MAX) {
         copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
         if (!is_later) {
-            view->is_filtered |= flag_of(shard, "is_filtered");
-            node->is_stopping = flag_of(shard, "is_stopping");
-            node->work.now_ns = max_of(node->work.now_ns, number_of(shard, "now_ns"));
-            copy_string(shard, "http_address", node->http_address, sizeof node->http_address);
-            copy_string(shard, "peer_address", node->peer_address, sizeof node->peer_address);
-            node->wall_ms = number_of(shard, "wall_ms");
-            node->quarantined += number_of(shard, "quarantine");
-            parse_wal(shard, node);
-            parse_requests(shard, node);
+            const cJSON *wal = cJSON_GetObjectItem(shard, "wal");
+            const cJSON *requests = cJSON_GetObjectItem(shard, "requests");
+            merge_fields(shard, reported_shard_fields, &node->status);
+            merge_fields(wal, reported_disk_fields, &node->disk);
+            merge_histogram(wal, "flush_ns", &node->flush_ns);
+            merge_fields(cJSON_GetObjectItem(requests, "produce"), reported_request_fields,
+                         &node->produces);
+            merge_fields(cJSON_GetObjectItem(requests, "fetch"), reported_request_fields,
+                         &node->fetches);
+            view->is_filtered |= node->status.is_filtered;
             parse_peers(shard, view, node);
             parse_problems(shard, view, node);
         }
@@ -347,11 +306,11 @@ static struct view_partition *add_partition(struct view *view,
     (void)snprintf(partition->name, sizeof partition->name, "%.*s-%" PRIu32, (int)topic->name.count,
                    (const char *)topic->name.data, row->number);
     partition->all_replica_count = row->replica_count + row->leaving_count;
-    for (uint32_t home = 0; home < partition->all_replica_count; home++) {
-        bool is_leaving = home >= row->replica_count;
-        replicas[home].partition = partition;
-        replicas[home].node =
-            is_leaving ? row->leavings[home - row->replica_count].node : row->replicas[home].node;
+    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
+        bool is_leaving = index >= row->replica_count;
+        replicas[index].partition = partition;
+        replicas[index].node =
+            is_leaving ? row->leavings[index - row->replica_count].node : row->replicas[index].node;
     }
     view->replica_count += partition->all_replica_count;
     view->by_name[number] = number;
@@ -385,7 +344,8 @@ static void resolve_voters(struct view *view)
         struct view_replica replica = replicas[index];
         /* Version 0.1.0 does not report the voters. It chooses the nodes with the lowest IDs. */
         if (replica.is_voter || (view->voter_count == 0 && index < METADATA_VOTERS_MAX)) {
-            replica.is_joining |= replica.is_learner; /* The vote belongs to its previous disk. */
+            /* The vote of a learner belongs to its previous disk. */
+            replica.status.is_joining |= replica.status.is_learner;
             replicas[index] = replicas[count];
             replicas[count] = replica;
             view->meta_nodes[count++].node = replica.node;
@@ -512,10 +472,7 @@ static void handle_response(struct view *view,
         (void)snprintf(node->trouble, sizeof node->trouble, "%s", call->error.message);
         return;
     }
-    if (is_first) {
-        node->is_up = true;
-        node->shards = shards;
-    }
+    node->is_up = true;
     for (uint32_t shard = 1; is_first && shard < shards; shard++) {
         node->shards_unresponsive += !add_request(next, node, shard, "");
     }
@@ -581,9 +538,8 @@ enum pyr_err view_find_http_address(struct client *client,
     }
     client_call_release(client, &asked.call);
     if (!is_known) {
-        return err != PYR_OK ? err
-                             : err_set(reterr, PYR_ERR_NOT_FOUND,
-                                       "the cluster has no node %" PRId32, id.value);
+        TRY(err);
+        return err_set(reterr, PYR_ERR_NOT_FOUND, "the cluster has no node %" PRId32, id.value);
     }
     asked = build_request(client, id, 0, "");
     err = client_call_sync(client, &asked.call, &asked.message, NULL, reterr);
@@ -599,29 +555,33 @@ enum pyr_err view_find_http_address(struct client *client,
     return err;
 }
 
+const struct reported_peer *node_find_peer(const struct view_node *node, struct node_id other)
+{
+    uint32_t index = peer_index(node, other);
+    return index < node->peer_count ? &node->peers[index] : NULL;
+}
+
 bool node_sees_peer(const struct view_node *node, struct node_id other)
 {
-    bool does = false;
-    for (uint32_t peer = 0; node->is_up && peer < node->peer_count; peer++) {
-        does |= node_id_equal(node->peers[peer].node, other) && node->peers[peer].is_live;
-    }
-    return does;
+    const struct reported_peer *peer = node_find_peer(node, other);
+    return peer && peer->is_live;
 }
 
 /* Return whether @replica names a leader that is unreachable or says that it is not the leader. A
  * replica that cannot start elections keeps naming its old leader. */
 static bool has_stale_leader(const struct view *view, const struct view_replica *replica)
 {
-    const struct view_replica *leader = view_replica(replica->partition, replica->leader);
+    const struct view_replica *leader = view_replica(replica->partition, replica->status.leader);
     const struct view_node *node = view_find_node(view, replica->node);
-    const struct view_node *home = view_find_node(view, replica->leader);
+    const struct view_node *leader_node = view_find_node(view, replica->status.leader);
     if (leader && leader->has_response) {
-        return leader->role != VIEW_ROLE_LEADER &&
-               (leader->is_joining || leader->role == VIEW_ROLE_STOPPED ||
-                leader->epoch >= replica->epoch);
+        return leader->status.role != REPORTED_LEADER &&
+               (leader->status.is_joining || leader->status.role == REPORTED_STOPPED ||
+                leader->status.epoch >= replica->status.epoch);
     }
-    bool has_none = leader && home && home->is_up && home->shards_unresponsive == 0;
-    return has_none || (node && !node_sees_peer(node, replica->leader));
+    bool has_none =
+        leader && leader_node && leader_node->is_up && leader_node->shards_unresponsive == 0;
+    return has_none || (node && !node_sees_peer(node, replica->status.leader));
 }
 
 /* Determine the leader of @partition; the highest epoch wins. */
@@ -632,18 +592,18 @@ static void resolve_leader(const struct view *view, struct view_partition *parti
         struct view_replica *replica = &partition->replicas[index];
         struct view_node *node = view_find_node(view, replica->node);
         replica->is_up = node && node->is_up;
-        if (replica->leader.value > 0 && replica->epoch > partition->epoch &&
+        if (replica->status.leader.value > 0 && replica->status.epoch > partition->epoch &&
             !has_stale_leader(view, replica)) {
-            partition->leader = replica->leader;
-            partition->epoch = replica->epoch;
+            partition->leader = replica->status.leader;
+            partition->epoch = replica->status.epoch;
         }
         if (node && partition != view->meta) {
             node->replicas++;
         }
     }
-    struct view_node *home = view_find_node(view, partition->leader);
-    if (home && partition != view->meta) {
-        home->leads++;
+    struct view_node *leader_node = view_find_node(view, partition->leader);
+    if (leader_node && partition != view->meta) {
+        leader_node->leads++;
     }
 }
 
@@ -763,13 +723,8 @@ enum pyr_err view_scope(const struct view *view,
 
 const struct view_replica *view_find_leader(const struct view_partition *partition)
 {
-    for (uint32_t index = 0; index < partition->all_replica_count; index++) {
-        const struct view_replica *replica = &partition->replicas[index];
-        if (node_id_equal(replica->node, partition->leader) && replica->has_response) {
-            return replica;
-        }
-    }
-    return NULL;
+    const struct view_replica *replica = view_replica(partition, partition->leader);
+    return replica && replica->has_response ? replica : NULL;
 }
 
 int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica)
@@ -778,7 +733,7 @@ int64_t view_lag(const struct view_partition *partition, const struct view_repli
     if (!leader || !replica->has_response) {
         return -1;
     }
-    return replica->end < leader->end ? leader->end - replica->end : 0;
+    return replica->status.end < leader->status.end ? leader->status.end - replica->status.end : 0;
 }
 
 bool view_lists(const struct view *view, const struct wire_topic *topic)
@@ -789,7 +744,7 @@ bool view_lists(const struct view *view, const struct wire_topic *topic)
 bool view_may_vote(const struct view *view, struct node_id id)
 {
     const struct view_replica *leader = view_find_leader(view->meta);
-    bool may_vote = !leader || leader->is_changing || node_id_equal(leader->node, id);
+    bool may_vote = !leader || leader->status.is_changing || node_id_equal(leader->node, id);
     for (uint32_t index = 0; index < view->voter_count; index++) {
         may_vote |= node_id_equal(view->voters[index], id);
     }

@@ -14,8 +14,8 @@
 #ifndef ADMIN_SNAPSHOT_H
 #define ADMIN_SNAPSHOT_H
 
-#include "base/histogram.h"
 #include "client/client.h"
+#include "stats/node_status.h"
 
 /* How long to wait for a node before treating it as down. */
 #define VIEW_NODE_MS 2000
@@ -23,32 +23,9 @@
 /* A disk counts as hung while a WAL write has been pending for this long. */
 #define VIEW_HANG_MS 1000
 
-/* A node's report on its link to a peer. */
-struct view_peer {
-    struct node_id node;
-    bool is_live;       /* Every shard receives heartbeats from the peer. */
-    uint64_t silent_ms; /* Time since the peer was last heard; the maximum over all shards. */
-    uint64_t round_trip_ns;
-};
-
-/* Cumulative counters since the node started. */
-struct view_counters {
-    uint64_t now_ns; /* The node's own clock. */
-    uint64_t records_in;
-    uint64_t bytes_in;
-    uint64_t bytes_out;
-    uint64_t failed; /* Failed appends and reads. */
-    struct histogram produce_ns;
-    struct histogram flush_ns;
-};
-
-/* Requests or background work that keep failing on a node; see node/health.h. */
 struct view_problem {
     const struct view_partition *partition; /* NULL if the problem concerns the whole node. */
-    bool is_request;
-    uint64_t duration_ms;
-    char activity[64]; /* Such as "produce" or "compaction". */
-    char error[PYR_ERROR_MESSAGE_MAX];
+    struct reported_problem status;
 };
 
 enum { VIEW_PROBLEMS_MAX = 64 };
@@ -56,71 +33,32 @@ enum { VIEW_PROBLEMS_MAX = 64 };
 struct view_node {
     const struct wire_node *row;
     bool is_up; /* The node responded. */
-    bool is_stopping;
-    char http_address[ADDRESS_BYTES_MAX + 1]; /* "host:port"; empty if the node is down. */
-    char peer_address[ADDRESS_BYTES_MAX + 1]; /* Where it listens for peers. */
+    /* What the node reports, merged over its shards. All zero if the node is down. */
+    struct reported_shard status;
+    struct reported_disk disk;
+    struct stats_requests produces;
+    struct stats_requests fetches;
+    struct histogram flush_ns;
     /* Its address from `cluster add` or `set-address`, if a peer fails to reach it there. */
     char listed_address[ADDRESS_BYTES_MAX + 1];
     char trouble[160];            /* The error, if the node did not respond. */
-    uint32_t shards;              /* Total number of shards. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
     uint32_t leads;               /* Partitions in this snapshot that the node leads. */
     uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
-    uint64_t wall_ms;             /* Its wall clock; 0 if not reported. */
-    uint64_t flushing_ms;         /* Age of the oldest pending WAL write. */
-    uint64_t full_ms;             /* How long its disk has been full; 0 if not full. */
-    uint64_t free_bytes; /* This field and the next are 0 unless disk space is running out. */
-    uint64_t time_left_ms;
-    uint64_t spare_bytes; /* What it can store before its disk space is low; 0 if unknown. */
-    uint64_t cache_bytes; /* Bytes in the node's fullest write cache (there is one per shard). */
-    uint64_t cache_bytes_max; /* Capacity of the fullest shard cache. */
-    uint64_t waiting;         /* Pending requests. */
-    uint64_t quarantined;     /* Number of entries in the node's quarantine/ directory. */
-    struct view_peer peers[CONFIG_NODES_MAX];
+    struct reported_peer peers[CONFIG_NODES_MAX];
     uint32_t peer_count;
-    struct view_counters work;
     struct view_problem problems[VIEW_PROBLEMS_MAX];
     uint32_t problem_count;
-    bool omits_problems; /* There are too many to list, so any partition may be affected. */
-};
-
-struct view_partition;
-
-/* The role that a replica reports. */
-enum view_role {
-    VIEW_ROLE_FOLLOWER,
-    VIEW_ROLE_CANDIDATE,
-    VIEW_ROLE_LEADER,
-    VIEW_ROLE_STOPPED, /* The replica has failed; its node must be restarted. */
 };
 
 struct view_replica {
     const struct view_partition *partition;
     struct node_id node;
-    bool is_up;         /* Its node responded. */
-    bool has_response;  /* The response listed this replica; false while it is being created. */
-    bool is_joining;    /* Catching up as a learner; not yet a voter. */
-    bool is_learner;    /* Does not vote. Reported only for the metadata log and during a move. */
-    bool is_voter;      /* Known to vote, even if it is down. Reported like is_learner. */
-    bool is_recovering; /* May have lost unsynced acknowledged writes; cannot vote yet. */
-    bool is_written;    /* A leader has written at least one entry to this replica's log. */
-    bool cannot_write;  /* The disk of its node is hung or full. */
-    bool is_changing;   /* In a joint configuration. */
-    /* This replica is the only voter, and waits for the cluster metadata to confirm that it is
-     * still assigned to its node. */
-    bool is_unconfirmed;
-    enum view_role role;
-    struct node_id leader;  /* The leader that this replica reports; 0 if none. */
-    struct node_id awaited; /* The node that a recovering replica waits for; 0 if none. */
-    int32_t epoch;
-    int64_t start;
-    int64_t committed;
-    int64_t end;
-    uint64_t bytes;            /* Size of its segments. */
-    uint64_t since_ms;         /* Time since the leader last changed or was lost. */
-    uint32_t failed_elections; /* Failed elections since the last successful one. */
-    uint64_t quarantined;      /* Number of quarantined files. */
-    char error[160];           /* Why the replica failed; empty if it is healthy. */
+    bool is_up;        /* Its node responded. */
+    bool has_response; /* The response listed this replica; false while it is being created. */
+    bool is_voter; /* Known to vote, even if down. Set for the metadata log and during a move. */
+    bool cannot_write;              /* The disk of its node is hung or full. */
+    struct reported_replica status; /* All zero without a response. */
 };
 
 struct view_partition {
@@ -161,6 +99,9 @@ struct view {
     struct node_id voters[METADATA_VOTERS_MAX];
     uint32_t voter_count;
 };
+
+/** Return the link from @node to @other, or NULL if @node does not report one. */
+const struct reported_peer *node_find_peer(const struct view_node *node, struct node_id other);
 
 /** Return whether @node receives heartbeats from @other. */
 bool node_sees_peer(const struct view_node *node, struct node_id other);

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/users.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/json.h"
+#include "admin/listing.h"
 
 enum pyr_err users_read(struct client *client,
                         struct client_call *ret_call,
@@ -123,71 +122,70 @@ enum pyr_err users_delete(struct client *client,
 
 /* -- JSON -- */
 
-static void put_credentials(FILE *out, struct access_table user, bool wants_tokens)
+static void put_credentials(struct json *json, struct access_table user, bool wants_tokens)
 {
-    const char *comma = "";
-    (void)fprintf(out, ",\"%s\":[", wants_tokens ? "tokens" : "mechanisms");
+    json_begin_array(json, wants_tokens ? "tokens" : "mechanisms");
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         if (at->kind == ACCESS_CREDENTIAL && (at->type == CREDENTIAL_TOKEN) == wants_tokens) {
-            (void)fputs(comma, out);
-            json_string_to(out,
-                           wants_tokens ? at->name : bytes_of_text(credential_names[at->type]));
-            comma = ",";
+            json_put_string(json, NULL,
+                            wants_tokens ? at->name : bytes_of_text(credential_names[at->type]));
         }
     }
-    (void)fputc(']', out);
+    json_end(json);
 }
 
-static void put_user(FILE *out, struct access_table user)
+static void put_user(struct json *json, struct access_table user)
 {
     static const char *const keys[QUOTA_TYPE_COUNT] = {"produce_bytes", "fetch_bytes", "requests"};
-    const char *comma = "";
     uint32_t acl_count = 0;
-    json_string_to(out, user.entries->user);
-    put_credentials(out, user, false);
-    put_credentials(out, user, true);
-    (void)fputs(",\"quotas\":{", out);
+    json_begin_object(json, NULL);
+    json_put_string(json, "name", user.entries->user);
+    put_credentials(json, user, false);
+    put_credentials(json, user, true);
+    json_begin_object(json, "quotas");
     for (const struct wire_access *at = user.entries; at < user.entries + user.count; at++) {
         acl_count += at->kind == ACCESS_ACL;
         if (at->kind == ACCESS_QUOTA) {
-            (void)fprintf(out, "%s\"%s\":%" PRIu64, comma, keys[at->type], at->number);
-            comma = ",";
+            json_put_uint(json, keys[at->type], at->number);
         }
     }
-    (void)fprintf(out, "},\"acl_count\":%" PRIu32 "}", acl_count);
+    json_end(json);
+    json_put_uint(json, "acl_count", acl_count);
+    json_end(json);
 }
 
-void users_put_json(FILE *out, struct access_table table)
+void users_put_json(struct json *json, struct access_table table)
 {
-    (void)fputs("{\"users\":[", out);
+    json_begin_array(json, "users");
     for (uint32_t index = 0; index < table.count; index++) {
         struct access_table user = access_of_user(table, table.entries[index].user);
         if (user.entries == &table.entries[index]) {
-            (void)fputs(index > 0 ? ",{\"name\":" : "{\"name\":", out);
-            put_user(out, user);
+            put_user(json, user);
         }
     }
-    (void)fputs("]}\n", out);
+    json_end(json);
 }
 
-void acls_put_json(FILE *out, struct access_table table)
+void acls_list(FILE *out, struct json *json, struct access_table table)
 {
-    const char *comma = "";
-    (void)fputs("{\"acls\":[", out);
+    static const struct listing_column columns[] = {
+        {"user", "USER", -20, CELL_BINARY},         {"permission", "PERMISSION", -10, CELL_TEXT},
+        {"operation", "OPERATION", -16, CELL_TEXT}, {"resource", "RESOURCE", -8, CELL_TEXT},
+        {"pattern", "PATTERN", -7, CELL_TEXT},      {"name", "NAME", -24, CELL_BINARY},
+        {"host", "HOST", 0, CELL_BINARY},           {0},
+    };
+    const struct listing listing = listing_begin(out, json, "acls", columns);
     for (uint32_t index = 0; index < table.count; index++) {
         const struct wire_access *acl = &table.entries[index];
-        if (acl->kind == ACCESS_ACL) {
-            (void)fprintf(out, "%s{", comma);
-            json_bytes_field(out, false, "user", acl->user);
-            json_field_to(out, true, "permission", acl->permission == ACL_ALLOW ? "allow" : "deny");
-            json_field_to(out, true, "operation", acl_operation_names[acl->operation]);
-            json_field_to(out, true, "resource", acl_resource_names[acl->type]);
-            json_bytes_field(out, true, "name", acl->name);
-            json_field_to(out, true, "pattern", acl->pattern == ACL_LITERAL ? "literal" : "prefix");
-            json_bytes_field(out, true, "host", acl->host);
-            (void)fputc('}', out);
-            comma = ",";
+        if (acl->kind != ACCESS_ACL) {
+            continue;
         }
+        LISTING_ROW(&listing, {.bytes = acl->user},
+                    {.text = acl->permission == ACL_ALLOW ? "allow" : "deny"},
+                    {.text = acl_operation_names[acl->operation]},
+                    {.text = acl_resource_names[acl->type]},
+                    {.text = acl->pattern == ACL_LITERAL ? "literal" : "prefix"},
+                    {.bytes = acl->name}, {.bytes = acl->host});
     }
-    (void)fputs("]}\n", out);
+    listing_end(&listing);
 }

@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 
+#include "base/json.h"
 #include "client/admin/access.h"
 #include "security/credential.h"
 
@@ -44,14 +45,10 @@ MUST_CHECK enum pyr_err users_delete(struct client *client,
                                      const char *token_name,
                                      struct pyr_error *reterr);
 
-/** Print {"users":[{"name":"alice","mechanisms":["SCRAM-SHA-256"],"tokens":["ci"],"quotas":
- * {"produce_bytes":1024,"fetch_bytes":1024,"requests":10},"acl_count":2}]} and a newline. Quotas
- * that are not set are omitted. */
-void users_put_json(FILE *out, struct access_table table);
+/** Write the array "users", with the names of their credentials, their quotas and ACL counts. */
+void users_put_json(struct json *json, struct access_table table);
 
-/** Print the ACLs in @table as {"acls":[{"user":"alice","permission":"allow","operation":"read",
- * "resource":"topic","name":"orders","pattern":"literal","host":"*"}]} and a newline. The other
- * permission is "deny", and the other pattern is "prefix". */
-void acls_put_json(FILE *out, struct access_table table);
+/** List the ACLs in @table as the array "acls" of @json or, if that is NULL, as text in @out. */
+void acls_list(FILE *out, struct json *json, struct access_table table);
 
 #endif /* ADMIN_USERS_H */

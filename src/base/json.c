@@ -106,11 +106,16 @@ void json_end(struct json *json)
     json->has_value = true;
 }
 
-void json_finish(struct json *json)
+void json_end_to(struct json *json, uint32_t depth)
 {
-    while (json->depth > 0) {
+    while (json->depth > depth) {
         json_end(json);
     }
+}
+
+void json_finish(struct json *json)
+{
+    json_end_to(json, 0);
     emit(json, "\n");
 }
 
@@ -179,6 +184,24 @@ void json_put_format(struct json *json, const char *name, const char *format, ..
     (void)vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     json_put_text(json, name, text);
+}
+
+void json_print_one(FILE *file, const char *name, const char *value)
+{
+    struct json json = json_start(file);
+    json_put_text(&json, name, value);
+    json_finish(&json);
+}
+
+void json_put_hex(struct json *json, const char *name, struct bytes value)
+{
+    json_put_raw(json, name, "\"");
+    for (size_t at = 0; at < value.count; at++) {
+        char digits[3];
+        (void)snprintf(digits, sizeof digits, "%02x", value.data[at]);
+        emit(json, digits);
+    }
+    emit(json, "\"");
 }
 
 static void put_base64(struct json *json, const char *name, struct bytes value)

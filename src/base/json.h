@@ -54,6 +54,9 @@ void json_begin_array(struct json *json, const char *name);
 /** Close the innermost open object or array. */
 void json_end(struct json *json);
 
+/** Close objects and arrays until only @depth of them are open. */
+void json_end_to(struct json *json, uint32_t depth);
+
 /** Close everything that is open and end the line. @json can then write another document. */
 void json_finish(struct json *json);
 
@@ -100,7 +103,13 @@ void json_put_bytes(struct json *json, const char *name, struct bytes value);
 /** Like json_put_bytes, but also use base64 if @value contains a NUL, which cJSON cannot read. */
 void json_put_portable(struct json *json, const char *name, struct bytes value);
 
-/** Write @value unchanged. It must be valid JSON. */
+/** Write @value as a string of hex digits. */
+void json_put_hex(struct json *json, const char *name, struct bytes value);
+
+/** Print an object whose only member is the string @value, and a newline. */
+void json_print_one(FILE *file, const char *name, const char *value);
+
+/** Write @value unchanged. It must be valid JSON, or the caller must print the rest of it next. */
 void json_put_raw(struct json *json, const char *name, const char *value);
 
 #endif /* BASE_JSON_H */

@@ -4,119 +4,120 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "config/override.h"
 #include "config/value.h"
-
-static const size_t indent = 2;
 
 static const char *const scope_names[] = {"node", "shard", "topic"};
 
 /* -- JSON Schema -- */
 
-static void put_line_start(struct strbuf *text, size_t depth)
+/* Open the schema of a value of @type. */
+static void begin_type(struct json *json, const char *name, const char *type)
 {
-    strbuf_format(text, "\n%*s", (int)(depth * indent), "");
+    json_begin_object(json, name);
+    json_put_text(json, "type", type);
 }
 
-static void put_bounds(const struct config_range *range, struct strbuf *text)
+/* Describe an object in the open schema, and open its properties. */
+static void begin_properties(struct json *json)
 {
-    strbuf_format(text, "{\"type\": \"integer\", \"minimum\": %" PRId64, range->min);
+    json_put_text(json, "type", "object");
+    json_put_bool(json, "additionalProperties", false);
+    json_begin_object(json, "properties");
+}
+
+static void put_integer(struct json *json, const char *name, const struct config_range *range)
+{
+    begin_type(json, name, "integer");
+    json_put_int(json, "minimum", range->min);
     if (range->max < INT64_MAX) {
-        strbuf_format(text, ", \"maximum\": %" PRId64, range->max);
+        json_put_int(json, "maximum", range->max);
     }
     if (range->step > 0) {
-        strbuf_format(text, ", \"multipleOf\": %" PRId64, range->step);
+        json_put_int(json, "multipleOf", range->step);
     }
-    strbuf_put(text, "}");
+    json_end(json);
 }
 
-static void put_choices(const struct config_key *key, struct strbuf *text)
+static void put_string_bounds(struct json *json, int64_t min, int64_t max)
 {
-    struct bytes rest = bytes_of_text(key->choices);
+    json_put_text(json, "type", "string");
+    json_put_int(json, "minLength", min);
+    json_put_int(json, "maxLength", max);
+}
+
+static void put_number_schema(const struct config_key *key, struct json *json)
+{
+    json_begin_array(json, "anyOf");
+    put_integer(json, NULL, &key->range);
+    if (key->range.has_zero) {
+        json_begin_object(json, NULL);
+        json_put_int(json, "const", 0);
+        json_end(json);
+    }
+    if (key->type != CONFIG_TYPE_NUMBER) {
+        begin_type(json, NULL, "string");
+        json_put_text(json, "pattern",
+                      key->type == CONFIG_TYPE_BYTES ? "^[0-9]+(B|kB|[KMGT]i?B)?$"
+                                                     : "^(0|[0-9]+(ns|us|ms|s|m|h|d))$");
+    }
+}
+
+static void put_nodes_schema(struct json *json)
+{
+    const struct config_range ids = {.min = 1, .max = EPOCH_NODES - 1};
+    json_put_text(json, "type", "array");
+    json_put_int(json, "maxItems", CONFIG_NODES_MAX);
+    json_begin_object(json, "items");
+    json_begin_array(json, "anyOf");
+    put_integer(json, NULL, &ids);
+    json_begin_object(json, NULL);
+    begin_properties(json);
+    put_integer(json, "id", &ids);
+    json_begin_object(json, "address");
+    put_string_bounds(json, 1, CONFIG_TEXT_BYTES_MAX - 1);
+    json_end(json);
+    json_end(json);
+    json_begin_array(json, "required");
+    json_put_text(json, NULL, "id");
+    json_put_text(json, NULL, "address");
+}
+
+/* Describe the values of @key in the open schema. The caller closes what this leaves open. */
+static void put_value_schema(const struct config_key *key, struct json *json)
+{
     struct bytes word;
-
-    strbuf_put(text, "\"enum\": [");
-    for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {
-        strbuf_put(text, is_first ? "" : ", ");
-        strbuf_put_json_string(text, word);
-    }
-    strbuf_put(text, "]");
-}
-
-static void put_nodes_schema(struct strbuf *text)
-{
-    ASSERT_STATIC(CONFIG_NODES_MAX > 1, "a cluster has several nodes");
-    static const char id[] = "{\"type\": \"integer\", \"minimum\": 1, \"maximum\": ";
-    strbuf_format(text, "\"type\": \"array\", \"maxItems\": %d, \"items\": {\"anyOf\": [",
-                  CONFIG_NODES_MAX);
-    strbuf_format(text, "%s%d}, ", id, EPOCH_NODES - 1);
-    strbuf_put(text, "{\"type\": \"object\", \"additionalProperties\": false, \"properties\": {");
-    strbuf_format(text, "\"id\": %s%d}, ", id, EPOCH_NODES - 1);
-    strbuf_format(text,
-                  "\"address\": {\"type\": \"string\", \"minLength\": 1, \"maxLength\": %d}}, ",
-                  CONFIG_TEXT_BYTES_MAX - 1);
-    strbuf_put(text, "\"required\": [\"id\", \"address\"]}]}");
-}
-
-static void put_value_schema(const struct config_key *key, struct strbuf *text)
-{
-    const struct config_range *range = &key->range;
 
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_BYTES:
     case CONFIG_TYPE_MILLISECONDS:
-        strbuf_put(text, "\"anyOf\": [");
-        put_bounds(range, text);
-        strbuf_put(text, range->has_zero ? ", {\"const\": 0}" : "");
-        if (key->type == CONFIG_TYPE_BYTES) {
-            strbuf_put(text,
-                       ", {\"type\": \"string\", \"pattern\": \"^[0-9]+(B|kB|[KMGT]i?B)?$\"}");
-        } else if (key->type == CONFIG_TYPE_MILLISECONDS) {
-            strbuf_put(text,
-                       ", {\"type\": \"string\", \"pattern\": \"^(0|[0-9]+(ns|us|ms|s|m|h|d))$\"}");
-        }
-        strbuf_put(text, "]");
+        put_number_schema(key, json);
         break;
     case CONFIG_TYPE_FLAG:
-        strbuf_put(text, "\"type\": \"boolean\"");
+        json_put_text(json, "type", "boolean");
         break;
     case CONFIG_TYPE_CHOICE:
-        put_choices(key, text);
+        json_begin_array(json, "enum");
+        for (struct bytes rest = bytes_of_text(key->choices); config_next_choice(&rest, &word);) {
+            json_put_string(json, NULL, word);
+        }
         break;
     case CONFIG_TYPE_TEXT:
-        strbuf_format(text,
-                      "\"type\": \"string\", \"minLength\": %" PRId64 ", \"maxLength\": %" PRId64,
-                      range->min, range->max);
+        put_string_bounds(json, key->range.min, key->range.max);
         break;
     case CONFIG_TYPE_TEXTS:
-        strbuf_format(text,
-                      "\"type\": \"array\", \"minItems\": %" PRId64 ", \"maxItems\": %" PRId64
-                      ", \"items\": {\"type\": \"string\", \"minLength\": 1, \"maxLength\": %d}",
-                      range->min, range->max, CONFIG_TEXT_BYTES_MAX - 1);
+        json_put_text(json, "type", "array");
+        json_put_int(json, "minItems", key->range.min);
+        json_put_int(json, "maxItems", key->range.max);
+        json_begin_object(json, "items");
+        put_string_bounds(json, 1, CONFIG_TEXT_BYTES_MAX - 1);
         break;
     case CONFIG_TYPE_NODES:
-        put_nodes_schema(text);
+        put_nodes_schema(json);
         break;
     }
-}
-
-static void put_property(const struct config_key *key,
-                         struct bytes name,
-                         size_t depth,
-                         struct strbuf *text)
-{
-    put_line_start(text, depth);
-    strbuf_put_json_string(text, name);
-    strbuf_put(text, ": {");
-    put_line_start(text, depth + 1);
-    strbuf_put(text, "\"description\": ");
-    strbuf_put_json_string(text, bytes_of_text(key->help));
-    strbuf_put(text, ",");
-    put_line_start(text, depth + 1);
-    put_value_schema(key, text);
-    put_line_start(text, depth);
-    strbuf_put(text, "}");
 }
 
 /* Return the number of leading sections that the two key paths share. */
@@ -129,78 +130,35 @@ static size_t shared_sections(const char *left, const char *right)
     return sections;
 }
 
-static size_t count_sections(const char *path)
-{
-    size_t sections = shared_sections(path, path);
-    ASSERT(sections < CONFIG_DEPTH_MAX);
-    return sections;
-}
-
-static void put_object_start(struct strbuf *text, size_t depth)
-{
-    put_line_start(text, depth);
-    strbuf_put(text, "\"type\": \"object\",");
-    put_line_start(text, depth);
-    strbuf_put(text, "\"additionalProperties\": false,");
-    put_line_start(text, depth);
-    strbuf_put(text, "\"properties\": {");
-}
-
-static void put_object_end(struct strbuf *text, size_t depth)
-{
-    ASSERT(depth > 0);
-
-    put_line_start(text, depth);
-    strbuf_put(text, "}");
-    put_line_start(text, depth - 1);
-    strbuf_put(text, "}");
-}
-
-/* Return the component of the dotted @path at index @sections. */
-static struct bytes path_component(const char *path, size_t sections)
-{
-    const char *at = path;
-    for (size_t passed = 0; passed < sections; passed++) {
-        at = strchr(at, '.');
-        ASSERT(at);
-        at++;
-    }
-    const char *dot = strchr(at, '.');
-    return (struct bytes){(const uint8_t *)at, dot ? (size_t)(dot - at) : strlen(at)};
-}
-
 void config_put_schema(const struct config_table *table, struct strbuf *text)
 {
-    strbuf_put(text, "{");
-    put_line_start(text, 1);
-    strbuf_put(text, "\"$schema\": \"https://json-schema.org/draft/2020-12/schema\",");
-    put_line_start(text, 1);
-    strbuf_put(text, "\"title\": \"Pyralog's configuration\",");
-    put_object_start(text, 1);
-    const char *before = "";
-    size_t open = 0;
+    struct json json = {.text = text, .indented_levels = JSON_DEPTH_MAX};
+    json_begin_object(&json, NULL);
+    json_put_text(&json, "$schema", "https://json-schema.org/draft/2020-12/schema");
+    json_put_text(&json, "title", "Pyralog's configuration");
+    begin_properties(&json);
     for (size_t index = 0; index < table->count; index++) {
         const struct config_key *key = &table->keys[index];
-        size_t kept = shared_sections(before, key->path);
-        while (open > kept) {
-            put_object_end(text, 2 * open + 1);
-            open--;
+        size_t kept = index > 0 ? shared_sections(key[-1].path, key->path) : 0;
+        /* The root and each section take two levels: the schema and its properties. */
+        json_end_to(&json, 2 * (uint32_t)kept + 2);
+        json.indented_levels = JSON_DEPTH_MAX;
+        const char *name = key->path;
+        for (size_t section = 0; strchr(name, '.'); section++) {
+            char buffer[CONFIG_TEXT_BYTES_MAX];
+            (void)snprintf(buffer, sizeof buffer, "%.*s", (int)strcspn(name, "."), name);
+            if (section >= kept) {
+                json_begin_object(&json, buffer);
+                begin_properties(&json);
+            }
+            name += strlen(buffer) + 1;
         }
-        strbuf_put(text, index == 0 ? "" : ",");
-        for (size_t sections = count_sections(key->path); open < sections; open++) {
-            put_line_start(text, 2 * open + 2);
-            strbuf_put_json_string(text, path_component(key->path, open));
-            strbuf_put(text, ": {");
-            put_object_start(text, 2 * open + 3);
-        }
-        put_property(key, path_component(key->path, open), 2 * open + 2, text);
-        before = key->path;
+        json_begin_object(&json, name);
+        json.indented_levels = json.depth;
+        json_put_text(&json, "description", key->help);
+        put_value_schema(key, &json);
     }
-    for (; open > 0; open--) {
-        put_object_end(text, 2 * open + 1);
-    }
-    put_object_end(text, 1);
-    strbuf_put(text, "\n");
+    json_finish(&json);
 }
 
 /* -- Markdown and value listing -- */

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/health.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/time_units.h"
 #include "node/service/table_host.h"
+#include "stats/node_status.h"
 
 #define PROBLEM_NS   (3 * NS_PER_S)    /* A series this long is a problem. A failover is shorter. */
 #define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
@@ -247,27 +247,24 @@ uint32_t health_problem_count(const struct broker_shard *broker, bool of_request
     return count;
 }
 
-void health_put_json(struct broker_shard *broker, struct strbuf *text)
+void health_put_json(struct broker_shard *broker, struct json *json)
 {
-    const char *comma = "";
-
-    strbuf_format(text, ",\"omits_problems\":%s,\"problems\":[",
-                  broker->health.count == HEALTH_SERIES_MAX ? "true" : "false");
+    json_begin_array(json, "problems");
     for (uint32_t index = 0; index < broker->health.count; index++) {
         const struct failure_series *series = &broker->health.series[index];
         const struct hosted_partition *hosted = hosted_find(broker, &series->log);
         if (!is_problem(series) || has_ended(broker, series)) {
             continue;
         }
-        strbuf_format(text,
-                      "%s{\"activity\":\"%s\",\"is_request\":%s,\"ms\":%" PRIu64 ",\"log\":", comma,
-                      series->activity, is_of_requests(series) ? "true" : "false",
-                      (series->last_ns - series->first_ns) / NS_PER_MS);
-        strbuf_put_json_string(text, string_bytes(hosted ? hosted->partition->name : ""));
-        strbuf_put(text, ",\"error\":");
-        strbuf_put_json_string(text, string_bytes(series->error));
-        strbuf_put(text, "}");
-        comma = ",";
+        struct reported_problem problem = {.is_request = is_of_requests(series),
+                                           .duration_ms =
+                                               (series->last_ns - series->first_ns) / NS_PER_MS};
+        string_copy(string_bytes(series->activity), problem.activity, sizeof problem.activity);
+        string_copy(string_bytes(series->error), problem.error, sizeof problem.error);
+        json_begin_object(json, NULL);
+        json_put_text(json, "log", hosted ? hosted->partition->name : "");
+        reported_put(json, reported_problem_fields, &problem);
+        json_end(json);
     }
-    strbuf_put(text, "]");
+    json_end(json);
 }

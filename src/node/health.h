@@ -16,7 +16,7 @@
 #ifndef NODE_HEALTH_H
 #define NODE_HEALTH_H
 
-#include "base/strbuf.h"
+#include "base/json.h"
 #include "node/service/service.h"
 
 enum { HEALTH_SERIES_MAX = 64 };
@@ -63,7 +63,7 @@ void health_step(struct broker_shard *broker);
 /** Return the number of problems with requests if @of_requests, or else with background work. */
 uint32_t health_problem_count(const struct broker_shard *broker, bool of_requests);
 
-/** Append the problems to the JSON object in @text, after a comma. */
-void health_put_json(struct broker_shard *broker, struct strbuf *text);
+/** Write the array "problems" into the open object of @json. */
+void health_put_json(struct broker_shard *broker, struct json *json);
 
 #endif /* NODE_HEALTH_H */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/json.h"
 #include "base/time_units.h"
 #include "io/usage.h"
 #include "profile/report.h"
@@ -25,8 +26,9 @@ struct run {
     struct usage after;
     struct usage_watch watch;
     int64_t in_use_before[PROFILE_ROWS_MAX]; /* By row of sampler->heap. */
-    const struct column *columns;            /* Of the table that is being written. */
+    const struct column *columns;            /* The columns of the table being written. */
     size_t row_count;
+    struct json json;
 };
 
 /* -- Sampled stacks -- */
@@ -64,9 +66,10 @@ enum pyr_err profile_sample_stacks(struct io *io, struct pyr_error *reterr)
             destroy_sampler(&sampler->base);
         }
     }
-    return usage_of(io)->sampler
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for sampled stacks");
+    if (!usage_of(io)->sampler) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for sampled stacks");
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err write_stacks(const struct run *run, struct pyr_error *reterr)
@@ -138,12 +141,27 @@ static void put_number(FILE *out, double value, enum unit unit)
 
 static void begin_table(struct run *run, const char *key, const struct column *columns)
 {
-    FILE *out = run->request->out;
     if (run->request->format == PYR_PROFILE_JSON) {
-        (void)fprintf(out, "%s,\"%s\":[", run->columns ? "]" : "", key);
+        if (run->columns) {
+            json_end(&run->json);
+        }
+        json_begin_array(&run->json, key);
     }
     run->columns = columns;
     run->row_count = 0;
+}
+
+static void put_json_row(struct run *run, const char *const *labels, const double *values)
+{
+    json_begin_object(&run->json, NULL);
+    for (const struct column *at = run->columns; at->key; at++) {
+        if (at->unit == LABEL) {
+            json_put_text(&run->json, at->key, *labels++);
+        } else {
+            json_put_double(&run->json, at->key, *values++, at->unit == PERCENT ? 2 : 0);
+        }
+    }
+    json_end(&run->json);
 }
 
 static void put_row(struct run *run, const struct row *row)
@@ -151,30 +169,23 @@ static void put_row(struct run *run, const struct row *row)
     const char *const *labels = row->labels;
     const double *values = row->values;
     FILE *out = run->request->out;
-    bool is_json = run->request->format == PYR_PROFILE_JSON;
-    for (const struct column *at = run->columns; !is_json && run->row_count == 0 && at->key; at++) {
+    if (run->request->format == PYR_PROFILE_JSON) {
+        put_json_row(run, labels, values);
+        return;
+    }
+    for (const struct column *at = run->columns; run->row_count == 0 && at->key; at++) {
         (void)fprintf(out, "%s%*s%s", at == run->columns ? "\n" : "",
                       at->unit == LABEL ? (at[1].key ? -13 : 0) : 13, at->heading,
                       at[1].key ? "" : "\n");
     }
-    (void)fputs(!is_json ? "" : run->row_count > 0 ? ",{" : "{", out);
     for (const struct column *at = run->columns; at->key; at++) {
-        char data[1024];
-        struct strbuf text = strbuf_of(data, sizeof data);
-        if (is_json && at->unit == LABEL) {
-            strbuf_put_json_string(&text, bytes_of_text(*labels++));
-        } else if (is_json) {
-            strbuf_format(&text, "%.*f", at->unit == PERCENT ? 2 : 0, *values++);
-        } else if (at->unit == LABEL) {
+        if (at->unit == LABEL) {
             (void)fprintf(out, at[1].key ? "%-13s" : "  %s", *labels++);
         } else {
             put_number(out, *values++, at->unit);
         }
-        if (is_json) {
-            (void)fprintf(out, "\"%s\":%s%s", at->key, data, at[1].key ? "," : "}");
-        }
     }
-    (void)fputs(is_json ? "" : "\n", out);
+    (void)fputc('\n', out);
     run->row_count++;
 }
 
@@ -405,17 +416,14 @@ static enum pyr_err write_profile(struct run *run, struct pyr_error *reterr)
     const struct profile_request *request = run->request;
     enum pyr_profile_format format = request->format;
     if (format == PYR_PROFILE_CSV) {
-        TRY(trace_caches(run, reterr));
-    } else {
-        TRY(measure(run, reterr));
+        return trace_caches(run, reterr);
     }
-    if (format == PYR_PROFILE_CSV) {
-        return PYR_OK;
-    }
+    TRY(measure(run, reterr));
     if (format == PYR_PROFILE_JSON) {
-        (void)fprintf(request->out, "{\"duration_ns\":%" PRIu64, run->duration_ns);
+        run->json = json_start(request->out);
+        json_put_uint(&run->json, "duration_ns", run->duration_ns);
         kinds[request->kind].put_tables(run);
-        (void)fputs("]}\n", request->out);
+        json_finish(&run->json);
     } else if (format == PYR_PROFILE_TEXT) {
         (void)fprintf(request->out, "Measured over %.1f s%s.\n",
                       (double)run->duration_ns / NS_PER_S,
@@ -446,9 +454,10 @@ enum pyr_err profile_resources(const struct profile_request *request, struct pyr
                        kinds[request->kind].format_names);
     }
     bool has_stacks = (kinds[request->kind].formats & STACKS) != 0;
-    struct run *run = !has_stacks || profile_sample_stacks(request->io, NULL) == PYR_OK
-                          ? calloc(1, sizeof *run)
-                          : NULL;
+    if (has_stacks) {
+        TRY(profile_sample_stacks(request->io, reterr));
+    }
+    struct run *run = calloc(1, sizeof *run);
     if (!run) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the profile");
     }

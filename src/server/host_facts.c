@@ -69,7 +69,7 @@ static void line_find(const char *root,
     (void)fclose(file);
 }
 
-void host_put_facts(const char *root, FILE *out)
+void host_put_facts(const char *root, struct json *json)
 {
     char cgroup[LINE_BYTES];
     char link[LINE_BYTES];
@@ -96,9 +96,10 @@ void host_put_facts(const char *root, FILE *out)
             value = end == start ? -1 : value;
         }
         if (value >= 0) {
-            (void)fprintf(out, ",\"%s\":%.15g", fact->name, value * fact->scale);
+            (void)snprintf(line, sizeof line, "%.15g", value * fact->scale);
+            json_put_raw(json, fact->name, line);
         } else { /* A virtual link reports a speed of -1. */
-            (void)fprintf(out, ",\"%s\":null", fact->name);
+            json_put_null(json, fact->name);
         }
     }
 }

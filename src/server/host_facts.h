@@ -6,10 +6,10 @@
 #ifndef SERVER_HOST_FACTS_H
 #define SERVER_HOST_FACTS_H
 
-#include <stdio.h>
+#include "base/json.h"
 
-/** Print each fact as the JSON member ,"name":value. The value is null if the host does not offer
+/** Write each fact into the open object of @json. The value is null if the host does not offer
  * it. @root is prepended to the /proc and /sys paths; pass "" for the real ones. Blocks briefly. */
-void host_put_facts(const char *root, FILE *out);
+void host_put_facts(const char *root, struct json *json);
 
 #endif /* SERVER_HOST_FACTS_H */

@@ -24,7 +24,9 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "config/config_limits.h"
@@ -88,17 +90,6 @@ ASSERT_STATIC(LOGGER_LINE_BYTES_MAX <= PIPE_BUF, "a line must fit into one atomi
 
 /* -- Formatting -- */
 
-static void put_time(int64_t time_ms, struct strbuf *text)
-{
-    time_t seconds = (time_t)(time_ms / MS_PER_S);
-    struct tm parts;
-    char buffer[32];
-    if (gmtime_r(&seconds, &parts) &&
-        strftime(buffer, sizeof buffer, "%Y-%m-%dT%H:%M:%S", &parts) > 0) {
-        strbuf_format(text, "%s.%03dZ", buffer, (int)(time_ms % MS_PER_S));
-    }
-}
-
 /* Return whether @words needs no quoting. */
 static bool is_plain(const char *words)
 {
@@ -109,32 +100,27 @@ static bool is_plain(const char *words)
     return *at == '\0' && at != words;
 }
 
-static void put_value(const struct logger_field *field, bool is_json, struct strbuf *text)
+/* Append @field, unless it does not fit. Text lines write their values as JSON does too. */
+static void put_field(const struct logger_field *field, bool is_json, struct json *json)
 {
+    const struct strbuf before = *json->text;
+    const char *name = is_json ? field->name : NULL;
     const char *words = field->string ? field->string : "";
+    if (!is_json) {
+        strbuf_format(json->text, " %s=", field->name);
+    }
     if (field->kind == LOGGER_KIND_NUMBER) {
-        strbuf_format(text, "%" PRId64, field->number);
+        json_put_int(json, name, field->number);
     } else if (field->kind == LOGGER_KIND_FLAG) {
-        strbuf_put(text, field->number ? "true" : "false");
+        json_put_bool(json, name, field->number != 0);
     } else if (!is_json && is_plain(words)) {
-        strbuf_put(text, words);
+        strbuf_put(json->text, words);
     } else {
-        strbuf_put_json_string(text, bytes_of_text(words));
+        json_put_text(json, name, words);
     }
-}
-
-/* Append @field. If it does not fit, leave @text unchanged and return false. */
-static bool put_field(const struct logger_field *field, bool is_json, struct strbuf *text)
-{
-    struct strbuf rest = strbuf_of(text->data + text->count, text->capacity - text->count);
-    strbuf_format(&rest, is_json ? ",\"%s\":" : " %s=", field->name);
-    put_value(field, is_json, &rest);
-    if (rest.is_truncated) {
-        text->data[text->count] = '\0';
-        return false;
+    if (json->text->is_truncated) {
+        *json->text = before;
     }
-    text->count += rest.count;
-    return true;
 }
 
 static void line_format(const struct logger *logger,
@@ -144,24 +130,33 @@ static void line_format(const struct logger *logger,
                         struct logger_line *line)
 {
     static const char *const names[] = {"debug", "info", "warning", "error"};
-    static const char end[] = "}\n";
     bool is_json = logger->format == LOGGER_JSON;
-    struct strbuf text = strbuf_of(line->data, sizeof line->data - sizeof end);
+    struct strbuf text = strbuf_of(line->data, sizeof line->data - sizeof "}\n");
+    struct json json = json_to_strbuf(&text);
+    const struct formatted now = format_time(io_now_wall_ms(logger->io));
     ASSERT(level <= LOGGER_ERROR);
 
-    strbuf_put(&text, is_json ? "{\"time\":\"" : "");
-    put_time(io_now_wall_ms(logger->io), &text);
-    strbuf_format(&text, is_json ? "\",\"level\":\"%s\"" : " %-7s ", names[level]);
-    if (logger->node > 0) {
-        strbuf_format(&text, is_json ? ",\"node\":%" PRId64 : "node %" PRId64 ": ", logger->node);
+    if (is_json) {
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "time", now.text);
+        json_put_text(&json, "level", names[level]);
+        if (logger->node > 0) {
+            json_put_int(&json, "node", logger->node);
+        }
+        json_put_text(&json, "event", event);
+    } else if (logger->node > 0) {
+        strbuf_format(&text, "%s %-7s node %" PRId64 ": %s", now.text, names[level], logger->node,
+                      event);
+    } else {
+        strbuf_format(&text, "%s %-7s %s", now.text, names[level], event);
     }
-    strbuf_format(&text, is_json ? ",\"event\":\"%s\"" : "%s", event);
     ASSERT(!text.is_truncated);
     for (const struct logger_field *field = fields; field->kind != LOGGER_KIND_END; field++) {
-        (void)put_field(field, is_json, &text); /* Fields that do not fit are omitted. */
+        put_field(field, is_json, &json);
     }
-    memcpy(line->data + text.count, is_json ? end : end + 1, is_json ? 2 : 1);
-    line->count = (uint32_t)text.count + (is_json ? 2 : 1);
+    text.capacity = sizeof line->data; /* Release the space reserved for the end of the line. */
+    json_finish(&json);
+    line->count = (uint32_t)text.count;
 }
 
 /* -- From any thread -- */

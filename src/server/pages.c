@@ -7,7 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "admin/json.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "config/value.h"
 #include "console/assets.h"
@@ -47,8 +47,8 @@ static enum pyr_err get_statistics(struct http_request *request, struct pyr_erro
     struct stats_report report = {.node.process = process_read_usage(pages->data_dir),
                                   .partitions_max = (size_t)partitions};
     pages_lock(pages, &report);
-    enum pyr_err err = is_status ? stats_write_status(&report, request->out, reterr)
-                                 : stats_write_metrics(&report, request->out, reterr);
+    enum pyr_err err =
+        (is_status ? stats_write_status : stats_write_metrics)(&report, request->out, reterr);
     (void)pthread_mutex_unlock(&pages->lock);
     return err;
 }
@@ -60,12 +60,13 @@ static enum pyr_err get_history(struct http_request *request, struct pyr_error *
     TRY(http_query_int(request, "since_ms", 0, INT64_MAX, &since_ms, reterr));
     struct stats_report report = {.node.process = process_read_usage(pages->data_dir)};
     pages_lock(pages, &report);
-    (void)fprintf(request->out,
-                  "{\"node\":%" PRIu32 ",\"pid\":%" PRIu32 ",\"step_ms\":%d,\"samples\":",
-                  report.node.node, report.node.process.pid, HISTORY_STEP_MS);
-    history_write(pages->history, since_ms, request->out);
+    struct json json = json_start(request->out);
+    json_put_uint(&json, "node", report.node.node);
+    json_put_uint(&json, "pid", report.node.process.pid);
+    json_put_uint(&json, "step_ms", HISTORY_STEP_MS);
+    history_write(pages->history, since_ms, &json, "samples");
     (void)pthread_mutex_unlock(&pages->lock);
-    (void)fputs("}\n", request->out);
+    json_finish(&json);
     return PYR_OK;
 }
 
@@ -151,6 +152,8 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
     if (!buffer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory printing the configuration");
     }
+    struct json json = json_start(request->out);
+    json.indented_levels = 1;
     for (size_t index = 0; index < table->count; index++) {
         struct strbuf text = strbuf_of(buffer, bytes);
         struct config_key key = table->keys[index];
@@ -159,11 +162,10 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
         config_put_value(&key, pages->config, &text);
         /* The user and the query of a URL may hold credentials. */
         bool is_hidden = text.is_truncated || (strstr(buffer, "://") && strpbrk(buffer, "@?"));
-        (void)fprintf(request->out, "%s\"%s\":%s", index > 0 ? ",\n" : "{", key.path,
-                      is_hidden ? "\"(hidden)\"" : buffer);
+        json_put_raw(&json, key.path, is_hidden ? "\"(hidden)\"" : buffer);
     }
     io_free(pages->io, buffer);
-    (void)fputs("}\n", request->out);
+    json_finish(&json);
     return PYR_OK;
 }
 
@@ -175,18 +177,20 @@ static enum pyr_err get_host(struct http_request *request, struct pyr_error *ret
     struct utsname system = {.release = ""};
     (void)reterr;
     (void)uname(&system);
-    (void)fprintf(request->out,
-                  "{\"time_ns\":%" PRIu64 ",\"recovery_seconds\":%.3f,\"shards\":%" PRIu32
-                  ",\"cores\":%" PRIu32 ",\"machine_cores\":%ld,\"files_max\":%" PRIu64
-                  ",\"memory_limit_bytes\":%" PRIu64 ",\"memory_planned_bytes\":%" PRIu64
-                  ",\"table_planned_bytes\":%" PRIu64,
-                  io_now_mono_ns(pages->io), (double)pages->recovery_ns / 1e9, shards,
-                  pages->host.cores, sysconf(_SC_NPROCESSORS_ONLN), pages->host.files_max,
-                  pages->host.memory_bytes, plan.total, plan.table_pool_bytes);
-    json_field_to(request->out, true, "kernel", system.release);
-    json_field_to(request->out, true, "io_backend", io_describe(pages->io));
-    host_put_facts("", request->out);
-    (void)fputs("}\n", request->out);
+    struct json json = json_start(request->out);
+    json_put_uint(&json, "time_ns", io_now_mono_ns(pages->io));
+    json_put_double(&json, "recovery_seconds", (double)pages->recovery_ns / NS_PER_S, 3);
+    json_put_uint(&json, "shards", shards);
+    json_put_uint(&json, "cores", pages->host.cores);
+    json_put_int(&json, "machine_cores", sysconf(_SC_NPROCESSORS_ONLN));
+    json_put_uint(&json, "files_max", pages->host.files_max);
+    json_put_uint(&json, "memory_limit_bytes", pages->host.memory_bytes);
+    json_put_uint(&json, "memory_planned_bytes", plan.total);
+    json_put_uint(&json, "table_planned_bytes", plan.table_pool_bytes);
+    json_put_text(&json, "kernel", system.release);
+    json_put_text(&json, "io_backend", io_describe(pages->io));
+    host_put_facts("", &json);
+    json_finish(&json);
     return PYR_OK;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "stats/history.h"
 
-#include <inttypes.h>
+#include <math.h>
 
 #include "base/assert.h"
 #include "base/time_units.h"
@@ -24,7 +24,7 @@ enum column_kind {
 
 static const struct column {
     const char *key;
-    size_t offset; /* Of a uint64_t or a histogram. */
+    size_t offset; /* Where the uint64_t or histogram is in its struct. */
     bool is_of_node;
     enum column_kind kind;
 } columns[] = {
@@ -116,7 +116,7 @@ void history_add(struct history *history, const struct stats_report *report)
         }
         if (column->kind >= COLUMN_P50) {
             uint64_t ns = histogram_percentile(&history->step, percents[column->kind - COLUMN_P50]);
-            *value = history->step.count > 0 ? (double)ns : -1;
+            *value = history->step.count > 0 ? (double)ns : (double)NAN;
         } else if (column->kind >= COLUMN_RATE) {
             uint64_t growth = total_of(report, column) - history->totals[index];
             history->totals[index] += growth;
@@ -128,34 +128,26 @@ void history_add(struct history *history, const struct stats_report *report)
     }
 }
 
-static void put_sample(const struct history_sample *sample, FILE *out)
+void history_write(const struct history *history,
+                   int64_t since_ms,
+                   struct json *json,
+                   const char *name)
 {
-    (void)fprintf(out, "{\"time_ms\":%" PRId64, sample->time_ms);
-    for (size_t index = 0; index < HISTORY_COLUMNS; index++) {
-        double value = sample->values[index];
-        if (value < 0) {
-            (void)fprintf(out, ",\"%s\":null", columns[index].key);
-        } else {
-            (void)fprintf(out, ",\"%s\":%.*f", columns[index].key, value < 100 ? 3 : 0, value);
-        }
-    }
-    (void)fputc('}', out);
-}
-
-void history_write(const struct history *history, int64_t since_ms, FILE *out)
-{
-    const char *separator = "";
     uint64_t first =
         history->count > HISTORY_SAMPLES_MAX ? history->count - HISTORY_SAMPLES_MAX : 0;
-    (void)fputc('[', out);
+    json_begin_array(json, name);
     for (uint64_t number = first; number < history->count; number++) {
         const struct history_sample *sample = &history->samples[number % HISTORY_SAMPLES_MAX];
         if (sample->time_ms <= since_ms) {
             continue;
         }
-        (void)fputs(separator, out);
-        put_sample(sample, out);
-        separator = ",";
+        json_begin_object(json, NULL);
+        json_put_int(json, "time_ms", sample->time_ms);
+        for (size_t index = 0; index < HISTORY_COLUMNS; index++) {
+            double value = sample->values[index];
+            json_put_double(json, columns[index].key, value, value < 100 ? 3 : 0);
+        }
+        json_end(json);
     }
-    (void)fputc(']', out);
+    json_end(json);
 }

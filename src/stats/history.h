@@ -9,6 +9,7 @@
 #ifndef STATS_HISTORY_H
 #define STATS_HISTORY_H
 
+#include "base/json.h"
 #include "stats/report.h"
 
 enum {
@@ -20,7 +21,7 @@ enum {
 
 struct history_sample {
     int64_t time_ms;
-    double values[HISTORY_COLUMNS]; /* Negative if there is no value. */
+    double values[HISTORY_COLUMNS]; /* NaN if there is no value. */
 };
 
 /* A zeroed struct is an empty history. */
@@ -37,7 +38,10 @@ struct history {
  * HISTORY_STEP_MS, so that the samples of different nodes can be added up. */
 void history_add(struct history *history, const struct stats_report *report);
 
-/** Write the samples after @since_ms to @out as a JSON array, oldest first. */
-void history_write(const struct history *history, int64_t since_ms, FILE *out);
+/** Write the samples that are newer than @since_ms as the array @name, oldest first. */
+void history_write(const struct history *history,
+                   int64_t since_ms,
+                   struct json *json,
+                   const char *name);
 
 #endif /* STATS_HISTORY_H */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "stats/metrics.h"
@@ -19,10 +20,11 @@ static const uint64_t bounds_ns[] = {
 struct writer {
     struct metric_walk walk; /* The first member, so that a visitor can cast its argument. */
     FILE *out;
+    struct json json;
     const struct metric_family *family;
     const struct metric *metric; /* In the Prometheus format: the metric being written. */
     const struct bytes *labels;  /* The label values of the row being written. */
-    bool is_first;               /* Nothing is written yet for this metric, object or array. */
+    bool is_first;               /* Nothing is written yet for this metric. */
 };
 
 /* Write @text as a string that is valid both in JSON and as a Prometheus label. A client can put
@@ -183,27 +185,10 @@ static void put_metrics(struct writer *writer)
 
 /* -- JSON -- */
 
-/* Begin a member of an object or, if @key is NULL, an element of an array. */
+/* Begin the member @key. Its value follows in the notation that both formats share. */
 static void put_key(struct writer *writer, const char *key)
 {
-    (void)fputs(writer->is_first ? "" : ",", writer->out);
-    if (key) {
-        (void)fprintf(writer->out, "\"%s\":", key);
-    }
-    writer->is_first = false;
-}
-
-static void put_open(struct writer *writer, const char *key, char bracket)
-{
-    put_key(writer, key);
-    (void)fputc(bracket, writer->out);
-    writer->is_first = true;
-}
-
-static void put_close(struct writer *writer, char bracket)
-{
-    (void)fputc(bracket, writer->out);
-    writer->is_first = false;
+    json_put_raw(&writer->json, key, "");
 }
 
 static void put_percentiles(struct writer *writer, const char *key, const struct histogram *times)
@@ -212,12 +197,12 @@ static void put_percentiles(struct writer *writer, const char *key, const struct
     const uint64_t values_ns[] = {(uint64_t)histogram_mean(times), histogram_percentile(times, 50),
                                   histogram_percentile(times, 99),
                                   histogram_percentile(times, 99.9), times->max};
-    put_open(writer, key, '{');
+    json_begin_object(&writer->json, key);
     for (size_t index = 0; index < COUNT_OF(names); index++) {
         put_key(writer, names[index]);
         put_value(writer->out, key, METRIC_U64, &values_ns[index]);
     }
-    put_close(writer, '}');
+    json_end(&writer->json);
 }
 
 static void put_members(struct writer *writer, const struct metric *metrics, const void *row)
@@ -227,8 +212,7 @@ static void put_members(struct writer *writer, const struct metric *metrics, con
         if (metric->key && metric->storage == METRIC_HISTOGRAM) {
             put_percentiles(writer, metric->key, value);
         } else if (metric->key && metric->storage == METRIC_BOOL) {
-            put_key(writer, metric->key);
-            (void)fputs(*(const bool *)value ? "true" : "false", writer->out);
+            json_put_bool(&writer->json, metric->key, *(const bool *)value);
         } else if (metric->key) {
             put_key(writer, metric->key);
             put_value(writer->out, metric->key, metric->storage, value);
@@ -240,19 +224,19 @@ static void put_members(struct writer *writer, const struct metric *metrics, con
  * messages: "7.3" is the leader epoch of node 3 in election round 7. */
 static void put_partition(struct writer *writer, const struct stats_partition *row)
 {
-    (void)fprintf(writer->out, ",\"epoch\":\"%" PRIu32 ".%" PRIu32 "\"", row->epoch / EPOCH_NODES,
-                  row->epoch % EPOCH_NODES);
+    json_put_format(&writer->json, "epoch", "%" PRIu32 ".%" PRIu32, row->epoch / EPOCH_NODES,
+                    row->epoch % EPOCH_NODES);
     if (row->digest_offset > 0) {
-        (void)fprintf(writer->out, ",\"digest_offset\":%" PRId64 ",\"digest\":\"%016" PRIx64 "\"",
-                      row->digest_offset, row->digest);
+        json_put_int(&writer->json, "digest_offset", row->digest_offset);
+        json_put_format(&writer->json, "digest", "%016" PRIx64, row->digest);
     }
-    put_open(writer, "followers", '[');
+    json_begin_array(&writer->json, "followers");
     for (uint32_t index = 0; index < row->follower_count; index++) {
-        put_open(writer, NULL, '{');
+        json_begin_object(&writer->json, NULL);
         put_members(writer, metric_follower_table, &row->followers[index]);
-        put_close(writer, '}');
+        json_end(&writer->json);
     }
-    put_close(writer, ']');
+    json_end(&writer->json);
 }
 
 /* Requests are an object with one member for each kind. All other families are arrays. */
@@ -269,7 +253,7 @@ static void put_row(struct metric_walk *walk, const void *row, const struct byte
         put_members(writer, family->metrics, row);
         return;
     }
-    put_open(writer, is_keyed(family) ? (const char *)labels[0].data : NULL, '{');
+    json_begin_object(&writer->json, is_keyed(family) ? (const char *)labels[0].data : NULL);
     for (size_t index = 0; family->labels[index]; index++) {
         put_key(writer, family->labels[index]);
         if (strstr("shard node partition", family->labels[index])) { /* These are numbers. */
@@ -282,25 +266,24 @@ static void put_row(struct metric_walk *walk, const void *row, const struct byte
     if (strcmp(family->key, "partitions") == 0) {
         put_partition(writer, row);
     }
-    put_close(writer, '}');
+    json_end(&writer->json);
 }
 
 static void put_status(struct writer *writer)
 {
     writer->walk.visit = put_row;
-    writer->is_first = true;
-    put_open(writer, NULL, '{');
+    writer->json = json_start(writer->out);
     for (const struct metric_family *family = metric_families; family->each; family++) {
         writer->family = family;
         if (family->key && family->key[0] != '\0') {
-            put_open(writer, family->key, is_keyed(family) ? '{' : '[');
+            (is_keyed(family) ? json_begin_object : json_begin_array)(&writer->json, family->key);
             family->each(&writer->walk);
-            put_close(writer, is_keyed(family) ? '}' : ']');
+            json_end(&writer->json);
         } else if (family->key) {
             family->each(&writer->walk);
         }
     }
-    (void)fputs("}\n", writer->out);
+    json_finish(&writer->json);
 }
 
 /* -- Entry points -- */

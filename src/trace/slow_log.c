@@ -6,6 +6,7 @@
 #include <stdalign.h>
 #include <stdlib.h>
 
+#include "base/json.h"
 #include "base/time_units.h"
 
 enum { LATEST_MAX = 64, TOTALS_MAX = 128, TOP_MAX = 10 };
@@ -123,7 +124,7 @@ void slow_log_add(struct slow_log *log, const struct trace *trace)
 }
 
 /* Open the object of a request or a total, and write the fields that both have. */
-static void write_head(FILE *out,
+static void write_head(struct json *json,
                        const char *operation,
                        const char *partition,
                        const uint64_t *stage_ns,
@@ -131,51 +132,50 @@ static void write_head(FILE *out,
 {
     enum trace_stage slowest = slowest_stage(stage_ns);
 
-    (void)fprintf(out, "{\"operation\":\"%s\",", operation);
-    trace_write_field(out, "partition", partition);
-    (void)fprintf(out, ",\"slowest_stage\":\"%s\",\"slowest_follower\":%" PRIu32 ",\"stages\":",
-                  trace_stage_name(slowest), slowest == TRACE_REPLICATION ? follower : 0);
+    json_begin_object(json, NULL);
+    json_put_text(json, "operation", operation);
+    json_put_text(json, "partition", partition);
+    json_put_text(json, "slowest_stage", trace_stage_name(slowest));
+    json_put_uint(json, "slowest_follower", slowest == TRACE_REPLICATION ? follower : 0);
+    json_begin_object(json, "stages");
     for (enum trace_stage stage = 0; stage < TRACE_STAGE_COUNT; stage++) {
         if (stage != TRACE_WAIT) {
-            (void)fprintf(out, "%c\"%s\":%" PRIu64, stage == 0 ? '{' : ',', trace_stage_name(stage),
-                          stage_ns[stage]);
+            json_put_uint(json, trace_stage_name(stage), stage_ns[stage]);
         }
     }
-    (void)fputs("},", out);
+    json_end(json);
 }
 
-static void write_request(FILE *out, struct io *io, const struct trace *trace)
+static void write_request(struct json *json, struct io *io, const struct trace *trace)
 {
     const struct trace_timer *timer = &trace->timer;
     const uint64_t *id = trace->context.trace_id;
     int64_t age_ms = (int64_t)((io_now_mono_ns(io) - timer->start_ns) / NS_PER_MS);
     char id_text[33];
 
-    write_head(out, trace->operation, trace->partition, timer->stage_ns, slowest_follower(trace));
+    write_head(json, trace->operation, trace->partition, timer->stage_ns, slowest_follower(trace));
     (void)snprintf(id_text, sizeof id_text, "%016" PRIx64 "%016" PRIx64, id[0], id[1]);
-    trace_write_field(out, "trace_id", (id[0] | id[1]) != 0 ? id_text : NULL);
-    (void)fputc(',', out);
-    trace_write_field(out, "client", trace->client);
-    (void)fputc(',', out);
-    trace_write_field(out, "label", trace->label[0] ? trace->label : NULL);
-    (void)fputc(',', out);
-    trace_write_field(out, "error", trace->error);
-    (void)fprintf(out,
-                  ",\"time_ms\":%" PRId64 ",\"bytes\":%" PRIu64 ",\"duration_ns\":%" PRIu64
-                  ",\"wait_ns\":%" PRIu64 ",\"followers\":[",
-                  io_now_wall_ms(io) - age_ms, trace->bytes, trace_duration_ns(timer),
-                  timer->stage_ns[TRACE_WAIT]);
+    json_put_text(json, "trace_id", (id[0] | id[1]) != 0 ? id_text : NULL);
+    json_put_text(json, "client", trace->client);
+    json_put_text(json, "label", trace->label[0] ? trace->label : NULL);
+    json_put_text(json, "error", trace->error);
+    json_put_int(json, "time_ms", io_now_wall_ms(io) - age_ms);
+    json_put_uint(json, "bytes", trace->bytes);
+    json_put_uint(json, "duration_ns", trace_duration_ns(timer));
+    json_put_uint(json, "wait_ns", timer->stage_ns[TRACE_WAIT]);
+    json_begin_array(json, "followers");
     for (uint32_t index = 0; index < trace->follower_count; index++) {
         const struct trace_replica *follower = &trace->followers[index];
-        (void)fprintf(out,
-                      "%s{\"node\":%d,\"has_acked\":%s,\"duration_ns\":%" PRIu64
-                      ",\"wal_write_ns\":%" PRIu64 ",\"fsync_ns\":%" PRIu64 "}",
-                      index > 0 ? "," : "", follower->node, follower->has_acked ? "true" : "false",
-                      follower->ack_us * (uint64_t)NS_PER_US,
-                      follower->wal_write_us * (uint64_t)NS_PER_US,
-                      follower->fsync_us * (uint64_t)NS_PER_US);
+        json_begin_object(json, NULL);
+        json_put_uint(json, "node", follower->node);
+        json_put_bool(json, "has_acked", follower->has_acked);
+        json_put_uint(json, "duration_ns", follower->ack_us * (uint64_t)NS_PER_US);
+        json_put_uint(json, "wal_write_ns", follower->wal_write_us * (uint64_t)NS_PER_US);
+        json_put_uint(json, "fsync_ns", follower->fsync_us * (uint64_t)NS_PER_US);
+        json_end(json);
     }
-    (void)fputs("]}", out);
+    json_end(json);
+    json_end(json);
 }
 
 static int compare_totals(const void *left, const void *right)
@@ -196,24 +196,26 @@ enum pyr_err slow_log_write(struct slow_log *log, FILE *out, struct pyr_error *r
     (void)pthread_mutex_lock(&log->lock);
     *copy = log->entries;
     (void)pthread_mutex_unlock(&log->lock);
-    (void)fprintf(out,
-                  "{\"node\":%" PRIu32 ",\"threshold_ns\":%" PRIu64 ",\"count\":%" PRIu64
-                  ",\"latest\":[",
-                  log->node, log->threshold_ns, copy->count);
+    struct json json = json_start(out);
+    json_put_uint(&json, "node", log->node);
+    json_put_uint(&json, "threshold_ns", log->threshold_ns);
+    json_put_uint(&json, "count", copy->count);
+    json_begin_array(&json, "latest");
     for (uint64_t age = 0; age < copy->count && age < LATEST_MAX; age++) {
-        (void)fputs(age > 0 ? "," : "", out);
-        write_request(out, log->io, &copy->latest[(copy->count - 1 - age) % LATEST_MAX]);
+        write_request(&json, log->io, &copy->latest[(copy->count - 1 - age) % LATEST_MAX]);
     }
-    (void)fputs("],\"top\":[", out);
+    json_end(&json);
+    json_begin_array(&json, "top");
     qsort(copy->totals, TOTALS_MAX, sizeof *copy->totals, compare_totals);
     for (size_t index = 0; index < TOP_MAX && copy->totals[index].operation; index++) {
         const struct slow_total *row = &copy->totals[index];
-        (void)fputs(index > 0 ? "," : "", out);
-        write_head(out, row->operation, row->partition, row->stage_ns, row->follower);
-        (void)fprintf(out, "\"count\":%" PRIu64 ",\"total_ns\":%" PRIu64 ",\"max_ns\":%" PRIu64 "}",
-                      row->count, row->total_ns, row->max_ns);
+        write_head(&json, row->operation, row->partition, row->stage_ns, row->follower);
+        json_put_uint(&json, "count", row->count);
+        json_put_uint(&json, "total_ns", row->total_ns);
+        json_put_uint(&json, "max_ns", row->max_ns);
+        json_end(&json);
     }
-    (void)fputs("]}\n", out);
+    json_finish(&json);
     io_free(log->io, copy);
     return PYR_OK;
 }

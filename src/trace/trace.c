@@ -3,7 +3,7 @@
 
 #include <inttypes.h>
 
-#include "base/strbuf.h"
+#include "base/json.h"
 #include "base/time_units.h"
 
 const char *trace_stage_name(enum trace_stage stage)
@@ -13,17 +13,6 @@ const char *trace_stage_name(enum trace_stage stage)
         "replication", "commit", "wait",     "read",   "execute",   "response"};
 
     return names[stage];
-}
-
-void trace_write_field(FILE *out, const char *name, const char *value)
-{
-    char buffer[LOG_NAME_BYTES_MAX * sizeof "\\u0000"];
-    struct strbuf text = strbuf_of(buffer, sizeof buffer);
-
-    if (value) {
-        strbuf_put_json_string(&text, bytes_of_text(value));
-    }
-    (void)fprintf(out, "\"%s\":%s", name, text.count > 0 ? buffer : "null");
 }
 
 /* -- W3C Trace Context -- */
@@ -78,52 +67,74 @@ struct span {
 };
 
 struct writer {
-    FILE *out;
+    struct json json;
     const struct trace_source *source;
     const struct trace *trace;
     uint32_t node; /* The node of the open list of spans; 0 before the first span. */
 };
 
-static void write_text_attribute(FILE *out, const char *key, const char *value)
+/* The depths of the arrays "resourceSpans" and "spans". */
+enum { DEPTH_RESOURCES = 2, DEPTH_SPANS = 6 };
+
+/* Write the attribute @key, whose value is @text or, if that is NULL, @number. */
+static void write_attribute(struct json *json, const char *key, const char *text, uint64_t number)
 {
-    (void)fprintf(out, "{\"key\":\"%s\",\"value\":{", key);
-    trace_write_field(out, "stringValue", value);
-    (void)fputs("}},", out);
+    json_begin_object(json, NULL);
+    json_put_text(json, "key", key);
+    json_begin_object(json, "value");
+    if (text) {
+        json_put_text(json, "stringValue", text);
+    } else {
+        json_put_format(json, "intValue", "%" PRIu64, number);
+    }
+    json_end(json);
+    json_end(json);
 }
 
-/* Write the last attribute of a list, and close the list. */
-static void write_last_attribute(FILE *out, const char *key, uint64_t value)
+/* Describe @node, and open the list of its spans. */
+static void resource_begin(struct json *json, const char *cluster, uint32_t node)
 {
-    (void)fprintf(out, "{\"key\":\"%s\",\"value\":{\"intValue\":\"%" PRIu64 "\"}}]", key, value);
+    char instance[16];
+    (void)snprintf(instance, sizeof instance, "%" PRIu32, node);
+    json_end_to(json, DEPTH_RESOURCES);
+    json_begin_object(json, NULL);
+    json_begin_object(json, "resource");
+    json_begin_array(json, "attributes");
+    write_attribute(json, "service.name", "pyralog", 0);
+    write_attribute(json, "service.namespace", cluster, 0);
+    write_attribute(json, "service.instance.id", instance, 0);
+    write_attribute(json, "pyralog.node", NULL, node);
+    json_end_to(json, DEPTH_RESOURCES + 1);
+    json_begin_array(json, "scopeSpans");
+    json_begin_object(json, NULL);
+    json_begin_object(json, "scope");
+    json_put_text(json, "name", "pyralog");
+    json_end(json);
+    json_begin_array(json, "spans");
 }
 
-/* Write @span, which ran on @node, without its closing brace. */
+/* Write @span, which ran on @node. Its object stays open until the next span begins. */
 static void span_begin(struct writer *writer, uint32_t node, struct span span)
 {
     const uint64_t *trace_id = writer->trace->context.trace_id;
     uint64_t start_ns = span.start_ns + writer->source->unix_offset_ns;
-    FILE *out = writer->out;
+    struct json *json = &writer->json;
 
     if (node != writer->node) {
-        char instance[16];
-        (void)snprintf(instance, sizeof instance, "%" PRIu32, node);
-        (void)fprintf(out, "%s{\"resource\":{\"attributes\":[", writer->node > 0 ? "]}]}," : "");
-        write_text_attribute(out, "service.name", "pyralog");
-        write_text_attribute(out, "service.namespace", writer->source->cluster);
-        write_text_attribute(out, "service.instance.id", instance);
-        write_last_attribute(out, "pyralog.node", node);
-        (void)fputs("},\"scopeSpans\":[{\"scope\":{\"name\":\"pyralog\"},\"spans\":[", out);
+        resource_begin(json, writer->source->cluster, node);
+        writer->node = node;
     }
-    (void)fprintf(out,
-                  "%s{\"traceId\":\"%016" PRIx64 "%016" PRIx64 "\",\"spanId\":\"%016" PRIx64
-                  "\",\"name\":\"%s\",\"kind\":%d,\"startTimeUnixNano\":\"%" PRIu64
-                  "\",\"endTimeUnixNano\":\"%" PRIu64 "\"",
-                  node == writer->node ? "," : "", trace_id[0], trace_id[1], span.id, span.name,
-                  span.kind, start_ns, start_ns + span.duration_ns);
+    json_end_to(json, DEPTH_SPANS);
+    json_begin_object(json, NULL);
+    json_put_format(json, "traceId", "%016" PRIx64 "%016" PRIx64, trace_id[0], trace_id[1]);
+    json_put_format(json, "spanId", "%016" PRIx64, span.id);
+    json_put_text(json, "name", span.name);
+    json_put_int(json, "kind", span.kind);
+    json_put_format(json, "startTimeUnixNano", "%" PRIu64, start_ns);
+    json_put_format(json, "endTimeUnixNano", "%" PRIu64, start_ns + span.duration_ns);
     if (span.parent_id != 0) {
-        (void)fprintf(out, ",\"parentSpanId\":\"%016" PRIx64 "\"", span.parent_id);
+        json_put_format(json, "parentSpanId", "%016" PRIx64, span.parent_id);
     }
-    writer->node = node;
 }
 
 static void write_request(struct writer *writer)
@@ -132,27 +143,26 @@ static void write_request(struct writer *writer)
     const struct trace_timer *timer = &trace->timer;
     uint64_t id = trace->context.span_id;
     uint64_t at_ns = timer->start_ns;
-    FILE *out = writer->out;
+    struct json *json = &writer->json;
 
     span_begin(writer, writer->source->node,
                (struct span){trace->operation, KIND_SERVER, id, trace->context.parent_id, at_ns,
                              timer->elapsed_ns});
     if (trace->error) {
-        (void)fprintf(out, ",\"status\":{\"code\":%d,", STATUS_CODE_ERROR);
-        trace_write_field(out, "message", trace->error);
-        (void)fputc('}', out);
+        json_begin_object(json, "status");
+        json_put_int(json, "code", STATUS_CODE_ERROR);
+        json_put_text(json, "message", trace->error);
+        json_end(json);
     }
-    (void)fputs(",\"attributes\":[", out);
-    write_text_attribute(out, "client.address", trace->client);
-    write_text_attribute(out, "pyralog.partition", trace->partition);
-    write_last_attribute(out, "pyralog.bytes", trace->bytes);
-    (void)fputc('}', out);
+    json_begin_array(json, "attributes");
+    write_attribute(json, "client.address", trace->client, 0);
+    write_attribute(json, "pyralog.partition", trace->partition, 0);
+    write_attribute(json, "pyralog.bytes", NULL, trace->bytes);
     for (enum trace_stage stage = 0; stage < TRACE_STAGE_COUNT; stage++) {
         if (timer->stage_ns[stage] > 0) {
             span_begin(writer, writer->source->node,
                        (struct span){trace_stage_name(stage), KIND_INTERNAL,
                                      span_id(trace, 0, stage), id, at_ns, timer->stage_ns[stage]});
-            (void)fputc('}', out);
             at_ns += timer->stage_ns[stage];
         }
     }
@@ -174,15 +184,13 @@ static void write_follower(struct writer *writer, const struct trace_replica *fo
     span_begin(writer, writer->source->node,
                (struct span){"replicate", KIND_CLIENT, id, trace->context.span_id,
                              trace->appended_ns, follower->ack_us * (uint64_t)NS_PER_US});
-    (void)fputs(",\"attributes\":[", writer->out);
-    write_last_attribute(writer->out, "pyralog.follower", follower->node);
-    (void)fputc('}', writer->out);
+    json_begin_array(&writer->json, "attributes");
+    write_attribute(&writer->json, "pyralog.follower", NULL, follower->node);
     for (enum trace_stage stage = TRACE_WAL_WRITE; stage <= TRACE_FSYNC; stage++) {
         uint64_t duration_ns = disk_us[stage - TRACE_WAL_WRITE] * (uint64_t)NS_PER_US;
         span_begin(writer, follower->node,
                    (struct span){trace_stage_name(stage), KIND_INTERNAL,
                                  span_id(trace, follower->node, stage), id, at_ns, duration_ns});
-        (void)fputc('}', writer->out);
         at_ns += duration_ns;
     }
 }
@@ -192,9 +200,9 @@ void trace_write_otlp(FILE *out,
                       const struct trace *traces,
                       size_t count)
 {
-    struct writer writer = {.out = out, .source = source};
+    struct writer writer = {.json = json_start(out), .source = source};
 
-    (void)fputs("{\"resourceSpans\":[", out);
+    json_begin_array(&writer.json, "resourceSpans");
     for (writer.trace = traces; writer.trace < traces + count; writer.trace++) {
         if (writer.trace->operation) {
             write_request(&writer);
@@ -203,5 +211,5 @@ void trace_write_otlp(FILE *out,
             write_follower(&writer, &writer.trace->followers[index]);
         }
     }
-    (void)fputs(writer.node > 0 ? "]}]}]}" : "]}", out);
+    json_end_to(&writer.json, 0);
 }

@@ -95,9 +95,6 @@ const char *trace_stage_name(enum trace_stage stage);
 /** Parse @text, the untrusted value of a `traceparent` header. Return false if it is invalid. */
 bool trace_parse_parent(struct bytes text, struct trace_context *ret_context);
 
-/** Write `"name":"value"` to @out as JSON, or `"name":null` if @value is NULL. */
-void trace_write_field(FILE *out, const char *name, const char *value);
-
 /* The node whose traces are exported. */
 struct trace_source {
     const char *cluster;

@@ -172,14 +172,14 @@ static bool is_read(const struct fixture *fixture)
  * later one, as if the group had read from a leader whose records were lost. Return the offset. */
 static int64_t committed_epoch_raise(struct client *client)
 {
-    struct client_coordinator home;
-    CHECK_INT(client_find_coordinator(client, "billing", false, 0, &home, NULL), PYR_OK);
+    struct client_coordinator coordinator;
+    CHECK_INT(client_find_coordinator(client, "billing", false, 0, &coordinator, NULL), PYR_OK);
     struct client_call call = {.target = CLIENT_LEADER,
-                               .partition = home.partition,
+                               .partition = coordinator.partition,
                                .is_idempotent = true};
     struct wire_message message = {
         .kind = WIRE_OFFSETS_FETCH,
-        .as.offsets = {.log = home.log, .group = bytes_of_text("billing")}};
+        .as.offsets = {.log = coordinator.log, .group = bytes_of_text("billing")}};
     CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
     CHECK_INT(call.response.as.offsets_response.offset_count, PARTITIONS);
     struct wire_group_offset row = call.response.as.offsets_response.offsets[0];
@@ -193,7 +193,7 @@ static int64_t committed_epoch_raise(struct client *client)
     message.as.offsets.offset_count = 1;
     CHECK_INT(client_call_sync(client, &call, &message, NULL, NULL), PYR_OK);
     client_call_release(client, &call);
-    client_topic_close(client, home.topic);
+    client_topic_close(client, coordinator.topic);
     return row.offset;
 }
 

@@ -208,19 +208,20 @@ static void commit_twice(struct reader *reader, int64_t offset)
 /* Move the group coordinator by transferring leadership of its partition to each node in turn. */
 static void coordinator_move(struct fixture *fixture)
 {
-    struct client_coordinator home;
-    CHECK_INT(client_find_coordinator(fixture->client, "billing", false, 0, &home, NULL), PYR_OK);
+    struct client_coordinator coordinator;
+    CHECK_INT(client_find_coordinator(fixture->client, "billing", false, 0, &coordinator, NULL),
+              PYR_OK);
     for (int32_t node = 1; node <= 3; node++) {
         struct client_call call = {.target = CLIENT_LEADER,
-                                   .partition = home.partition,
+                                   .partition = coordinator.partition,
                                    .is_idempotent = true};
         struct wire_message message = {.kind = WIRE_LEADER_MOVE,
-                                       .as.leader_move = {.log = home.log, .node = {node}}};
+                                       .as.leader_move = {.log = coordinator.log, .node = {node}}};
         CHECK_INT(client_call_sync(fixture->client, &call, &message, NULL, NULL), PYR_OK);
         client_call_release(fixture->client, &call);
         (void)usleep(300000); /* Let the transfer finish before requesting the next one. */
     }
-    client_topic_close(fixture->client, home.topic);
+    client_topic_close(fixture->client, coordinator.topic);
 }
 
 /* -- Cases -- */

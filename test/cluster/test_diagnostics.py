@@ -197,20 +197,20 @@ class Diagnostics(unittest.TestCase):
         for name in "late", "orders":  # These topics would block the removal of a node.
             self.run_one("topic", "delete", name)
         self.run_one("topic", "create", "--replicas=1", "lone")
-        home = self.run_one("topic", "describe", "lone")["partitions"][0]["replicas"][0]["node"]
+        host = self.run_one("topic", "describe", "lone")["partitions"][0]["replicas"][0]["node"]
         for node in self.cluster.nodes.values():
-            if node.number != home:
+            if node.number != host:
                 (node.data / "lone-0").write_text("in the way", encoding="utf-8")
-        with subprocess.Popen([harness.program(), "cluster", "remove", str(home), self.server],
+        with subprocess.Popen([harness.program(), "cluster", "remove", str(host), self.server],
                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as removal:
             self.addCleanup(removal.kill)
             harness.wait_for("a partition on its way", lambda: any(
-                one.get("leaving") == [home] for one in self.run_one("topic", "describe", "lone")["partitions"]))
+                one.get("leaving") == [host] for one in self.run_one("topic", "describe", "lone")["partitions"]))
             removal.kill()
         for words in (["cluster", "status"], ["why", "lone"]):
             shown = subprocess.run([harness.program(), *words, self.server], capture_output=True, text=True, check=False,
                                    timeout=SECONDS_MAX).stdout
-            self.assertRegex(shown, rf"reassignments in progress:\n  lone-0: from node {home} to node \d, "
+            self.assertRegex(shown, rf"reassignments in progress:\n  lone-0: from node {host} to node \d, "
                                     "which has no data yet\n")
 
     def test_json(self):

@@ -182,34 +182,13 @@ static bool is_listed(const struct acl_options *options, const struct wire_acces
     return acl->kind == ACCESS_ACL && has_user && (has_resource || resources == 0);
 }
 
-static void print_column(struct bytes text, int width, char end)
+static void print_changes(struct selection selection, const char *verb)
 {
-    const struct printable column = format_printable(text);
-    (void)printf("%-*s%c", width, column.text, end);
-}
-
-static void print_acls(struct selection selection, const char *verb)
-{
-    if (!verb) {
-        (void)printf("%-20s %-10s %-16s %-8s %-7s %-24s %s\n", "USER", "PERMISSION", "OPERATION",
-                     "RESOURCE", "PATTERN", "NAME", "HOST");
-    }
-    for (const struct wire_access *acl = selection.acls; acl < selection.acls + selection.count;
-         acl++) {
+    for (uint32_t index = 0; index < selection.count; index++) {
         char data[4 * WIRE_USER_BYTES_MAX];
         struct strbuf text = strbuf_of(data, sizeof data);
-        if (verb) {
-            access_format(acl, &text);
-            (void)printf("%s: ", verb);
-            print_column(bytes_of_text(data), 0, '\n');
-        } else {
-            print_column(acl->user, 20, ' ');
-            (void)printf("%-10s %-16s %-8s %-7s ", acl->permission == ACL_ALLOW ? "allow" : "deny",
-                         acl_operation_names[acl->operation], acl_resource_names[acl->type],
-                         acl->pattern == ACL_LITERAL ? "literal" : "prefix");
-            print_column(acl->name, 24, ' ');
-            print_column(acl->host, 0, '\n');
-        }
+        access_format(&selection.acls[index], &text);
+        (void)printf("%s: %s\n", verb, PRINTABLE(data));
     }
 }
 
@@ -240,10 +219,11 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
     if (err == PYR_OK && !is_list) {
         err = change_acls(session->client, options, table, is_add, &selection, reterr);
     }
-    if (err == PYR_OK && session->is_json) {
-        acls_put_json(stdout, (struct access_table){selection.acls, selection.count});
+    if (err == PYR_OK && (is_list || session->is_json)) {
+        acls_list(stdout, cli_json(session),
+                  (struct access_table){selection.acls, selection.count});
     } else if (err == PYR_OK) {
-        print_acls(selection, is_list ? NULL : is_add ? "added" : "removed");
+        print_changes(selection, is_add ? "added" : "removed");
     }
     free(selection.acls);
     client_call_release(session->client, &call);

@@ -6,8 +6,8 @@
 
 #include "admin/format.h"
 #include "admin/users.h"
+#include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/common/session.h"
 #include "cli/common/terminal.h"
 
@@ -25,8 +25,7 @@ static void print_done(const struct cli_session *session,
                        const char *user)
 {
     if (session->is_json) {
-        json_open_object(stdout, key, user);
-        (void)printf("}\n");
+        json_print_one(stdout, key, user);
     } else {
         (void)printf("%s user '%s'\n", text, user);
     }
@@ -145,8 +144,10 @@ static enum pyr_err token_run(struct cli_session *session, struct pyr_error *ret
                        operands[0]);
     }
     enum pyr_err err = users_create_token(session->client, operands[1], operands[2], token, reterr);
-    if (err == PYR_OK) {
-        (void)printf(session->is_json ? "{\"token\":\"%s\"}\n" : "%s\n", token);
+    if (err == PYR_OK && session->is_json) {
+        json_print_one(stdout, "token", token);
+    } else if (err == PYR_OK) {
+        (void)puts(token);
     }
     secret_erase(token, sizeof token);
     return err;
@@ -174,10 +175,10 @@ static void print_user(struct access_table user)
                  logins.count > 0 ? data : "-");
 }
 
-static void print_users(struct access_table table, bool is_json)
+static void print_users(struct access_table table, struct json *json)
 {
-    if (is_json) {
-        users_put_json(stdout, table);
+    if (json) {
+        users_put_json(json, table);
         return;
     }
     (void)printf("%-20s %4s %10s %10s %10s  %s\n", "USER", "ACLS", "PRODUCE/S", "FETCH/S",
@@ -197,7 +198,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     TRY(cli_connect(session, reterr));
     enum pyr_err err = users_read(session->client, &call, &table, reterr);
     if (err == PYR_OK) {
-        print_users(table, session->is_json);
+        print_users(table, cli_json(session));
     }
     client_call_release(session->client, &call);
     return err;

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "admin/json.h"
+#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/session.h"
 #include "config/validate.h"
@@ -22,50 +22,56 @@ struct add_options {
     struct address address;
 };
 
-static void print_peer(struct node_id node, struct bytes address, const char *end)
+static void put_peer(struct json *json, struct node_id node, struct bytes address)
 {
-    (void)printf("      {\"id\": %" PRId32 ", \"address\": ", node.value);
-    json_string_to(stdout, address);
-    (void)printf("}%s\n", end);
+    json_begin_object(json, NULL);
+    json_put_int(json, "id", node.value);
+    json_put_string(json, "address", address);
+    json_end(json);
 }
 
 /* Print the network section. The ports keep their default distances from the peer port. */
-static void print_network(const struct address *peer, bool is_protected)
+static void put_network(struct json *json, const struct address *peer, bool is_protected)
 {
     bool is_local = config_is_local(peer->text);
     int host_bytes = (int)peer->host_bytes;
     long shift = strtol(peer->text + host_bytes + 1, NULL, 10) - PORT_PEERS;
     long kafka = (long)config_kafka_port(PORT_CLIENTS + shift);
+    const char *listen = is_local ? peer->text : "0.0.0.0";
+    int listen_bytes = is_local ? host_bytes : (int)strlen(listen);
 
-    (void)printf("  \"network\": {\n    \"client_address\": \"%.*s:%ld\",\n"
-                 "    \"advertised_address\": \"%.*s:%ld\",\n",
-                 is_local ? host_bytes : 7, is_local ? peer->text : "0.0.0.0", PORT_CLIENTS + shift,
-                 host_bytes, peer->text, PORT_CLIENTS + shift);
-    (void)printf("    \"kafka_address\": \"%.*s:%ld\",\n"
-                 "    \"kafka_advertised_address\": \"%.*s:%ld\",\n",
-                 is_local ? host_bytes : 7, is_local ? peer->text : "0.0.0.0", kafka, host_bytes,
-                 peer->text, kafka);
-    (void)printf("    \"http_address\": \"127.0.0.1:%ld\"%s\n  }", PORT_HTTP + shift,
-                 is_local || is_protected ? "" : ",\n    \"allow_insecure\": true");
+    json_begin_object(json, "network");
+    json_put_format(json, "client_address", "%.*s:%ld", listen_bytes, listen, PORT_CLIENTS + shift);
+    json_put_format(json, "advertised_address", "%.*s:%ld", host_bytes, peer->text,
+                    PORT_CLIENTS + shift);
+    json_put_format(json, "kafka_address", "%.*s:%ld", listen_bytes, listen, kafka);
+    json_put_format(json, "kafka_advertised_address", "%.*s:%ld", host_bytes, peer->text, kafka);
+    json_put_format(json, "http_address", "127.0.0.1:%ld", PORT_HTTP + shift);
+    if (!is_local && !is_protected) {
+        json_put_bool(json, "allow_insecure", true);
+    }
+    json_end(json);
 }
 
 /* Print the sections that make the new node as strict with clients as the controller is. */
-static void print_security(const struct wire_node_add_response *cluster)
+static void put_security(struct json *json, const struct wire_node_add_response *cluster)
 {
     if (cluster->has_tls) {
-        (void)printf(",\n  \"tls\": {\n    \"ca_file\": \"/etc/pyralog/ca.crt\",\n"
-                     "    \"cert_file\": \"/etc/pyralog/node.crt\",\n"
-                     "    \"key_file\": \"/etc/pyralog/node.key\",\n"
-                     "    \"require_client_cert\": %s\n  }",
-                     cluster->requires_cert ? "true" : "false");
+        json_begin_object(json, "tls");
+        json_put_text(json, "ca_file", "/etc/pyralog/ca.crt");
+        json_put_text(json, "cert_file", "/etc/pyralog/node.crt");
+        json_put_text(json, "key_file", "/etc/pyralog/node.key");
+        json_put_bool(json, "require_client_cert", cluster->requires_cert);
+        json_end(json);
     }
     if (cluster->has_auth) {
-        (void)printf(",\n  \"auth\": {\n    \"enabled\": true,\n    \"super_users\": ");
-        json_string_to(stdout, cluster->super_users);
-        (void)printf("%s\n  }",
-                     cluster->has_admin_file
-                         ? ",\n    \"admin_password_file\": \"/etc/pyralog/admin.password\""
-                         : "");
+        json_begin_object(json, "auth");
+        json_put_bool(json, "enabled", true);
+        json_put_string(json, "super_users", cluster->super_users);
+        if (cluster->has_admin_file) {
+            json_put_text(json, "admin_password_file", "/etc/pyralog/admin.password");
+        }
+        json_end(json);
     }
 }
 
@@ -73,26 +79,29 @@ static void print_config(const struct add_options *options,
                          const struct wire_node_add_response *cluster)
 {
     int32_t id = options->node.value;
+    struct json json = {.file = stdout, .indented_levels = 3};
 
-    (void)printf("{\n  \"node\": {\n    \"node_id\": %" PRId32 ",\n    \"data_dir\": ", id);
+    json_begin_object(&json, NULL);
+    json_begin_object(&json, "node");
+    json_put_int(&json, "node_id", id);
     if (config_is_local(options->address.text)) {
-        (void)printf("\"pyralog-data-%" PRId32 "\"", id);
+        json_put_format(&json, "data_dir", "pyralog-data-%" PRId32, id);
     } else {
-        (void)printf("\"/var/lib/pyralog/data\"");
+        json_put_text(&json, "data_dir", "/var/lib/pyralog/data");
     }
-    (void)printf(",\n    \"cluster_name\": ");
-    json_string_to(stdout, cluster->cluster_name);
-    (void)printf(",\n    \"cluster_nodes\": [\n");
+    json_put_string(&json, "cluster_name", cluster->cluster_name);
+    json_begin_array(&json, "cluster_nodes");
     for (uint32_t index = 0; index < cluster->node_count; index++) {
         if (cluster->nodes[index].node.value != id) {
-            print_peer(cluster->nodes[index].node, cluster->nodes[index].address, ",");
+            put_peer(&json, cluster->nodes[index].node, cluster->nodes[index].address);
         }
     }
-    print_peer(options->node, bytes_of_text(options->address.text), "\n    ]\n  },");
-    print_network(&options->address,
-                  cluster->requires_cert || (cluster->has_auth && cluster->has_tls));
-    print_security(cluster);
-    (void)printf("\n}\n");
+    put_peer(&json, options->node, bytes_of_text(options->address.text));
+    json_end_to(&json, 1);
+    put_network(&json, &options->address,
+                cluster->requires_cert || (cluster->has_auth && cluster->has_tls));
+    put_security(&json, cluster);
+    json_finish(&json);
     (void)fflush(stdout);
 }
 
@@ -195,9 +204,8 @@ static enum pyr_err set_address_run(struct cli_session *session, struct pyr_erro
                                                    .is_existing = true}};
     TRY(client_run(session->client, NULL, &message, NULL, reterr));
     if (session->is_json) {
-        (void)printf("{\"node\":%" PRId32 ",\"address\":", options->node.value);
-        json_string_to(stdout, message.as.node_add.address);
-        (void)printf("}\n");
+        json_put_int(cli_json(session), "node", options->node.value);
+        json_put_text(cli_json(session), "address", options->address.text);
     } else {
         (void)printf("the other nodes now connect to node %" PRId32
                      " at %s: update its configuration, and start it there\n",

@@ -79,7 +79,7 @@ static void put_node(gzFile archive, const struct doctor_node *node)
 
 enum pyr_err bundle_write(const char *path,
                           const struct doctor *doctor,
-                          const char *report,
+                          int64_t seconds,
                           struct pyr_error *reterr)
 {
     static const char end[2 * TAR_BLOCK_BYTES];
@@ -89,7 +89,14 @@ enum pyr_err bundle_write(const char *path,
     }
     gzFile archive = gzdopen(fd, "wb");
     ASSERT(archive != NULL);
-    tar_put(archive, "doctor.json", report, strlen(report));
+    char *report = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&report, &bytes);
+    ASSERT(out != NULL);
+    doctor_put_json(out, doctor, seconds);
+    (void)fclose(out);
+    tar_put(archive, "doctor.json", report, bytes);
+    free(report);
     for (uint32_t index = 0; index < doctor->count; index++) {
         if (doctor->nodes[index].error.code == PYR_OK) {
             put_node(archive, &doctor->nodes[index]);

@@ -8,11 +8,11 @@
 
 #include "admin/doctor.h"
 
-/** Write @report and the pages of the nodes of @doctor to the new .tar.gz file @path. Fails only if
- * that file cannot be written. */
+/** Write the findings of @doctor after @seconds, and the pages of its nodes, to the new .tar.gz
+ * file @path. Fails only if that file cannot be written. */
 MUST_CHECK enum pyr_err bundle_write(const char *path,
                                      const struct doctor *doctor,
-                                     const char *report,
+                                     int64_t seconds,
                                      struct pyr_error *reterr);
 
 #endif /* CLUSTER_BUNDLE_H */

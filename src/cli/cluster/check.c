@@ -12,9 +12,9 @@
 #include "admin/diagnosis.h"
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 
 /* Exit status when a node is not safe to stop. */
 enum { STATUS_UNSAFE = 4 };
@@ -95,24 +95,30 @@ static void print_result(const struct view_node *node, const struct stop_check *
 
 /* -- JSON -- */
 
-static void print_result_json(const struct view_node *node, const struct stop_check *stop_check)
+static void put_result(struct json *json,
+                       const struct view_node *node,
+                       const struct stop_check *stop_check)
 {
-    (void)printf("{\"node\":%" PRId32 ",\"is_up\":%s,\"is_safe\":%s,\"partitions\":%" PRIu32
-                 ",\"without_leader\":%" PRIu32 ",\"without_appends\":%" PRIu32
-                 ",\"catching_up\":%" PRIu32 ",\"changing\":%" PRIu32 "}",
-                 node->row->node.value, node->is_up ? "true" : "false",
-                 is_safe_to_stop(stop_check) ? "true" : "false", stop_check->replica_count,
-                 stop_check->counts[IMPACT_NO_LEADER], stop_check->counts[IMPACT_NO_APPENDS],
-                 stop_check->counts[IMPACT_CATCH_UP], stop_check->counts[IMPACT_RECONFIGURING]);
+    json_begin_object(json, NULL);
+    json_put_int(json, "node", node->row->node.value);
+    json_put_bool(json, "is_up", node->is_up);
+    json_put_bool(json, "is_safe", is_safe_to_stop(stop_check));
+    json_put_uint(json, "partitions", stop_check->replica_count);
+    json_put_uint(json, "without_leader", stop_check->counts[IMPACT_NO_LEADER]);
+    json_put_uint(json, "without_appends", stop_check->counts[IMPACT_NO_APPENDS]);
+    json_put_uint(json, "catching_up", stop_check->counts[IMPACT_CATCH_UP]);
+    json_put_uint(json, "changing", stop_check->counts[IMPACT_RECONFIGURING]);
+    json_end(json);
 }
 
 /* Print the result for @node, or for every node if its ID is 0. Return the exit status. */
-static int check_print(const struct diagnosis *diagnosis, struct node_id node, bool is_json)
+static int check_print(const struct diagnosis *diagnosis, struct node_id node, struct json *json)
 {
     const struct view *view = diagnosis->now;
-    bool is_first = true;
     int status = 0;
-    (void)printf("%s", is_json ? "{\"nodes\":[" : "");
+    if (json) {
+        json_begin_array(json, "nodes");
+    }
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *one = &view->nodes[index];
         if (node.value > 0 && !node_id_equal(node, one->row->node)) {
@@ -120,17 +126,13 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, b
         }
         const struct stop_check stop_check = check_node(diagnosis, one->row->node);
         status = is_safe_to_stop(&stop_check) ? status : STATUS_UNSAFE;
-        if (is_json) {
-            (void)printf("%s", is_first ? "" : ",");
-            print_result_json(one, &stop_check);
+        if (json) {
+            put_result(json, one, &stop_check);
         } else {
             print_result(one, &stop_check);
         }
-        is_first = false;
     }
-    if (is_json) {
-        (void)printf("]}\n");
-    } else if (status != 0) {
+    if (!json && status != 0) {
         (void)printf("Run pyralog why for the cause and a suggested fix.\n");
     }
     return status;
@@ -153,7 +155,7 @@ static enum pyr_err check_run(struct cli_session *session, struct pyr_error *ret
                       "the cluster has no node %" PRId32 "; pyralog cluster status lists the nodes",
                       node.value);
     } else {
-        session->status = check_print(&diagnosis, node, session->is_json);
+        session->status = check_print(&diagnosis, node, cli_json(session));
     }
     diagnosis_close(session->client, &diagnosis);
     return err;

@@ -23,27 +23,23 @@ struct doctor_options {
     const char *output;
 };
 
-static const char *text_of(const cJSON *finding, const char *name)
+/* Nodes with the same finding share its title, and its advice if that is equal. */
+static void print_findings(const struct doctor *doctor)
 {
-    const char *text = cJSON_GetStringValue(cJSON_GetObjectItem(finding, name));
-    return text ? text : "";
-}
-
-/* Print @findings. Nodes with the same finding share its title, and its advice if that is equal. */
-static void print_findings(const cJSON *findings)
-{
-    const cJSON *last = NULL;
-    for (const cJSON *item = findings->child; item; last = item, item = item->next) {
-        int node = cJSON_GetObjectItem(item, "node")->valueint;
-        if (strcmp(text_of(last, "kind"), text_of(item, "kind")) != 0) {
-            (void)printf("%s [%s]\n", text_of(item, "title"), text_of(item, "kind"));
+    for (uint32_t index = 0; index < doctor->finding_count; index++) {
+        const struct finding *finding = &doctor->findings[index];
+        char label[32] = "Reason";
+        if (index == 0 || strcmp(finding[-1].kind, finding->kind) != 0) {
+            (void)printf("%s [%s]\n", finding->what, finding->kind);
         }
-        int column = node > 0 ? printf("  Node %d: ", node) : printf("  Reason: ");
-        format_wrapped(stdout, text_of(item, "evidence"), column, 10);
-        if (strcmp(text_of(item->next, "change"), text_of(item, "change")) != 0 ||
-            strcmp(text_of(item->next, "effect"), text_of(item, "effect")) != 0) {
-            format_wrapped(stdout, text_of(item, "change"), printf("  Change: "), 10);
-            format_wrapped(stdout, text_of(item, "effect"), printf("  Effect: "), 10);
+        if (finding->node->id > 0) {
+            (void)snprintf(label, sizeof label, "Node %d", finding->node->id);
+        }
+        format_wrapped(stdout, finding->why, printf("  %s: ", label), 10);
+        if (index + 1 == doctor->finding_count || strcmp(finding[1].next, finding->next) != 0 ||
+            strcmp(finding[1].effect, finding->effect) != 0) {
+            format_wrapped(stdout, finding->next, printf("  Change: "), 10);
+            format_wrapped(stdout, finding->effect, printf("  Effect: "), 10);
             (void)printf("\n");
         }
     }
@@ -98,21 +94,16 @@ static enum pyr_err read_files(struct cli_session *session,
     struct doctor_options *options = session->options;
     struct doctor_node *node = &doctor->nodes[doctor->count++];
     if (options->files.count != 2 || options->addresses.count > 0 || options->is_bundle) {
-        (void)err_set(&node->error, PYR_ERR_INVALID,
-                      "give --metrics twice, and without --http or --bundle");
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "give --metrics twice, and without --http or --bundle");
     }
-    for (size_t index = 0; index < 2 && node->error.code == PYR_OK; index++) {
-        doctor_load(node, options->files.texts[index]);
+    for (size_t index = 0; index < 2; index++) {
+        TRY(doctor_load(node, options->files.texts[index], reterr));
     }
-    if (node->error.code == PYR_OK &&
-        !(doctor_seconds(node) > 0 && doctor_seconds(node) < INT32_MAX)) {
-        (void)err_set(&node->error, PYR_ERR_INVALID,
-                      "'%s' must be saved after '%s', with no restart between them",
-                      options->files.texts[1], options->files.texts[0]);
-    }
-    if (node->error.code != PYR_OK) {
-        *reterr = node->error;
-        return reterr->code;
+    if (!(doctor_seconds(node) > 0 && doctor_seconds(node) < INT32_MAX)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "'%s' must be saved after '%s', with no restart between them",
+                       options->files.texts[1], options->files.texts[0]);
     }
     options->seconds = (int64_t)(doctor_seconds(node) + 0.5);
     return PYR_OK;
@@ -125,7 +116,6 @@ static enum pyr_err examine(struct cli_session *session,
 {
     const struct doctor_options *options = session->options;
     char name[64];
-    enum pyr_err err = PYR_OK;
     struct tm utc;
     if (options->files.count > 0) {
         TRY(read_files(session, doctor, reterr));
@@ -135,32 +125,24 @@ static enum pyr_err examine(struct cli_session *session,
         (void)sleep((unsigned)options->seconds);
         doctor_read(doctor);
     }
-    cJSON *report = doctor_report(doctor, options->seconds);
-    char *json = cJSON_PrintUnformatted(report);
-    ASSERT(json != NULL);
-    const cJSON *findings = cJSON_GetObjectItem(report, "findings");
-    session->status = findings->child ? STATUS_FINDINGS : 0;
+    TRY(doctor_examine(doctor, reterr));
+    session->status = doctor->finding_count > 0 ? STATUS_FINDINGS : 0;
     if (session->is_json) {
-        (void)puts(json);
+        doctor_put_json(stdout, doctor, options->seconds);
     } else {
-        print_findings(findings);
+        print_findings(doctor);
         (void)printf("Examined %s for %d s: %s.\n", plural(doctor->count, "node").text,
-                     (int)options->seconds,
-                     plural((uint64_t)cJSON_GetArraySize(findings), "finding").text);
+                     (int)options->seconds, plural(doctor->finding_count, "finding").text);
     }
     if (options->is_bundle) {
         (void)fflush(stdout);
         (void)strftime(name, sizeof name, "pyralog-bundle-%Y%m%dT%H%M%SZ.tar.gz",
                        gmtime_r(&(time_t){time(NULL)}, &utc));
         const char *path = options->output ? options->output : name;
-        err = bundle_write(path, doctor, json, reterr);
-        if (err == PYR_OK) {
-            (void)fprintf(stderr, "Wrote %s.\n", path);
-        }
+        TRY(bundle_write(path, doctor, options->seconds, reterr));
+        (void)fprintf(stderr, "Wrote %s.\n", path);
     }
-    free(json);
-    cJSON_Delete(report);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err doctor_run(struct cli_session *session, struct pyr_error *reterr)

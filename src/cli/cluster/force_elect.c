@@ -6,17 +6,17 @@
  * The request goes to each surviving replica. A replica refuses it if there is a leader, if a
  * quorum is reachable, or if a node declared lost still responds (replication/force_reconfigure.c).
  * A node whose disk was replaced counts as lost even if it responds. A replica cannot tell a lost
- * node from one that it merely cannot session, so this command also tries to contact those nodes
+ * node from one that it merely cannot reach, so this command also tries to contact those nodes
  * itself, and requires --accept-loss.
  */
 #include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/parse.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "partition/datadir/datadir.h"
 
 struct elect_options {
@@ -86,12 +86,12 @@ static bool send_force_request(struct cli_session *session,
     char text[sizeof error.message];
     (void)snprintf(text, sizeof text, "%.*s", (int)reason.count, (const char *)reason.data);
     if (session->is_json) {
-        (void)printf("{");
-        json_field(false, "log", partition->name);
-        (void)printf(",\"node\":%" PRId32 ",\"is_done\":%s", node.value,
-                     is_done ? "true" : "false");
-        json_field(true, is_done ? "message" : "error", text);
-        (void)printf("}\n");
+        struct json json = json_start(stdout);
+        json_put_text(&json, "log", partition->name);
+        json_put_int(&json, "node", node.value);
+        json_put_bool(&json, "is_done", is_done);
+        json_put_text(&json, is_done ? "message" : "error", text);
+        json_finish(&json);
     } else {
         (void)printf("%s: node %" PRId32 "%s%s\n", partition->name, node.value,
                      is_done ? " continues without them: " : ": ", text);
@@ -135,14 +135,14 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        bool votes =
-            replica->has_response && !replica->is_joining && replica->role != VIEW_ROLE_STOPPED;
+        bool votes = replica->has_response && !replica->status.is_joining &&
+                     replica->status.role != REPORTED_STOPPED;
         /* is_joining marks only learners that will become voters. In a large cluster, the metadata
          * log also has permanent learners, which that flag misses. So treat a replica of the
          * metadata log as a voter only if it has data. */
-        votes = votes && (partition != view->meta || replica->is_written);
+        votes = votes && (partition != view->meta || replica->status.is_written);
         if (votes && is_named(options, replica->node) &&
-            !(replica->is_changing && is_heard_by_all(options, view, replica->node))) {
+            !(replica->status.is_changing && is_heard_by_all(options, view, replica->node))) {
             return err_set(reterr, PYR_ERR_CONDITION,
                            "node %" PRId32
                            " is not lost: it is up and still has its replica of %s, so no election "

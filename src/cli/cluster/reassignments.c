@@ -20,7 +20,7 @@ enum { NAMED_MAX = 20 };
 
 static bool is_incoming(const struct view_replica *replica)
 {
-    return !replica->is_voter && (!replica->has_response || replica->is_joining);
+    return !replica->is_voter && (!replica->has_response || replica->status.is_joining);
 }
 
 /* Return whether @partition is moving to a node that is down or full. */
@@ -29,7 +29,7 @@ static bool is_stuck(const struct view *view, const struct view_partition *parti
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_node *node = view_find_node(view, partition->replicas[index].node);
         if (is_incoming(&partition->replicas[index]) && node &&
-            (!node->is_up || node->full_ms > 0)) {
+            (!node->is_up || node->disk.full_ms > 0)) {
             return true;
         }
     }
@@ -51,7 +51,7 @@ static uint32_t print_incoming(FILE *out, const struct view_partition *partition
         if (!replica->has_response) {
             (void)fprintf(out, ", which %s", replica->is_up ? "has no data yet" : "is down");
         } else if (leader && lag >= 0) {
-            uint64_t all = (uint64_t)(leader->end - leader->start);
+            uint64_t all = (uint64_t)(leader->status.end - leader->status.start);
             uint64_t lacks = MIN((uint64_t)lag, all);
             (void)fprintf(out, ", which has %s of %s", format_count(all - lacks).text,
                           plural(all, "record").text);
@@ -145,8 +145,9 @@ static uint32_t print_partition_quarantine(const struct view_partition *partitio
 {
     for (uint32_t copy = 0; copy < partition->all_replica_count; copy++) {
         const struct view_replica *replica = &partition->replicas[copy];
-        if (replica->quarantined > 0) {
-            print_quarantine_line(replica->node, partition->name, replica->quarantined, lines++);
+        if (replica->status.quarantined > 0) {
+            print_quarantine_line(replica->node, partition->name, replica->status.quarantined,
+                                  lines++);
         }
     }
     return lines;
@@ -158,8 +159,8 @@ void view_print_quarantine(const struct view *view, uint32_t first, uint32_t cou
     ASSERT(first + count <= view->partition_count + 1);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        if (node->quarantined > 0) {
-            print_quarantine_line(node->row->node, "", node->quarantined, lines++);
+        if (node->status.quarantined > 0) {
+            print_quarantine_line(node->row->node, "", node->status.quarantined, lines++);
         }
     }
     for (uint32_t index = first; index < first + count; index++) {

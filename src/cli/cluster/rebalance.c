@@ -12,11 +12,11 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "cli/cluster/rebalance_plan.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/common/terminal.h"
 #include "client/admin/replicas.h"
 #include "io/io.h"
@@ -287,20 +287,28 @@ static void plan_print(const struct plan *plan, const struct rebalance_options *
 
 static void plan_put(const struct plan *plan)
 {
-    (void)printf("{\"moves\":[");
+    struct json json = json_start(stdout);
+    json_begin_array(&json, "moves");
     for (uint32_t index = 0; index < plan->count; index++) {
         const struct plan_row *row = &plan->rows[index];
-        (void)printf("%s{", index > 0 ? "," : "");
-        json_field(false, "log", row->partition->name);
-        (void)printf(",\"from\":[");
-        nodes_put(row, false);
-        (void)printf("],\"to\":[");
-        nodes_put(row, true);
-        (void)printf("],\"is_done\":%s", row->is_done ? "true" : "false");
-        json_field(true, "error", row->is_done ? "" : row->error.message);
-        (void)printf("}");
+        const struct wire_partition *current = row->partition->row;
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "log", row->partition->name);
+        json_begin_array(&json, "from");
+        for (uint32_t place = 0; place < current->replica_count; place++) {
+            json_put_int(&json, NULL, current->replicas[place].node.value);
+        }
+        json_end(&json);
+        json_begin_array(&json, "to");
+        for (uint32_t place = 0; place < row->count; place++) {
+            json_put_int(&json, NULL, row->nodes[place].value);
+        }
+        json_end(&json);
+        json_put_bool(&json, "is_done", row->is_done);
+        json_put_text(&json, "error", row->is_done ? "" : row->error.message);
+        json_end(&json);
     }
-    (void)printf("]}\n");
+    json_finish(&json);
 }
 
 /* Print the outcome of @plan. Return whether every reassignment succeeded. */

@@ -87,7 +87,7 @@ static int64_t weight_of(const struct planner *planner, const struct plan_row *r
 static int64_t bytes_to_copy(const struct plan_row *row, struct node_id node)
 {
     const struct view_replica *replica = view_replica(row->partition, node);
-    return (int64_t)(row->bytes - (replica ? replica->bytes : 0));
+    return (int64_t)(row->bytes - (replica ? replica->status.bytes : 0));
 }
 
 /* Add @row @to_topic times to the topic loads of its nodes, and @to_total times to their totals. */
@@ -356,17 +356,17 @@ void plan_make(const struct view *view, struct plan *ret_plan)
             row->nodes[place] = row->partition->row->replicas[place].node;
         }
         for (uint32_t place = 0; place < row->partition->all_replica_count; place++) {
-            uint64_t bytes = row->partition->replicas[place].bytes;
+            uint64_t bytes = row->partition->replicas[place].status.bytes;
             row->bytes = MAX(bytes, row->bytes);
         }
     }
     qsort(rows, view->partition_count, sizeof *rows, compare_rows);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct wire_node *node = view->nodes[index].row;
-        uint64_t spare_bytes = view->nodes[index].spare_bytes;
+        uint64_t spare_bytes = view->nodes[index].disk.spare_bytes;
         planner->loads[slot_of(node->node)] = (struct node_load){
             .is_eligible = view->nodes[index].is_up && !node->is_leaving && slot_of(node->node) > 0,
-            .is_full = view->nodes[index].full_ms > 0,
+            .is_full = view->nodes[index].disk.full_ms > 0,
             .spare_bytes = spare_bytes > 0 ? (int64_t)spare_bytes : INT64_MAX / 2,
             .rack = node->rack};
     }

@@ -136,10 +136,12 @@ static void outcome_print(struct node_id node,
     const struct remove_options *options = session->options;
     ASSERT(remaining->deleted <= remaining->held);
     if (session->is_json) {
-        (void)printf("{\"node\":%" PRId32 ",\"is_leaving\":%s,\"held\":%" PRIu32
-                     ",\"deleted\":%" PRIu32 "}\n",
-                     node.value, options->is_cancel ? "false" : "true", remaining->held,
-                     remaining->deleted);
+        struct json json = json_start(stdout);
+        json_put_int(&json, "node", node.value);
+        json_put_bool(&json, "is_leaving", !options->is_cancel);
+        json_put_uint(&json, "held", remaining->held);
+        json_put_uint(&json, "deleted", remaining->deleted);
+        json_finish(&json);
     } else if (options->is_cancel) {
         (void)printf("node %" PRId32
                      " stays in the cluster; run pyralog cluster rebalance to move replicas back\n",

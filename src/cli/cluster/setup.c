@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/json.h"
 #include "config/validate.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
@@ -183,11 +184,17 @@ static void write_authority(struct writer *writer)
 static void write_profile(struct writer *writer)
 {
     if (file_begin(writer, "profile.json")) {
-        strbuf_put(&writer->text, "{\n  \"servers\": \"");
+        struct json json = {.text = &writer->text, .indented_levels = 1};
+        json_begin_object(&json, NULL);
+        json_put_raw(&json, "servers", "\"");
         put_servers(writer, SETUP_PORT_CLIENTS);
-        strbuf_put(&writer->text,
-                   "\",\n  \"tls\": { \"ca_file\": \"ca.crt\" },\n"
-                   "  \"user\": \"admin\",\n  \"password_file\": \"admin.password\"\n}\n");
+        strbuf_put(&writer->text, "\"");
+        json_begin_object(&json, "tls");
+        json_put_text(&json, "ca_file", "ca.crt");
+        json_end(&json);
+        json_put_text(&json, "user", "admin");
+        json_put_text(&json, "password_file", "admin.password");
+        json_finish(&json);
         file_end(writer);
     }
 }
@@ -256,31 +263,39 @@ static void write_config(struct writer *writer, size_t index)
     if (!file_begin(writer, "node.json")) {
         return;
     }
-    strbuf_format(&writer->text,
-                  "{\n  \"node\": {\n    \"node_id\": %zu,\n    \"data_dir\": \"%s\",\n"
-                  "    \"cluster_name\": \"%s\",\n    \"cluster_nodes\": [",
-                  index + 1, setup_path(setup->data_dir, index + 1).text, setup->name);
+    struct json json = {.text = &writer->text, .indented_levels = 3};
+    json_begin_object(&json, NULL);
+    json_begin_object(&json, "node");
+    json_put_uint(&json, "node_id", index + 1);
+    json_put_text(&json, "data_dir", setup_path(setup->data_dir, index + 1).text);
+    json_put_text(&json, "cluster_name", setup->name);
+    json_begin_array(&json, "cluster_nodes");
     for (size_t other = 0; other < setup->host_count; other++) {
-        strbuf_format(&writer->text, "%s\n      { \"id\": %zu, \"address\": \"%s\" }",
-                      other > 0 ? "," : "", other + 1,
-                      setup_address(setup, other, SETUP_PORT_PEERS).text);
+        json_begin_object(&json, NULL);
+        json_put_uint(&json, "id", other + 1);
+        json_put_text(&json, "address", setup_address(setup, other, SETUP_PORT_PEERS).text);
+        json_end(&json);
     }
-    strbuf_format(&writer->text,
-                  "\n    ]\n  },\n  \"network\": {\n    \"peer_address\": \"%s\",\n"
-                  "    \"client_address\": \"%s\",\n    \"advertised_address\": \"%s\",\n"
-                  "    \"kafka_address\": \"%s\",\n    \"kafka_advertised_address\": \"%s\",\n"
-                  "    \"http_address\": \"%s\"\n  },\n"
-                  "  \"tls\": {\n    \"ca_file\": \"%s/ca.crt\",\n"
-                  "    \"cert_file\": \"%s/node.crt\",\n    \"key_file\": \"%s/node.key\"\n  },\n"
-                  "  \"auth\": {\n    \"enabled\": true,\n"
-                  "    \"admin_password_file\": \"%s/admin.password\"\n  }\n}\n",
-                  listener(setup, index, SETUP_PORT_PEERS).text,
-                  listener(setup, index, SETUP_PORT_CLIENTS).text,
-                  setup_address(setup, index, SETUP_PORT_CLIENTS).text,
-                  listener(setup, index, SETUP_PORT_KAFKA).text,
-                  setup_address(setup, index, SETUP_PORT_KAFKA).text,
-                  listener(setup, index, SETUP_PORT_HTTP).text, dir.text, dir.text, dir.text,
-                  dir.text);
+    json_end_to(&json, 1);
+    json_begin_object(&json, "network");
+    json_put_text(&json, "peer_address", listener(setup, index, SETUP_PORT_PEERS).text);
+    json_put_text(&json, "client_address", listener(setup, index, SETUP_PORT_CLIENTS).text);
+    json_put_text(&json, "advertised_address",
+                  setup_address(setup, index, SETUP_PORT_CLIENTS).text);
+    json_put_text(&json, "kafka_address", listener(setup, index, SETUP_PORT_KAFKA).text);
+    json_put_text(&json, "kafka_advertised_address",
+                  setup_address(setup, index, SETUP_PORT_KAFKA).text);
+    json_put_text(&json, "http_address", listener(setup, index, SETUP_PORT_HTTP).text);
+    json_end(&json);
+    json_begin_object(&json, "tls");
+    json_put_format(&json, "ca_file", "%s/ca.crt", dir.text);
+    json_put_format(&json, "cert_file", "%s/node.crt", dir.text);
+    json_put_format(&json, "key_file", "%s/node.key", dir.text);
+    json_end(&json);
+    json_begin_object(&json, "auth");
+    json_put_bool(&json, "enabled", true);
+    json_put_format(&json, "admin_password_file", "%s/admin.password", dir.text);
+    json_finish(&json);
     file_end(writer);
     if (writer->error.code == PYR_OK) {
         writer->error.code = settings_load(&(struct settings_sources){.file = writer->path},

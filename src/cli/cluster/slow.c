@@ -7,10 +7,10 @@
 
 #include "admin/format.h"
 #include "admin/http_auth.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 
 enum { TOP_MAX = 10, PAGE_BYTES_MAX = 1 << 20 };
 
@@ -64,7 +64,7 @@ static cJSON *fetch_page(const struct view_node *node, const struct cli_session 
 
     http_auth_format(client_login_of(session->client), authorization);
     (void)snprintf(url, sizeof url, "%s://%s/debug/slow", http_scheme(call.tls),
-                   node->http_address);
+                   node->status.http_address);
     bool is_read = node->is_up && call.out && http_auth_call(&call, &error) == PYR_OK;
     is_read = call.out && fclose(call.out) == 0 && is_read && call.status == 200;
     cJSON *page = is_read ? cJSON_Parse(text) : NULL;
@@ -126,7 +126,7 @@ static void print_request(const cJSON *row)
     /* The label, such as the text of a query, comes from a client and may have control bytes. */
     if (text_of(row, "label")[0]) {
         (void)printf("    label ");
-        json_string(bytes_of_text(text_of(row, "label")));
+        json_put_text(&(struct json){.file = stdout}, NULL, text_of(row, "label"));
         (void)putchar('\n');
     }
 }

@@ -16,23 +16,11 @@ enum { PAUSE_MS = 100 };
 
 /* -- Text -- */
 
-static void nodes_print(const struct view *view)
-{
-    (void)printf("%5s  %-24s %-10s %8s %8s\n", "NODE", "ADDRESS", "STATE", "LEADERS", "REPLICAS");
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        const struct view_node *node = &view->nodes[index];
-        (void)printf("%5" PRId32 "  %-24.*s %-10s %8" PRIu32 " %8" PRIu32 "\n",
-                     node->row->node.value, (int)node->row->address.count,
-                     (const char *)node->row->address.data, node->is_up ? "up" : "down",
-                     node->leads, node->replicas);
-    }
-}
-
 static bool is_in_sync(const struct diagnosis *diagnosis, const struct view_partition *partition)
 {
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
-        if (replica->is_joining || replica->role == VIEW_ROLE_STOPPED ||
+        if (replica->status.is_joining || replica->status.role == REPORTED_STOPPED ||
             !replica_is_in_sync(diagnosis, replica)) {
             return false;
         }
@@ -96,9 +84,7 @@ static void status_text(const struct diagnosis *diagnosis, const struct findings
     } else {
         (void)printf("none\n\n");
     }
-    if (response->node_count > 0) {
-        nodes_print(view);
-    }
+    view_list_nodes(stdout, NULL, view);
     topics_print(diagnosis);
     verdict_print(findings);
     if (view->partition_count > 0) {
@@ -109,43 +95,50 @@ static void status_text(const struct diagnosis *diagnosis, const struct findings
 
 /* -- JSON -- */
 
-static void status_json(const struct view *view, const struct findings *findings)
+static void status_json(struct json *json, const struct view *view, const struct findings *findings)
 {
-    view_put_cluster(stdout, view);
-    (void)fputs(findings ? "," : ",\"is_healthy\":null", stdout);
+    view_put_cluster(json, view);
     if (findings) {
-        findings_put_fields(stdout, findings);
+        findings_put_fields(json, findings);
+    } else {
+        json_put_null(json, "is_healthy");
     }
-    view_put_partitions(stdout, view);
+    view_put_partitions(json, view);
 }
 
 /* -- The command -- */
 
+static enum pyr_err print_status(struct cli_session *session,
+                                 struct diagnosis *diagnosis,
+                                 struct findings *findings,
+                                 struct pyr_error *reterr)
+{
+    enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, diagnosis, reterr);
+    if (err == PYR_ERR_DENIED) {
+        findings = NULL; /* The user may not see the verdict. */
+        TRY(view_open(session->client, NULL, &diagnosis->before, reterr));
+        TRY(view_open(session->client, NULL, &diagnosis->now, reterr));
+    } else {
+        TRY(err);
+        TRY(diagnose(session->client, diagnosis, NULL, findings, reterr));
+        session->status = findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+    }
+    diagnosis->now->hides_internal = !session->args.common.lists_internal;
+    if (session->is_json) {
+        status_json(cli_json(session), diagnosis->now, findings);
+    } else {
+        status_text(diagnosis, findings);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct diagnosis diagnosis = {.first = 0};
-    struct findings *findings = NULL; /* Stays NULL if the user may not see the verdict. */
     TRY(cli_connect(session, reterr));
-    enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, &diagnosis, reterr);
-    if (err == PYR_OK) {
-        findings = calloc(1, sizeof *findings);
-        ASSERT(findings != NULL);
-        err = diagnose(session->client, &diagnosis, NULL, findings, reterr);
-    } else if (err == PYR_ERR_DENIED) {
-        err = view_open(session->client, NULL, &diagnosis.before, reterr);
-        if (err == PYR_OK) {
-            err = view_open(session->client, NULL, &diagnosis.now, reterr);
-        }
-    }
-    if (err == PYR_OK) {
-        diagnosis.now->hides_internal = !session->args.common.lists_internal;
-        if (session->is_json) {
-            status_json(diagnosis.now, findings);
-        } else {
-            status_text(&diagnosis, findings);
-        }
-    }
-    session->status = findings && findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+    struct findings *findings = calloc(1, sizeof *findings);
+    ASSERT(findings != NULL);
+    enum pyr_err err = print_status(session, &diagnosis, findings, reterr);
     diagnosis_close(session->client, &diagnosis);
     free(findings);
     return err;

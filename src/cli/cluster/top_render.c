@@ -1,19 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "admin/describe.h"
 #include "admin/format.h"
-#include "admin/json.h"
 #include "admin/rates.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "cli/cluster/top.h"
-#include "cli/common/json.h"
-
-enum { LINE_BYTES = 512, ROWS_MIN = 8 };
 
 /* -- Rates -- */
 
@@ -22,8 +18,8 @@ struct node_rates {
     uint64_t records;
     uint64_t bytes_in;
     uint64_t bytes_out;
-    uint64_t append_p50_ns; /* p50. */
-    uint64_t append_p99_ns; /* p99. */
+    uint64_t append_p50_ns;
+    uint64_t append_p99_ns;
     uint64_t flush_p99_ns;
 };
 
@@ -37,18 +33,18 @@ static struct node_rates node_rates_of(const struct top *top, const struct view_
 {
     const struct view_node *before = view_same_node(top->before, node);
     struct node_rates rates = {.records = 0};
-    if (!node->is_up || !before || !before->is_up || node->work.now_ns <= before->work.now_ns) {
+    if (!node->is_up || !before || !before->is_up || node->status.now_ns <= before->status.now_ns) {
         return rates;
     }
-    const struct view_counters *then = &before->work;
-    const struct view_counters *now = &node->work;
-    uint64_t span_ns = now->now_ns - then->now_ns;
-    rates.records = per_second(then->records_in, now->records_in, span_ns);
-    rates.bytes_in = per_second(then->bytes_in, now->bytes_in, span_ns);
-    rates.bytes_out = per_second(then->bytes_out, now->bytes_out, span_ns);
-    (void)histogram_delta(&then->produce_ns, &now->produce_ns, 50, &rates.append_p50_ns);
-    (void)histogram_delta(&then->produce_ns, &now->produce_ns, 99, &rates.append_p99_ns);
-    (void)histogram_delta(&then->flush_ns, &now->flush_ns, 99, &rates.flush_p99_ns);
+    uint64_t span_ns = node->status.now_ns - before->status.now_ns;
+    rates.records = per_second(before->produces.records, node->produces.records, span_ns);
+    rates.bytes_in = per_second(before->produces.bytes, node->produces.bytes, span_ns);
+    rates.bytes_out = per_second(before->fetches.bytes, node->fetches.bytes, span_ns);
+    (void)histogram_delta(&before->produces.latency_ns, &node->produces.latency_ns, 50,
+                          &rates.append_p50_ns);
+    (void)histogram_delta(&before->produces.latency_ns, &node->produces.latency_ns, 99,
+                          &rates.append_p99_ns);
+    (void)histogram_delta(&before->flush_ns, &node->flush_ns, 99, &rates.flush_p99_ns);
     return rates;
 }
 
@@ -65,10 +61,12 @@ static struct partition_rates partition_rates_of(const struct top *top,
     const struct view_partition *then = view_partition(top->before, partition->name);
     const struct view_replica *leader = view_find_leader(partition);
     const struct view_replica *leader_then = then ? view_find_leader(then) : NULL;
-    struct partition_rates rates = {.partition = partition, .end = leader ? leader->end : -1};
+    struct partition_rates rates = {.partition = partition,
+                                    .end = leader ? leader->status.end : -1};
     uint64_t span_ns = top->now->time_ns - top->before->time_ns;
-    if (leader && leader_then && leader->end > leader_then->end) {
-        rates.records = per_second((uint64_t)leader_then->end, (uint64_t)leader->end, span_ns);
+    if (leader && leader_then && leader->status.end > leader_then->status.end) {
+        rates.records =
+            per_second((uint64_t)leader_then->status.end, (uint64_t)leader->status.end, span_ns);
     }
     struct tally tally = {.partitions = 0};
     tally_add(&tally, partition);
@@ -92,38 +90,8 @@ static int compare_rates(const void *left, const void *right)
 
 /* -- The frame -- */
 
-/* Format @ns, or "-" if there were no samples. */
-static struct formatted show_time_taken(uint64_t ns)
-{
-    static const struct formatted none = {"-"};
-    return ns > 0 ? format_duration(ns) : none;
-}
-
-struct screen {
-    struct strbuf *text;
-    struct terminal_extent extent;
-    int rows; /* Rows used so far. */
-};
-
-/* Append a line truncated to the frame width, unless the frame is full. */
-static void __attribute__((format(printf, 2, 3)))
-put_line(struct screen *screen, const char *format, ...)
-{
-    char line[LINE_BYTES];
-    va_list arguments;
-    if (screen->rows >= screen->extent.rows) {
-        return;
-    }
-    va_start(arguments, format);
-    (void)vsnprintf(line, sizeof line, format, arguments);
-    va_end(arguments);
-    strbuf_format(screen->text, "%s%.*s", screen->rows > 0 ? "\n" : "", screen->extent.columns,
-                  line);
-    screen->rows++;
-}
-
 /* Append the cluster totals, and a warning line if a node is down or a partition has no leader. */
-static void put_totals(const struct top *top, struct screen *screen)
+static void put_totals(const struct top *top, FILE *out)
 {
     const struct view *view = top->now;
     uint32_t up = 0;
@@ -148,116 +116,122 @@ static void put_totals(const struct top *top, struct screen *screen)
             partitions += topic->partition_count;
         }
     }
-    put_line(screen,
-             "%s records/s in, %s/s in, %s/s out; topics: %" PRIu32 ", partitions: %" PRIu32,
-             format_count(all.records).text, format_bytes(all.bytes_in).text,
-             format_bytes(all.bytes_out).text, topics, partitions);
+    (void)fprintf(
+        out, "%s records/s in, %s/s in, %s/s out; topics: %" PRIu32 ", partitions: %" PRIu32 "\n",
+        format_count(all.records).text, format_bytes(all.bytes_in).text,
+        format_bytes(all.bytes_out).text, topics, partitions);
     if (up < view->response->node_count || leaderless > 0) {
-        put_line(screen, "! %" PRIu32 " of %s up, %s without a leader: run pyralog why", up,
-                 plural(view->response->node_count, "node").text,
-                 plural(leaderless, "partition").text);
+        (void)fprintf(out, "! %" PRIu32 " of %s up, %s without a leader: run pyralog why\n", up,
+                      plural(view->response->node_count, "node").text,
+                      plural(leaderless, "partition").text);
     }
 }
 
-static void put_nodes(const struct top *top, struct screen *screen)
+/* Return @value, or -1 for "unknown" if @node is down. */
+static int64_t if_up(const struct view_node *node, uint64_t value)
 {
-    const struct view *view = top->now;
-    put_line(screen, "%s", "");
-    put_line(screen, "%4s %-5s %5s %10s %9s %9s %8s %8s %9s %5s", "NODE", "STATE", "LEADS",
-             "RECORDS/S", "IN/S", "OUT/S", "P50", "P99", "FSYNC P99", "CACHE");
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        const struct view_node *node = &view->nodes[index];
+    return node->is_up ? (int64_t)value : -1;
+}
+
+static void list_nodes(const struct top *top, FILE *out, struct json *json)
+{
+    static const struct listing_column columns[] = {
+        {"node", "NODE", 4, CELL_NUMBER},
+        {"is_up", "STATE", -5, CELL_FLAG},
+        {"leads", "LEADS", 5, CELL_NUMBER},
+        {"records_per_s", "RECORDS/S", 10, CELL_COUNT},
+        {"bytes_in_per_s", "IN/S", 9, CELL_BYTES},
+        {"bytes_out_per_s", "OUT/S", 9, CELL_BYTES},
+        {"append_ns_p50", "P50", 8, CELL_DURATION},
+        {"append_ns_p99", "P99", 8, CELL_DURATION},
+        {"flush_ns_p99", "FSYNC P99", 9, CELL_DURATION},
+        {"cache_bytes", "CACHE", 5, CELL_BYTES},
+        {"cache_bytes_max", NULL, 0, CELL_BYTES},
+        {0},
+    };
+    const struct listing listing = listing_begin(out, json, "nodes", columns);
+    for (uint32_t index = 0; index < top->now->response->node_count; index++) {
+        const struct view_node *node = &top->now->nodes[index];
+        const struct reported_shard *status = &node->status;
         const struct node_rates rates = node_rates_of(top, node);
-        uint64_t cache_max = node->cache_bytes_max > 0 ? node->cache_bytes_max : 1;
-        if (!node->is_up) {
-            put_line(screen, "%4" PRId32 " down    %s", node->row->node.value, node->trouble);
+        if (!json && !node->is_up) {
+            (void)fprintf(out, "%4" PRId32 " down    %s\n", node->row->node.value, node->trouble);
             continue;
         }
-        put_line(screen, "%4" PRId32 " %-5s %5" PRIu32 " %10s %9s %9s %8s %8s %9s %4" PRIu64 "%%",
-                 node->row->node.value, node->is_stopping ? "stop" : "up", node->leads,
-                 format_count(rates.records).text, format_bytes(rates.bytes_in).text,
-                 format_bytes(rates.bytes_out).text, show_time_taken(rates.append_p50_ns).text,
-                 show_time_taken(rates.append_p99_ns).text,
-                 show_time_taken(rates.flush_p99_ns).text, node->cache_bytes * 100 / cache_max);
+        char percent[24];
+        (void)snprintf(percent, sizeof percent, "%" PRIu64 "%%",
+                       status->cache_bytes * 100 / MAX(status->cache_bytes_max, 1));
+        LISTING_ROW(
+            &listing, {.number = node->row->node.value},
+            {.number = node->is_up, .text = status->is_stopping ? "stop" : "up"},
+            {.number = node->leads}, {.number = if_up(node, rates.records)},
+            {.number = if_up(node, rates.bytes_in)}, {.number = if_up(node, rates.bytes_out)},
+            {.number = (int64_t)rates.append_p50_ns}, {.number = (int64_t)rates.append_p99_ns},
+            {.number = (int64_t)rates.flush_p99_ns},
+            {.number = if_up(node, status->cache_bytes), .text = percent},
+            {.number = if_up(node, status->cache_bytes_max)});
     }
+    listing_end(&listing);
 }
 
-static void put_partitions(const struct top *top, struct screen *screen)
+static void list_partitions(const struct top *top, FILE *out, struct json *json)
 {
+    static const struct listing_column columns[] = {
+        {"log", "PARTITION", -32, CELL_TEXT},
+        {"leader", "LEADER", 6, CELL_NUMBER},
+        {"records_per_s", "RECORDS/S", 11, CELL_COUNT},
+        {"end", "END OFFSET", 15, CELL_OFFSET},
+        {"lag", "MAX LAG", 11, CELL_COUNT},
+        {0},
+    };
     const struct view *view = top->now;
-    struct partition_rates *all_rates =
-        calloc((size_t)view->partition_count + 1, sizeof *all_rates);
-    ASSERT(all_rates != NULL);
+    struct partition_rates *rows = calloc((size_t)view->partition_count + 1, sizeof *rows);
+    size_t count = 0;
+    ASSERT(rows != NULL);
     for (uint32_t index = 0; index < view->partition_count; index++) {
-        all_rates[index] = partition_rates_of(top, &view->partitions[index]);
-    }
-    qsort(all_rates, view->partition_count, sizeof *all_rates, compare_rates);
-    put_line(screen, "%s", "");
-    put_line(screen, "%-32s %6s %11s %15s %11s", "PARTITION", "LEADER", "RECORDS/S", "END OFFSET",
-             "MAX LAG");
-    for (uint32_t index = 0; index < view->partition_count; index++) {
-        const struct partition_rates *rates = &all_rates[index];
-        char leader[12] = "none";
-        if (!view_lists(view, rates->partition->topic)) {
-            continue;
+        if (view_lists(view, view->partitions[index].topic)) {
+            rows[count++] = partition_rates_of(top, &view->partitions[index]);
         }
-        if (rates->partition->leader.value > 0) {
-            (void)snprintf(leader, sizeof leader, "%" PRId32, rates->partition->leader.value);
-        }
-        put_line(screen, "%-32s %6s %11s %15s %11s", rates->partition->name, leader,
-                 rates->end < 0 ? "-" : format_count(rates->records).text,
-                 rates->end < 0 ? "-" : format_count((uint64_t)rates->end).text,
-                 rates->max_lag < 0 ? "-" : format_count((uint64_t)rates->max_lag).text);
     }
-    free(all_rates);
+    if (!json) {
+        qsort(rows, count, sizeof *rows, compare_rates);
+    }
+    const struct listing listing = listing_begin(out, json, "partitions", columns);
+    for (const struct partition_rates *row = rows; row < rows + count; row++) {
+        int32_t leader = row->partition->leader.value;
+        LISTING_ROW(&listing, {.text = row->partition->name},
+                    {.number = leader, .text = leader > 0 ? NULL : "none"},
+                    {.number = row->end < 0 ? -1 : (int64_t)row->records}, {.number = row->end},
+                    {.number = row->max_lag});
+    }
+    listing_end(&listing);
+    free(rows);
 }
 
 void top_put_frame(const struct top *top, struct terminal_extent extent, struct strbuf *text)
 {
-    struct screen screen = {.text = text, .extent = extent};
-    put_totals(top, &screen);
-    put_nodes(top, &screen);
-    put_partitions(top, &screen);
+    char *page = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&page, &bytes);
+    ASSERT(out != NULL);
+    put_totals(top, out);
+    (void)fputc('\n', out);
+    list_nodes(top, out, NULL);
+    (void)fputc('\n', out);
+    list_partitions(top, out, NULL);
+    (void)fclose(out);
+    char *rest = page;
+    for (int row = 0; row < extent.rows && rest && *rest != '\0'; row++) {
+        strbuf_format(text, "%s%.*s", row > 0 ? "\n" : "", extent.columns, strsep(&rest, "\n"));
+    }
+    free(page);
 }
-
-/* -- JSON -- */
 
 void top_print_json(const struct top *top)
 {
-    const struct view *view = top->now;
-    (void)printf("{\"span_ms\":%" PRIu64 ",\"nodes\":[",
-                 (view->time_ns - top->before->time_ns) / 1000000);
-    for (uint32_t index = 0; index < view->response->node_count; index++) {
-        const struct view_node *node = &view->nodes[index];
-        const struct node_rates rates = node_rates_of(top, node);
-        (void)printf("%s{\"node\":%" PRId32 ",\"is_up\":%s,\"leads\":%" PRIu32,
-                     index > 0 ? "," : "", node->row->node.value, node->is_up ? "true" : "false",
-                     node->leads);
-        json_number_or_null(stdout, "records_per_s", node->is_up, rates.records);
-        json_number_or_null(stdout, "bytes_in_per_s", node->is_up, rates.bytes_in);
-        json_number_or_null(stdout, "bytes_out_per_s", node->is_up, rates.bytes_out);
-        json_number_or_null(stdout, "append_ns_p50", rates.append_p50_ns > 0, rates.append_p50_ns);
-        json_number_or_null(stdout, "append_ns_p99", rates.append_p99_ns > 0, rates.append_p99_ns);
-        json_number_or_null(stdout, "flush_ns_p99", rates.flush_p99_ns > 0, rates.flush_p99_ns);
-        json_number_or_null(stdout, "cache_bytes", node->is_up, node->cache_bytes);
-        json_number_or_null(stdout, "cache_bytes_max", node->is_up, node->cache_bytes_max);
-        (void)printf("}");
-    }
-    const char *comma = "";
-    (void)printf("],\"partitions\":[");
-    for (uint32_t index = 0; index < view->partition_count; index++) {
-        const struct partition_rates rates = partition_rates_of(top, &view->partitions[index]);
-        if (!view_lists(view, rates.partition->topic)) {
-            continue;
-        }
-        (void)printf("%s{", comma);
-        comma = ",";
-        json_field(false, "log", rates.partition->name);
-        (void)printf(",\"leader\":%" PRId32 ",\"end\":%" PRId64, rates.partition->leader.value,
-                     rates.end);
-        json_number_or_null(stdout, "records_per_s", rates.end >= 0, rates.records);
-        json_number_or_null(stdout, "lag", rates.max_lag >= 0, (uint64_t)rates.max_lag);
-        (void)printf("}");
-    }
-    (void)printf("]}\n");
+    struct json json = json_start(stdout);
+    json_put_uint(&json, "span_ms", (top->now->time_ns - top->before->time_ns) / NS_PER_MS);
+    list_nodes(top, stdout, &json);
+    list_partitions(top, stdout, &json);
+    json_finish(&json);
 }

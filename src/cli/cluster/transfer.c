@@ -11,9 +11,9 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "client/admin/replicas.h"
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
@@ -52,8 +52,9 @@ static struct node_id successor_of(const struct view *view, const struct view_pa
         const struct view_replica *replica = &partition->replicas[index];
         const struct view_node *node = view_find_node(view, replica->node);
         int64_t lag = view_lag(partition, replica);
-        bool can_lead = node && lag >= 0 && replica->role == VIEW_ROLE_FOLLOWER &&
-                        !node->is_stopping && !node_id_equal(replica->node, partition->leader);
+        bool can_lead = node && lag >= 0 && replica->status.role == REPORTED_FOLLOWER &&
+                        !node->status.is_stopping &&
+                        !node_id_equal(replica->node, partition->leader);
         bool is_better =
             !best || lag < best_lag || (lag == best_lag && node && node->leads < best->leads);
         if (can_lead && is_better) {
@@ -173,19 +174,24 @@ static void moves_run(struct cli_session *session, const struct view *view, stru
 
 /* -- Printing -- */
 
-static void moves_print(const struct moves *moves, bool is_json)
+static void moves_print(const struct moves *moves, struct json *json)
 {
-    (void)printf("%s", is_json ? "{\"moves\":[" : "");
+    if (json) {
+        json_begin_array(json, "moves");
+    } else if (moves->count == 0) {
+        (void)printf("nothing to do\n");
+    }
     for (uint32_t index = 0; index < moves->count; index++) {
         const struct move *move = &moves->rows[index];
         const char *error = move->is_done ? "" : move->error.message;
-        if (is_json) {
-            (void)printf("%s{", index > 0 ? "," : "");
-            json_field(false, "log", move->name);
-            (void)printf(",\"from\":%" PRId32 ",\"to\":%" PRId32 ",\"is_done\":%s",
-                         move->from.value, move->to.value, move->is_done ? "true" : "false");
-            json_field(true, "error", error);
-            (void)printf("}");
+        if (json) {
+            json_begin_object(json, NULL);
+            json_put_text(json, "log", move->name);
+            json_put_int(json, "from", move->from.value);
+            json_put_int(json, "to", move->to.value);
+            json_put_bool(json, "is_done", move->is_done);
+            json_put_text(json, "error", error);
+            json_end(json);
         } else if (move->is_done) {
             (void)printf("%s: leader is now node %" PRId32 ", was node %" PRId32 "\n", move->name,
                          move->to.value, move->from.value);
@@ -195,11 +201,6 @@ static void moves_print(const struct moves *moves, bool is_json)
         } else {
             (void)printf("%s: %s\n", move->name, error);
         }
-    }
-    if (is_json) {
-        (void)printf("]}\n");
-    } else if (moves->count == 0) {
-        (void)printf("nothing to do\n");
     }
 }
 
@@ -227,7 +228,7 @@ static enum pyr_err transfer(struct cli_session *session,
     }
     if (err == PYR_OK) {
         moves_run(session, view, &moves);
-        moves_print(&moves, session->is_json);
+        moves_print(&moves, cli_json(session));
     }
     *ret_is_done = true;
     for (uint32_t index = 0; index < moves.count; index++) {

@@ -36,7 +36,7 @@ static void print_healthy(const struct diagnosis *diagnosis, const char *name)
     ASSERT(diagnosis->count > 0);
     if (diagnosis->count == 1 && leader && name) {
         (void)printf("%s is healthy: node %" PRId32 " has led it for %s, ", partition->name,
-                     leader->node.value, format_span(leader->since_ms).text);
+                     leader->node.value, format_span(leader->status.since_ms).text);
         if (partition->row->replica_count == 1) {
             (void)printf("and is its only replica.\n");
         } else {
@@ -94,10 +94,10 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
     struct findings *findings = calloc(1, sizeof *findings);
     ASSERT(findings != NULL);
     struct finding *finding = finding_add(findings, "not_formed");
-    (void)snprintf(finding->what, sizeof finding->what, "%s", error->message);
-    (void)snprintf(finding->next, sizeof finding->next,
-                   "Start every node in node.cluster_nodes. If all are running, check their logs "
-                   "for unreachable peers or configurations that differ.");
+    finding_say(finding->what, "%s", error->message);
+    finding_say(finding->next,
+                "Start every node in node.cluster_nodes. If all are running, check their logs "
+                "for unreachable peers or configurations that differ.");
     if (is_json) {
         findings_put_json(stdout, findings, (struct append_latency){.appends = 0});
     } else {

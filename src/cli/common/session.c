@@ -25,6 +25,8 @@ int cli_run(const struct args_command *command, int argc, char **argv)
     session.timeout_ms = (uint32_t)(session.args.common.timeout_ns / NS_PER_MS);
     if (command->run(&session, &error) != PYR_OK) {
         session.status = args_fail(command, &error);
+    } else if (session.json.depth > 0) {
+        json_finish(&session.json);
     }
     pyr_client_close(session.api);
     if (session.interrupt.message) {
@@ -34,6 +36,14 @@ int cli_run(const struct args_command *command, int argc, char **argv)
 done:
     free(options);
     return status;
+}
+
+struct json *cli_json(struct cli_session *session)
+{
+    if (session->is_json && session->json.depth == 0) {
+        session->json = json_start(stdout);
+    }
+    return session->is_json ? &session->json : NULL;
 }
 
 enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)

@@ -10,6 +10,7 @@
 #ifndef COMMON_SESSION_H
 #define COMMON_SESSION_H
 
+#include "base/json.h"
 #include "cli/common/connect.h"
 #include "cli/common/interrupt.h"
 #include "client/consumer/fetcher.h"
@@ -21,6 +22,7 @@ struct cli_session {
     struct args_found args;
     void *options; /* The command's own options struct. */
     bool is_json;
+    struct json json; /* See cli_json. */
     uint32_t timeout_ms;
     int status;                 /* The exit status if `run` returns PYR_OK. */
     struct interrupt interrupt; /* Set by cli_catch_interrupt. */
@@ -38,6 +40,10 @@ struct cli_session {
 
 /** Run @command with @argv, the arguments after its name. Returns the exit status. */
 int cli_run(const struct args_command *command, int argc, char **argv);
+
+/** With --json, return the open object that the command prints, and otherwise NULL. The driver
+ * closes it, and everything in it, if the command succeeds. */
+struct json *cli_json(struct cli_session *session);
 
 /** Connect to the cluster that the command line names. The errors are those of connect_open. */
 MUST_CHECK enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr);

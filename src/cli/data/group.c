@@ -9,8 +9,8 @@
 #include "admin/describe.h"
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/data/consume.h"
 #include "client/admin/groups.h"
 
@@ -38,25 +38,16 @@ static enum pyr_err with_hint(const struct cli_session *session,
 
 /* -- List -- */
 
-static void groups_print(const struct pyr_groups *groups, bool is_json)
+static void groups_print(const struct pyr_groups *groups, struct json *json)
 {
-    if (is_json) {
-        (void)printf("{\"groups\":[");
-    } else if (groups->group_count > 0) {
-        (void)printf("%-40s %-12s %8s\n", "GROUP", "STATE", "MEMBERS");
-    } else {
+    if (!json && groups->group_count == 0) {
         (void)printf("no groups; create one with pyralog consume --group=NAME\n");
+        return;
     }
+    const struct listing listing = groups_begin(stdout, json);
     for (size_t index = 0; index < groups->group_count; index++) {
-        const struct pyr_group_entry *group = &groups->groups[index];
-        if (is_json) {
-            group_put_entry(stdout, index > 0, group, -1);
-        } else {
-            (void)printf("%-40s %-12s %8" PRIu32 "\n", PRINTABLE(group->name),
-                         group_state_name(group->state), group->member_count);
-        }
+        group_put_entry(listing, &groups->groups[index], -1);
     }
-    (void)printf("%s", is_json ? "]}\n" : "");
 }
 
 static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
@@ -64,44 +55,12 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     struct pyr_groups *groups = NULL;
     TRY(cli_connect(session, reterr));
     TRY(pyr_groups_read(session->api, &groups, reterr));
-    groups_print(groups, session->is_json);
+    groups_print(groups, cli_json(session));
     pyr_groups_free(groups);
     return PYR_OK;
 }
 
 /* -- Describe -- */
-
-static void row_print(const struct pyr_group *group, const struct pyr_group_partition *row)
-{
-    char name[LOG_NAME_BYTES_MAX];
-    bool has_lag = row->lag >= 0;
-    (void)snprintf(name, sizeof name, "%s-%" PRIu32, row->topic, row->partition);
-    (void)printf("%-32s %13s %13s %11s %7s\n", name,
-                 row->offset >= 0 ? format_count((uint64_t)row->offset).text : "-",
-                 row->offset_end >= 0 ? format_count((uint64_t)row->offset_end).text : "-",
-                 has_lag ? format_count((uint64_t)row->lag).text : "-",
-                 row->member ? format_count((uint64_t)(row->member - group->members) + 1).text
-                             : "-");
-}
-
-static void group_print(const char *name, const struct pyr_group *group)
-{
-    (void)printf("group %s: %s, members: %zu\n", PRINTABLE(name), group_state_name(group->state),
-                 group->member_count);
-    if (group->member_count > 0) {
-        (void)printf("\n%6s  %-40s %s\n", "MEMBER", "ID", "CLIENT");
-    }
-    for (size_t index = 0; index < group->member_count; index++) {
-        const struct pyr_group_member *member = &group->members[index];
-        (void)printf("%6zu  %-40s %s\n", index + 1, PRINTABLE(member->id),
-                     PRINTABLE(member->client));
-    }
-    (void)printf("\n%-32s %13s %13s %11s %7s\n", "PARTITION", "COMMITTED", "END OFFSET", "LAG",
-                 "MEMBER");
-    for (size_t index = 0; index < group->partition_count; index++) {
-        row_print(group, &group->partitions[index]);
-    }
-}
 
 static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
 {
@@ -109,11 +68,7 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     struct pyr_group *group = NULL;
     TRY(cli_connect(session, reterr));
     TRY(with_hint(session, pyr_group_read(session->api, name, &group, reterr), reterr));
-    if (session->is_json) {
-        group_put_json(stdout, name, group);
-    } else {
-        group_print(name, group);
-    }
+    group_describe(stdout, session->is_json, name, group);
     pyr_group_free(group);
     return PYR_OK;
 }
@@ -123,9 +78,10 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
 static void print_new_offset(const struct view_partition *partition, int64_t offset, bool is_json)
 {
     if (is_json) {
-        (void)printf("{");
-        json_field(false, "log", partition->name);
-        (void)printf(",\"offset\":%" PRId64 "}\n", offset);
+        struct json json = json_start(stdout);
+        json_put_text(&json, "log", partition->name);
+        json_put_int(&json, "offset", offset);
+        json_finish(&json);
     } else {
         (void)printf("%s: reset to offset %" PRId64 "\n", partition->name, offset);
     }
@@ -185,9 +141,7 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
     TRY(cli_connect(session, reterr));
     TRY(with_hint(session, pyr_group_delete(session->api, name, reterr), reterr));
     if (session->is_json) {
-        (void)printf("{");
-        json_field(false, "deleted", name);
-        (void)printf("}\n");
+        json_print_one(stdout, "deleted", name);
     } else {
         (void)printf("deleted group '%s'\n", name);
     }

@@ -112,8 +112,9 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
                                 struct pyr_error *reterr)
 {
     if (cli->session->is_json) {
-        table_put_entry(stdout, entry, partition, !cli->options.is_keys_only);
-        (void)putchar('\n');
+        struct json json = json_to_file(stdout);
+        table_put_entry(&json, entry, partition, !cli->options.is_keys_only);
+        json_finish(&json);
         return PYR_OK;
     }
     if (entry->key) {
@@ -124,37 +125,48 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
     return has_value ? print_value(cli, entry, reterr) : PYR_OK;
 }
 
+static enum pyr_err describe_partitions(struct kv_cli *cli,
+                                        const struct wire_topic *topic,
+                                        struct pyr_error *reterr)
+{
+    static const struct listing_column columns[] = {
+        {"partition", "PARTITION", 9, CELL_NUMBER},
+        {"keys", "KEYS", 14, CELL_COUNT},
+        {"bytes", "MEMORY", 11, CELL_BYTES},
+        {"bytes_max", "MEMORY LIMIT", 13, CELL_BYTES},
+        {"version_end", "NEXT VERSION", 14, CELL_NUMBER},
+        {"snapshot_version", NULL, 0, CELL_OFFSET},
+        {"hits", NULL, 0, CELL_COUNT},
+        {"misses", NULL, 0, CELL_COUNT},
+        {0},
+    };
+    struct json *json = cli_json(cli->session);
+    if (json) {
+        topic_put_json(json, topic);
+    } else {
+        topic_put_text(topic);
+        (void)putchar('\n');
+    }
+    const struct listing listing = listing_begin(stdout, json, "partitions", columns);
+    for (uint32_t number = 0; number < topic->partition_count; number++) {
+        struct pyr_kv_stat stat;
+        TRY(pyr_kv_partition_stat(cli->kv, number, &stat, reterr));
+        LISTING_ROW(&listing, {.number = number}, {.number = (int64_t)stat.keys},
+                    {.number = (int64_t)stat.bytes}, {.number = (int64_t)stat.bytes_max},
+                    {.number = stat.version_end}, {.number = stat.snapshot_version},
+                    {.number = (int64_t)stat.hits}, {.number = (int64_t)stat.misses});
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    bool is_json = cli->session->is_json;
-    uint32_t count = 0;
     struct client_call call;
     enum pyr_err err = api_fetch_metadata(cli->client, cli->name, &call, reterr);
     if (err == PYR_OK) {
-        const struct wire_topic *topic = call.response.as.metadata_response.topics;
-        count = topic->partition_count;
-        if (is_json) {
-            topic_put_json(stdout, topic);
-        } else {
-            topic_put_text(topic);
-            (void)printf("\n%9s %14s %11s %13s %14s\n", "PARTITION", "KEYS", "MEMORY",
-                         "MEMORY LIMIT", "NEXT VERSION");
-        }
+        err = describe_partitions(cli, call.response.as.metadata_response.topics, reterr);
     }
     client_call_release(cli->client->client, &call);
-    for (uint32_t number = 0; number < count && err == PYR_OK; number++) {
-        struct pyr_kv_stat stat;
-        err = pyr_kv_partition_stat(cli->kv, number, &stat, reterr);
-        if (err == PYR_OK && is_json) {
-            (void)printf(number == 0 ? ",\"partitions\":[" : ",");
-            table_put_stat(stdout, number, &stat);
-        } else if (err == PYR_OK) {
-            (void)printf("%9" PRIu32 " %14s %11s %13s %14" PRId64 "\n", number,
-                         format_count(stat.keys).text, format_bytes(stat.bytes).text,
-                         format_bytes(stat.bytes_max).text, stat.version_end);
-        }
-    }
-    (void)fputs(err == PYR_OK && is_json ? "]}\n" : "", stdout);
     return err;
 }
 
@@ -294,7 +306,11 @@ static enum pyr_err increment_counter(struct kv_cli *cli, struct pyr_error *rete
     const char *key = cli->operands[0];
     int64_t sum = 0;
     TRY(pyr_kv_add(cli->kv, key, strlen(key), cli->options.amount, &sum, reterr));
-    (void)printf(cli->session->is_json ? "{\"sum\":%" PRId64 "}\n" : "%" PRId64 "\n", sum);
+    if (cli->session->is_json) {
+        json_put_int(cli_json(cli->session), "sum", sum);
+    } else {
+        (void)printf("%" PRId64 "\n", sum);
+    }
     return PYR_OK;
 }
 
@@ -508,7 +524,7 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
     free(buffer);
     input_close(&import.input);
     if (err == PYR_OK && cli->session->is_json) {
-        (void)printf("{\"records\":%" PRIu64 "}\n", import.records);
+        json_put_uint(cli_json(cli->session), "records", import.records);
     } else if (err == PYR_OK) {
         (void)printf("imported %s\n", plural(import.records, "record").text);
     }

@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "admin/format.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "client/api.h"
@@ -113,7 +113,11 @@ static size_t put_value(const struct pyr_sql_value *value, enum format format, b
     if (format == FORMAT_TABLE) {
         return put_text(data, is_printed);
     }
-    (format == FORMAT_JSON ? json_string : put_csv_text)(data);
+    if (format == FORMAT_JSON) {
+        json_put_string(&(struct json){.file = stdout}, NULL, data);
+    } else {
+        put_csv_text(data);
+    }
     return 0;
 }
 
@@ -123,16 +127,19 @@ static void put_row(const struct pyr_sql_result *result,
                     enum format format,
                     const size_t *widths)
 {
-    for (size_t column = 0; column < result->column_count; column++) {
-        bool is_last = column + 1 == result->column_count;
-        if (format == FORMAT_JSON) {
-            (void)fputs(column == 0 ? "{" : "", stdout);
-            (void)put_value(&result->columns[column], format, true);
-            (void)putchar(':');
+    if (format == FORMAT_JSON) {
+        struct json json = json_start(stdout);
+        for (size_t column = 0; column < result->column_count; column++) {
+            json_put_raw(&json, result->columns[column].data, "");
+            (void)put_value(&row[column], format, true);
         }
+        json_finish(&json);
+        return;
+    }
+    for (size_t column = 0; column < result->column_count; column++) {
         size_t width = put_value(&row[column], format, true);
-        if (is_last) {
-            (void)puts(format == FORMAT_JSON ? "}" : "");
+        if (column + 1 == result->column_count) {
+            (void)putchar('\n');
         } else if (format == FORMAT_TABLE) {
             (void)printf("%*s  ", (int)(width < widths[column] ? widths[column] - width : 0), "");
         } else {

@@ -116,8 +116,9 @@ static enum pyr_err change_show(struct change *change, struct pyr_error *reterr)
         const struct wire_topic *topic = &call.response.as.metadata_response.topics[0];
         warn_about_quorums(change, &topic->settings);
         if (change->session->is_json) {
-            topic_put_json(stdout, topic);
-            (void)printf("}\n");
+            struct json json = json_start(stdout);
+            topic_put_json(&json, topic);
+            json_finish(&json);
         } else {
             topic_put_text(topic);
         }

@@ -5,33 +5,35 @@
 #include <inttypes.h>
 
 #include "admin/format.h"
+#include "base/json.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/common/topic_print.h"
 
 /* -- List -- */
 
 static void list_print(const struct wire_metadata_response *response,
-                       const struct common_options *options,
+                       struct cli_session *session,
                        bool only_tables)
 {
     uint32_t listed = 0;
-    (void)printf("%s", options->is_json ? "{\"topics\":[" : "");
+    struct json *json = cli_json(session);
+    if (json) {
+        json_begin_array(json, "topics");
+    }
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
-        if ((topic_is_internal(topic) && !options->lists_internal) ||
+        if ((topic_is_internal(topic) && !session->args.common.lists_internal) ||
             (only_tables && topic->settings.table != WIRE_TABLE_ON)) {
             continue;
         }
-        bool is_first = listed++ == 0;
-        if (options->is_json) {
-            (void)printf("%s", is_first ? "" : ",");
-            topic_put_json(stdout, topic);
-            (void)printf("}");
+        if (json) {
+            json_begin_object(json, NULL);
+            topic_put_json(json, topic);
+            json_end(json);
             continue;
         }
-        if (is_first) {
+        if (listed++ == 0) {
             (void)printf("%-32s %10s %8s %12s  %s\n", only_tables ? "TABLE" : "TOPIC", "PARTITIONS",
                          "REPLICAS", "WRITE QUORUM", "SYNC");
         }
@@ -40,9 +42,7 @@ static void list_print(const struct wire_metadata_response *response,
                      topic->settings.replication_factor, topic->settings.write_quorum,
                      topic_sync(topic));
     }
-    if (options->is_json) {
-        (void)printf("]}\n");
-    } else if (listed == 0) {
+    if (!json && listed == 0) {
         (void)printf(only_tables ? "no tables; create one with pyralog kv create\n"
                                  : "no topics; create one with pyralog topic create\n");
     }
@@ -54,7 +54,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     TRY(cli_connect(session, reterr));
     enum pyr_err err = connect_get_metadata(session, NULL, &call, reterr);
     if (err == PYR_OK) {
-        list_print(&call.response.as.metadata_response, &session->args.common,
+        list_print(&call.response.as.metadata_response, session,
                    session->command == &kv_list_command);
     }
     client_call_release(session->client, &call);
@@ -86,17 +86,16 @@ static void describe_text(const struct view *view)
     for (uint32_t index = 0; index < view->partition_count; index++) {
         const struct view_partition *partition = &view->partitions[index];
         const struct view_replica *leader = view_find_leader(partition);
-        char epoch[24];
-        (void)snprintf(epoch, sizeof epoch, "%" PRId32 ".%" PRId32, partition->epoch / EPOCH_NODES,
-                       partition->epoch % EPOCH_NODES);
         (void)printf("%9" PRIu32 " ", partition->row->number);
         if (partition->leader.value > 0) {
-            (void)printf("%6" PRId32 " %8s ", partition->leader.value, epoch);
+            (void)printf("%6" PRId32 " %8s ", partition->leader.value,
+                         format_epoch(partition->epoch).text);
         } else {
             (void)printf("%6s %8s ", "none", "-");
         }
-        (void)printf("%14s %14s  ", leader ? format_count((uint64_t)leader->start).text : "-",
-                     leader ? format_count((uint64_t)leader->committed).text : "-");
+        (void)printf("%14s %14s  ",
+                     leader ? format_count((uint64_t)leader->status.start).text : "-",
+                     leader ? format_count((uint64_t)leader->status.committed).text : "-");
         replicas_print(partition);
         (void)printf("\n");
     }
@@ -108,7 +107,7 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     TRY(cli_connect(session, reterr));
     TRY(view_open(session->client, session->args.operands[0], &view, reterr));
     if (session->is_json) {
-        view_put_topic(stdout, view);
+        view_put_topic(cli_json(session), view);
     } else {
         describe_text(view);
     }

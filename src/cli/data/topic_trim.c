@@ -10,9 +10,9 @@
 
 #include "admin/snapshot.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/parse.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/data/consume.h"
 
 struct trim_options {
@@ -69,9 +69,10 @@ static void print_new_start(const struct trimming *trimming, uint32_t index)
     const char *name = trimming->view->partitions[trimming->first + index].name;
     int64_t offset = trimming->offsets[index];
     if (trimming->session->is_json) {
-        (void)printf("{");
-        json_field(false, "log", name);
-        (void)printf(",\"start\":%" PRId64 "}\n", offset);
+        struct json json = json_start(stdout);
+        json_put_text(&json, "log", name);
+        json_put_int(&json, "start", offset);
+        json_finish(&json);
     } else {
         (void)printf("%s: now starts at offset %" PRId64 "\n", name, offset);
     }

@@ -8,9 +8,9 @@
 #include "admin/describe.h"
 #include "admin/doctor.h"
 #include "admin/http_auth.h"
-#include "admin/json.h"
 #include "base/assert.h"
 #include "base/embedded.h"
+#include "base/json.h"
 #include "client/api.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
@@ -87,27 +87,28 @@ static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *
 
 /* Take a snapshot of the topic in the path, or else of all, and write it with @put. */
 static enum pyr_err respond_view(struct http_request *request,
-                                 void (*put)(FILE *out, const struct view *view),
+                                 void (*put)(struct json *json, const struct view *view),
                                  struct pyr_error *reterr)
 {
     struct view *view = NULL;
     int64_t internal = request->args[0] != NULL;
-    enum pyr_err err = http_query_int(request, "internal", 0, 1, &internal, reterr);
-    err = err ? err : view_open(request->client->client, request->args[0], &view, reterr);
-    if (err == PYR_OK) {
-        view->hides_internal = !internal;
-        put(request->out, view);
+    TRY(http_query_int(request, "internal", 0, 1, &internal, reterr));
+    TRY(view_open(request->client->client, request->args[0], &view, reterr));
+    view->hides_internal = !internal;
+    struct json json = json_start(request->out);
+    put(&json, view);
+    if (put == view_put_cluster) {
+        const struct http_api *api = request->ctx;
+        json_put_int(&json, "served_by", api->node.value);
     }
+    json_finish(&json);
     view_close(request->client->client, view);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err get_cluster(struct http_request *request, struct pyr_error *reterr)
 {
-    const struct http_api *api = request->ctx;
-    enum pyr_err err = respond_view(request, view_put_cluster, reterr);
-    (void)fprintf(request->out, ",\"served_by\":%" PRId32 "}\n", api->node.value);
-    return err;
+    return respond_view(request, view_put_cluster, reterr);
 }
 
 static enum pyr_err get_why(struct http_request *request, struct pyr_error *reterr)
@@ -131,32 +132,30 @@ static enum pyr_err get_why(struct http_request *request, struct pyr_error *rete
     return err;
 }
 
-static enum pyr_err get_doctor(struct http_request *request, struct pyr_error *reterr)
+static enum pyr_err run_doctor(struct http_request *request,
+                               struct doctor *doctor,
+                               struct pyr_error *reterr)
 {
     int64_t seconds = 5;
+    TRY(http_query_int(request, "seconds", 1, DOCTOR_SECONDS_MAX, &seconds, reterr));
+    TRY(doctor_add_cluster(doctor, request->client->client, reterr));
+    doctor_read(doctor);
+    if (!http_sleep(request, (uint32_t)seconds * 1000)) {
+        return err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
+    }
+    doctor_read(doctor);
+    TRY(doctor_examine(doctor, reterr));
+    doctor_put_json(request->out, doctor, seconds);
+    return PYR_OK;
+}
+
+static enum pyr_err get_doctor(struct http_request *request, struct pyr_error *reterr)
+{
     struct doctor *doctor = calloc(1, sizeof *doctor);
     if (!doctor) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the readings");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the metrics of the nodes");
     }
-    enum pyr_err err = http_query_int(request, "seconds", 1, DOCTOR_SECONDS_MAX, &seconds, reterr);
-    if (err == PYR_OK) {
-        err = doctor_add_cluster(doctor, request->client->client, reterr);
-    }
-    if (err == PYR_OK) {
-        doctor_read(doctor);
-        if (!http_sleep(request, (uint32_t)seconds * 1000)) {
-            err = err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
-        }
-    }
-    if (err == PYR_OK) {
-        doctor_read(doctor);
-        cJSON *report = doctor_report(doctor, seconds);
-        char *json = cJSON_PrintUnformatted(report);
-        err = json ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings");
-        (void)fprintf(request->out, "%s\n", json ? json : "");
-        free(json);
-        cJSON_Delete(report);
-    }
+    enum pyr_err err = run_doctor(request, doctor, reterr);
     doctor_release(doctor);
     free(doctor);
     return err;
@@ -305,8 +304,9 @@ static enum pyr_err topic_change(struct http_request *request,
     err = err || !adds_partitions ? err : client_topic_await_leaders(client, name, reterr);
     err = err ? err : api_fetch_metadata(request->client, name, &call, reterr);
     if (err == PYR_OK) {
-        topic_put_json(request->out, call.response.as.metadata_response.topics);
-        (void)fputs("}\n", request->out);
+        struct json json = json_start(request->out);
+        topic_put_json(&json, call.response.as.metadata_response.topics);
+        json_finish(&json);
     }
     client_call_release(client, &call);
     return err;
@@ -367,8 +367,7 @@ static enum pyr_err get_topics(struct http_request *request, struct pyr_error *r
 
 static enum pyr_err delete_topic(struct http_request *request, struct pyr_error *reterr)
 {
-    json_open_object(request->out, "deleted", request->args[0]);
-    (void)fputs("}\n", request->out);
+    json_print_one(request->out, "deleted", request->args[0]);
     return pyr_topic_delete(request->client, request->args[0], reterr);
 }
 
@@ -393,13 +392,14 @@ static enum pyr_err get_groups(struct http_request *request, struct pyr_error *r
     struct pyr_groups *groups = NULL;
     enum pyr_err err = pyr_groups_read(request->client, &groups, reterr);
     uint64_t deadline_ns = client_deadline_ns(client, LAG_MS);
-    (void)fputs("{\"groups\":[", request->out);
+    struct json json = json_start(request->out);
+    const struct listing listing = groups_begin(request->out, &json);
     for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
         bool has_time = io_now_mono_ns(client_io(client)) < deadline_ns;
         int64_t lag = has_time ? group_lag(request->client, groups->groups[index].name) : -1;
-        group_put_entry(request->out, index > 0, &groups->groups[index], lag);
+        group_put_entry(listing, &groups->groups[index], lag);
     }
-    (void)fputs("]}\n", request->out);
+    json_finish(&json);
     pyr_groups_free(groups);
     return err;
 }
@@ -409,7 +409,7 @@ static enum pyr_err get_group(struct http_request *request, struct pyr_error *re
     struct pyr_group *group = NULL;
     enum pyr_err err = pyr_group_read(request->client, request->args[0], &group, reterr);
     if (err == PYR_OK) {
-        group_put_json(request->out, request->args[0], group);
+        group_describe(request->out, true, request->args[0], group);
     }
     pyr_group_free(group);
     return err;
@@ -442,8 +442,7 @@ static enum pyr_err reset_group(struct http_request *request, struct pyr_error *
 
 static enum pyr_err delete_group(struct http_request *request, struct pyr_error *reterr)
 {
-    json_open_object(request->out, "deleted", request->args[0]);
-    (void)fputs("}\n", request->out);
+    json_print_one(request->out, "deleted", request->args[0]);
     return pyr_group_delete(request->client, request->args[0], reterr);
 }
 

@@ -5,8 +5,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "admin/json.h"
 #include "base/endian.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "client/admin/access.h"
 #include "client/api.h"
@@ -486,21 +486,20 @@ void http_login_end(struct http_logins *logins, struct http_request *request)
 
 static enum pyr_err get_session(struct http_request *request, struct pyr_error *reterr)
 {
-    const char *comma = "";
     (void)reterr;
     if (!request->login) {
-        (void)fputs("{\"user\":null}\n", request->out);
+        json_print_one(request->out, "user", NULL);
         return PYR_OK;
     }
-    json_open_object(request->out, "user", request->login->user);
-    (void)fputs(",\"cluster_operations\":[", request->out);
+    struct json json = json_start(request->out);
+    json_put_text(&json, "user", request->login->user);
+    json_begin_array(&json, "cluster_operations");
     for (uint32_t operation = ACL_READ; operation < ACL_OPERATION_END; operation++) {
         if (request->cluster_operations >> operation & 1) {
-            (void)fprintf(request->out, "%s\"%s\"", comma, acl_operation_names[operation]);
-            comma = ",";
+            json_put_text(&json, NULL, acl_operation_names[operation]);
         }
     }
-    (void)fputs("]}\n", request->out);
+    json_finish(&json);
     return PYR_OK;
 }
 
@@ -567,7 +566,7 @@ static enum pyr_err delete_session(struct http_request *request, struct pyr_erro
         (void)pthread_mutex_unlock(&logins->lock);
         set_cookie(request, "", 0);
     }
-    (void)fputs("{\"user\":null}\n", request->out);
+    json_print_one(request->out, "user", NULL);
     return PYR_OK;
 }
 

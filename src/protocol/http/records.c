@@ -4,7 +4,8 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "admin/json.h"
+#include "admin/format.h"
+#include "base/json.h"
 #include "client/api.h"
 #include "client/consumer/internal.h"
 #include "io/io.h"
@@ -78,14 +79,16 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
 
 void records_put_receipt(FILE *out, const char *topic, const struct pyr_receipt *receipt)
 {
-    json_open_object(out, "topic", topic);
-    (void)fprintf(out,
-                  ",\"partition\":%" PRIu32 ",\"records\":%" PRId64 ",\"offset\":%" PRId64
-                  ",\"offset_end\":%" PRId64 ",\"epoch\":\"%" PRId32 ".%" PRId32
-                  "\",\"replicas_in_memory\":%" PRIu32 ",\"replicas_durable\":%" PRIu32 "}\n",
-                  receipt->partition, receipt->offset_end - receipt->offset, receipt->offset,
-                  receipt->offset_end, receipt->epoch / EPOCH_NODES, receipt->epoch % EPOCH_NODES,
-                  receipt->replicas_in_memory, receipt->replicas_durable);
+    struct json json = json_start(out);
+    json_put_text(&json, "topic", topic);
+    json_put_uint(&json, "partition", receipt->partition);
+    json_put_int(&json, "records", receipt->offset_end - receipt->offset);
+    json_put_int(&json, "offset", receipt->offset);
+    json_put_int(&json, "offset_end", receipt->offset_end);
+    json_put_text(&json, "epoch", format_epoch(receipt->epoch).text);
+    json_put_uint(&json, "replicas_in_memory", receipt->replicas_in_memory);
+    json_put_uint(&json, "replicas_durable", receipt->replicas_durable);
+    json_finish(&json);
 }
 
 enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr)
@@ -126,24 +129,32 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
 /* -- Fetching -- */
 
 /* Write @record of @batch as JSON. Return the size of its contents. */
-static size_t record_put(FILE *out, const struct pyr_batch *batch, const struct pyr_record *record)
+static size_t record_put(struct json *json,
+                         const struct pyr_batch *batch,
+                         const struct pyr_record *record)
 {
     size_t bytes = record->key_bytes + record->value_bytes;
-    json_open_object(out, "topic", batch->topic);
-    (void)fprintf(out,
-                  ",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64,
-                  batch->partition, record->offset, record->timestamp_ms);
-    json_bytes_field(out, true, "key", (struct bytes){record->key, record->key_bytes});
-    json_bytes_field(out, true, "value", (struct bytes){record->value, record->value_bytes});
+    uint32_t depth = json->depth;
+    json_begin_object(json, NULL);
+    json_put_text(json, "topic", batch->topic);
+    json_put_uint(json, "partition", batch->partition);
+    json_put_int(json, "offset", record->offset);
+    json_put_int(json, "timestamp_ms", record->timestamp_ms);
+    json_put_bytes(json, "key", (struct bytes){record->key, record->key_bytes});
+    json_put_bytes(json, "value", (struct bytes){record->value, record->value_bytes});
     for (size_t index = 0; index < record->header_count; index++) {
         const struct pyr_header *header = &record->headers[index];
-        (void)fputs(index == 0 ? ",\"headers\":[{" : "},{", out);
-        json_bytes_field(out, false, "key",
-                         (struct bytes){(const uint8_t *)header->key, header->key_bytes});
-        json_bytes_field(out, true, "value", (struct bytes){header->value, header->value_bytes});
+        if (index == 0) {
+            json_begin_array(json, "headers");
+        }
+        json_begin_object(json, NULL);
+        json_put_bytes(json, "key",
+                       (struct bytes){(const uint8_t *)header->key, header->key_bytes});
+        json_put_bytes(json, "value", (struct bytes){header->value, header->value_bytes});
+        json_end(json);
         bytes += sizeof *header + header->key_bytes + header->value_bytes;
     }
-    (void)fputs(record->header_count > 0 ? "}]}" : "}", out);
+    json_end_to(json, depth);
     return bytes;
 }
 
@@ -219,11 +230,10 @@ struct page {
     const char *key; /* Only records with this key are listed; NULL for all. */
     int64_t left;    /* How many more records may be listed. */
     size_t bytes;
-    const char *comma;
 };
 
 /* Write the records of @batch that belong on @page. If it gets full, cut @batch short. */
-static void page_add(struct page *page, struct pyr_batch *batch, FILE *out)
+static void page_add(struct page *page, struct pyr_batch *batch, struct json *json)
 {
     for (size_t index = 0; index < batch->record_count; index++) {
         const struct pyr_record *record = &batch->records[index];
@@ -234,9 +244,7 @@ static void page_add(struct page *page, struct pyr_batch *batch, FILE *out)
             return;
         }
         if (!page->key || (key.data && bytes_equal(key, bytes_of_text(page->key)))) {
-            (void)fputs(page->comma, out);
-            page->comma = ",";
-            page->bytes += record_put(out, batch, record);
+            page->bytes += record_put(json, batch, record);
             page->left = page->bytes < PAGE_BYTES ? page->left - 1 : 0;
         }
     }
@@ -244,25 +252,28 @@ static void page_add(struct page *page, struct pyr_batch *batch, FILE *out)
 
 enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reterr)
 {
-    struct page page = {.key = http_query(request, "key"), .left = 100, .comma = ""};
+    struct page page = {.key = http_query(request, "key"), .left = 100};
     struct pyr_batch batch = {.topic = NULL};
     struct client *client = request->client->client;
     enum pyr_err err = http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr);
     err = err ? err : consumer_start(request, request->args[1], false, reterr);
     uint64_t search_ns = client_deadline_ns(client, SEARCH_MS);
     uint64_t timeout_ns = client_deadline_ns(client, 0);
-    (void)fputs("{\"records\":[", request->out);
+    struct json json = json_start(request->out);
+    json_begin_array(&json, "records");
     while (err == PYR_OK && !batch.is_end && page.left > 0 && http_sleep(request, 0) &&
            io_now_mono_ns(client_io(client)) < (batch.topic ? search_ns : timeout_ns)) {
         err = pyr_consumer_poll(request->state, POLL_MS, &batch, reterr);
         if (err == PYR_OK) {
-            page_add(&page, &batch, request->out);
+            page_add(&page, &batch, &json);
         }
         err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
     }
-    (void)fprintf(request->out,
-                  "],\"offset_next\":%" PRId64 ",\"committed\":%" PRId64 ",\"is_end\":%s}\n",
-                  batch.offset_next, batch.offset_committed, batch.is_end ? "true" : "false");
+    json_end(&json);
+    json_put_int(&json, "offset_next", batch.offset_next);
+    json_put_int(&json, "committed", batch.offset_committed);
+    json_put_bool(&json, "is_end", batch.is_end);
+    json_finish(&json);
     /* Give the fetched batches back now: the client may take long to read the response. */
     pyr_consumer_close(request->state);
     request->state = NULL;
@@ -291,14 +302,17 @@ static bool tail_next(struct http_request *request)
     } else if (err != PYR_OK) {
         return records_end_stream(request->out, &error);
     } else if (batch.gap != PYR_GAP_NONE) {
-        (void)fprintf(request->out,
-                      "event: gap\ndata: {\"partition\":%" PRIu32 ",\"offset\":%" PRId64
-                      ",\"offset_next\":%" PRId64 "}\n\n",
-                      batch.partition, batch.gap_first, batch.offset_next);
+        (void)fputs("event: gap\ndata: ", request->out);
+        struct json json = json_start(request->out);
+        json_put_uint(&json, "partition", batch.partition);
+        json_put_int(&json, "offset", batch.gap_first);
+        json_put_int(&json, "offset_next", batch.offset_next);
+        json_finish(&json);
+        (void)fputs("\n", request->out);
     }
     for (size_t index = 0; index < batch.record_count; index++) {
         (void)fputs("data: ", request->out);
-        (void)record_put(request->out, &batch, &batch.records[index]);
+        (void)record_put(&(struct json){.file = request->out}, &batch, &batch.records[index]);
         (void)fputs("\n\n", request->out);
     }
     return true;

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "admin/json.h"
+#include "base/json.h"
 #include "base/parse.h"
 #include "base/time_units.h"
 #include "io/system.h"
@@ -200,13 +200,16 @@ bool http_sleep(const struct http_request *request, uint32_t ms)
 
 void http_put_error(FILE *out, const struct pyr_error *error)
 {
-    (void)fputs("{\"error\":{\"code\":\"", out);
+    char buffer[32];
+    struct strbuf code = strbuf_of(buffer, sizeof buffer);
     for (const char *at = err_name(error->code) + strlen("PYR_ERR_"); *at; at++) {
-        (void)fputc(*at == '_' ? '_' : *at - 'A' + 'a', out);
+        strbuf_format(&code, "%c", *at == '_' ? '_' : *at - 'A' + 'a');
     }
-    (void)fputc('"', out);
-    json_field_to(out, true, "message", error->message);
-    (void)fputs("}}\n", out);
+    struct json json = json_start(out);
+    json_begin_object(&json, "error");
+    json_put_text(&json, "code", buffer);
+    json_put_text(&json, "message", error->message);
+    json_finish(&json);
 }
 
 unsigned route_status_of(enum pyr_err err)

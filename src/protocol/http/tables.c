@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "admin/describe.h"
-#include "admin/json.h"
+#include "base/json.h"
 #include "base/limits.h"
 #include "base/strbuf.h"
 #include "embed/kv.h"
@@ -152,8 +152,9 @@ static enum pyr_err get_table(struct http_request *request, struct pyr_error *re
     const struct table_request *table = request->state;
     struct pyr_kv_stat sum = {0};
     enum pyr_err err = PYR_OK;
-    json_open_object(request->out, "table", request->args[0]);
-    (void)fputs(",\"position\":\"", request->out);
+    struct json json = json_start(request->out);
+    json_put_text(&json, "table", request->args[0]);
+    json_put_raw(&json, "position", "\"");
     for (uint32_t partition = 0; partition < table->info.partitions && !err; partition++) {
         struct pyr_kv_stat stat = {0};
         err = pyr_kv_partition_stat(table->kv, partition, &stat, reterr);
@@ -162,10 +163,11 @@ static enum pyr_err get_table(struct http_request *request, struct pyr_error *re
         sum.bytes += stat.bytes;
         sum.bytes_max += stat.bytes_max;
     }
-    (void)fprintf(request->out,
-                  "\",\"keys\":%" PRIu64 ",\"memory_bytes\":%" PRIu64
-                  ",\"memory_bytes_max\":%" PRIu64 "}\n",
-                  sum.keys, sum.bytes, sum.bytes_max);
+    (void)fputc('"', request->out);
+    json_put_uint(&json, "keys", sum.keys);
+    json_put_uint(&json, "memory_bytes", sum.bytes);
+    json_put_uint(&json, "memory_bytes_max", sum.bytes_max);
+    json_finish(&json);
     return err;
 }
 
@@ -181,8 +183,9 @@ static enum pyr_err get_key(struct http_request *request, struct pyr_error *rete
     pyr_kv_reader_set_options(table->reader, &options);
     err = err ? err : pyr_kv_get(table->reader, key.data, key.bytes, &entry, reterr);
     if (err == PYR_OK) {
-        table_put_entry(request->out, &entry, seen.partition, true);
-        (void)fputs("\n", request->out);
+        struct json json = json_to_file(request->out);
+        table_put_entry(&json, &entry, seen.partition, true);
+        json_finish(&json);
     }
     pyr_kv_release(table->reader);
     return err;
@@ -193,8 +196,8 @@ static enum pyr_err get_many(struct http_request *request, struct pyr_error *ret
 {
     const struct table_request *table = request->state;
     const cJSON *item = take_list(table->body, "keys", reterr);
-    size_t count = 0;
-    (void)fputs("{\"entries\":[", request->out);
+    struct json json = json_start(request->out);
+    json_begin_array(&json, "entries");
     for (; item && reterr->code == PYR_OK && !ferror(request->out); item = item->next) {
         struct pyr_kv_key key = decode_key(cJSON_GetStringValue(item), table->is_hex, reterr);
         struct pyr_kv_entry entry = {.value = NULL};
@@ -204,12 +207,10 @@ static enum pyr_err get_many(struct http_request *request, struct pyr_error *ret
         reterr->code =
             reterr->code ? reterr->code : pyr_kv_get_many(table->reader, &key, 1, &entry, reterr);
         if (reterr->code == PYR_OK && entry.value) {
-            (void)fputs(count++ > 0 ? "," : "", request->out);
-            table_put_entry(request->out, &entry, pyr_kv_partition(table->kv, key.data, key.bytes),
-                            true);
+            table_put_entry(&json, &entry, pyr_kv_partition(table->kv, key.data, key.bytes), true);
         }
     }
-    (void)fputs("]}\n", request->out);
+    json_finish(&json);
     pyr_kv_release(table->reader);
     return reterr->code;
 }
@@ -233,20 +234,21 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
     int64_t count = 0;
     size_t bytes = 0;
     bool is_full = false;
-    (void)fputs("{\"entries\":[", request->out);
+    struct json json = json_start(request->out);
+    json_begin_array(&json, "entries");
     while (err == PYR_OK && !is_full && pyr_kv_next(table->reader, &entry)) {
-        (void)fputs(count++ > 0 ? "," : "", request->out);
-        table_put_entry(request->out, &entry,
-                        pyr_kv_partition(table->kv, entry.key, entry.key_bytes), !is_keys_only);
+        table_put_entry(&json, &entry, pyr_kv_partition(table->kv, entry.key, entry.key_bytes),
+                        !is_keys_only);
         bytes += entry.key_bytes + entry.value_bytes;
+        count++;
         is_full = count == limit || bytes >= PAGE_BYTES;
     }
-    struct pyr_kv_key next = is_full ? pyr_kv_scan_position(table->reader) : (struct pyr_kv_key){0};
-    (void)fputs(is_full ? "],\"next\":\"" : "]", request->out);
-    for (size_t at = 0; at < next.bytes; at++) {
-        (void)fprintf(request->out, "%02x", ((const uint8_t *)next.data)[at]);
+    json_end(&json);
+    if (is_full) {
+        struct pyr_kv_key next = pyr_kv_scan_position(table->reader);
+        json_put_hex(&json, "next", (struct bytes){next.data, next.bytes});
     }
-    (void)fputs(is_full ? "\"}\n" : "}\n", request->out);
+    json_finish(&json);
     err = err ? err : pyr_kv_scan_error(table->reader, reterr);
     /* Free the scan's memory now, because the client may take long to read the response. */
     pyr_kv_release(table->reader);
@@ -351,9 +353,11 @@ static enum pyr_err increment_key(struct http_request *request, struct pyr_error
     const struct pyr_kv_write write = {.key = key.data, .key_bytes = key.count};
     struct pyr_receipt receipt = {.offset = 0};
     err = err ? err : pyr_kv_increment(table->kv, &write, amount, &sum, &receipt, reterr);
-    (void)fprintf(request->out, "{\"sum\":%" PRId64 ",\"receipt\":", sum);
+    struct json json = json_start(request->out);
+    json_put_int(&json, "sum", sum);
+    json_put_raw(&json, "receipt", "");
     records_put_receipt(request->out, request->args[0], &receipt);
-    (void)fputs("}\n", request->out);
+    json_finish(&json);
     return err;
 }
 
@@ -381,8 +385,9 @@ static bool watch_stream_next(struct http_request *request)
             const struct pyr_kv_entry entry = {change.key, change.key_bytes, change.value,
                                                change.value_bytes, change.offset};
             (void)fputs("data: ", request->out);
-            table_put_entry(request->out, &entry, pyr_kv_watch_partition(table->watch), true);
-            (void)fputs("\n", request->out);
+            struct json json = json_to_file(request->out);
+            table_put_entry(&json, &entry, pyr_kv_watch_partition(table->watch), true);
+            json_finish(&json);
             bytes += entry.key_bytes + entry.value_bytes;
             event_finish(request->out, table);
         } else if (err == PYR_ERR_TIMEOUT && bytes == 0) {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol/http/users.h"
 
-#include "admin/json.h"
 #include "admin/users.h"
+#include "base/json.h"
 #include "client/api.h"
 #include "protocol/http/body.h"
 
@@ -12,7 +12,13 @@ static enum pyr_err get_entries(struct http_request *request, struct pyr_error *
     struct access_table table;
     enum pyr_err err = users_read(request->client->client, &call, &table, reterr);
     if (err == PYR_OK) {
-        (strstr(request->path, "/acls") ? acls_put_json : users_put_json)(request->out, table);
+        struct json json = json_start(request->out);
+        if (strstr(request->path, "/acls")) {
+            acls_list(request->out, &json, table);
+        } else {
+            users_put_json(&json, table);
+        }
+        json_finish(&json);
     }
     client_call_release(request->client->client, &call);
     return err;
@@ -34,8 +40,7 @@ static enum pyr_err create_token(struct http_request *request, struct pyr_error 
     enum pyr_err err = body_finish(request->state, reterr);
     err = err ? err
               : users_create_token(request->client->client, request->args[0], name, token, reterr);
-    json_open_object(request->out, "token", token);
-    (void)fputs("}\n", request->out);
+    json_print_one(request->out, "token", token);
     secret_erase(token, sizeof token);
     request->status = 201;
     return err;

@@ -818,7 +818,7 @@ TEST(access, shares_a_byte_quota_among_connections_and_partitions)
 
 /* Commit 64 KiB for a new group in the first partition of `__offsets`. */
 static enum pyr_err commit_new_group(struct native *client,
-                                     const struct view_partition *home,
+                                     const struct view_partition *offsets_log,
                                      int *serial)
 {
     static const uint8_t text[OFFSETS_METADATA_BYTES_MAX];
@@ -830,11 +830,11 @@ static enum pyr_err commit_new_group(struct native *client,
     for (uint32_t number = 0; number < OFFSETS_PARTITIONS; number++) {
         rows[number] = (struct wire_group_offset){.partition = (int32_t)number,
                                                   .metadata = {text, sizeof text}};
-        memcpy(rows[number].topic.value, home->log.value, LOG_ID_TOPIC_BYTES);
+        memcpy(rows[number].topic.value, offsets_log->log.value, LOG_ID_TOPIC_BYTES);
     }
     return call(client, (struct wire_message){.kind = WIRE_OFFSETS_COMMIT,
-                                              .shard = home->shard_key,
-                                              .as.offsets = {.log = home->log,
+                                              .shard = offsets_log->shard_key,
+                                              .as.offsets = {.log = offsets_log->log,
                                                              .group = bytes_of_text(name),
                                                              .offsets = rows,
                                                              .offset_count = OFFSETS_PARTITIONS}});
@@ -847,17 +847,17 @@ TEST(access, a_user_with_many_groups_leaves_space_for_others)
     alter(allow(ACL_READ, ACL_GROUP, "*"), 0);
     alter(allow(ACL_READ, ACL_TOPIC, OFFSETS_TOPIC), 0);
     const struct metadata_view *view = service_metadata(cluster_sim_broker(world.cluster, 0, 0));
-    const struct view_partition home =
+    const struct view_partition offsets_log =
         view_topic_by_name(view, bytes_of_text(OFFSETS_TOPIC))->partitions[0];
-    int32_t leader = view_leader(&home).node.value - 1;
+    int32_t leader = view_leader(&offsets_log).node.value - 1;
     struct native *ann = connect_as(leader, "ann");
     int serial = 0;
     int count = 0;
-    while (commit_new_group(ann, &home, &serial) == PYR_OK) {
+    while (commit_new_group(ann, &offsets_log, &serial) == PYR_OK) {
         CHECK(++count < 768);
     }
     CHECK(count > 700);
     CHECK_INT(ann->response.as.outcome.error, PYR_ERR_TOO_LARGE);
-    CHECK_INT(commit_new_group(connect_as(leader, ACCESS_ADMIN), &home, &serial), PYR_OK);
+    CHECK_INT(commit_new_group(connect_as(leader, ACCESS_ADMIN), &offsets_log, &serial), PYR_OK);
     cluster_sim_destroy(world.cluster);
 }

@@ -366,22 +366,22 @@ TEST(cluster_sim, keeps_a_readded_replica_across_restarts)
     char values[TEXT_BYTES];
     create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
-    const int32_t home = assignment.nodes[0];
-    const int32_t other = (home + 1) % nodes;
-    CHECK_INT(ask_produce(cluster, home, &assignment.log, "a").error, PYR_OK);
+    const int32_t host = assignment.nodes[0];
+    const int32_t other = (host + 1) % nodes;
+    CHECK_INT(ask_produce(cluster, host, &assignment.log, "a").error, PYR_OK);
     CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC, 2), PYR_OK);
     CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_RESTORE, ASK_TOPIC, 3), PYR_OK);
     cluster_sim_run(cluster, 5 * S);
     CHECK_INT(move(cluster, nodes, &other, 0), PYR_OK);
     await_move(cluster, nodes, 0);
-    CHECK_INT(move(cluster, nodes, &home, 0), PYR_OK);
+    CHECK_INT(move(cluster, nodes, &host, 0), PYR_OK);
     await_move(cluster, nodes, 0);
 
     for (int32_t round = 0; round < 2; round++) {
-        cluster_sim_crash(cluster, home);
-        cluster_sim_start(cluster, home);
+        cluster_sim_crash(cluster, host);
+        cluster_sim_start(cluster, host);
         cluster_sim_run(cluster, 20 * S);
-        ask_read(cluster, home, &assignment.log, values);
+        ask_read(cluster, host, &assignment.log, values);
         CHECK_TEXT(values, "a");
         CHECK_INT(ask_delete_or_restore(cluster, nodes, WIRE_TOPIC_DELETE, ASK_TOPIC,
                                         (uint8_t)(4 + 2 * round)),
@@ -403,31 +403,31 @@ TEST(cluster_sim, keeps_a_replica_that_follows_a_half_removed_one)
     char values[TEXT_BYTES];
     create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
-    const int32_t home = assignment.nodes[0];
-    const int32_t other = (home + 1) % nodes;
+    const int32_t host = assignment.nodes[0];
+    const int32_t other = (host + 1) % nodes;
     const struct sim_fault fault = {.kind = SIM_REMOVE,
                                     .name = "-deleted/partition.metadata",
                                     .times = UINT64_MAX};
-    CHECK_INT(ask_produce(cluster, home, &assignment.log, "a").error, PYR_OK);
-    cluster_sim_disk_fault(cluster, home, &fault);
+    CHECK_INT(ask_produce(cluster, host, &assignment.log, "a").error, PYR_OK);
+    cluster_sim_disk_fault(cluster, host, &fault);
     CHECK_INT(move(cluster, nodes, &other, 0), PYR_OK);
     cluster_sim_run(cluster, 10 * S);
-    CHECK(has_log(cluster, home, &assignment.log));
-    CHECK_INT(move(cluster, nodes, &home, other), PYR_OK);
+    CHECK(has_log(cluster, host, &assignment.log));
+    CHECK_INT(move(cluster, nodes, &host, other), PYR_OK);
     cluster_sim_run(cluster, 2 * S);
 
-    cluster_sim_stop(cluster, home);
+    cluster_sim_stop(cluster, host);
     cluster_sim_run(cluster, 10 * S);
-    cluster_sim_start(cluster, home);
+    cluster_sim_start(cluster, host);
     await_move(cluster, nodes, other);
-    uint32_t shard = ASK_SHARD % cluster_sim_shard_count(cluster, home);
-    CHECK(!deleted_has(cluster_sim_broker(cluster, home, shard)->shard, &assignment.log));
-    CHECK_INT(ask_produce(cluster, home, &assignment.log, "b").error, PYR_OK);
-    cluster_sim_crash(cluster, home);
-    cluster_sim_start(cluster, home);
+    uint32_t shard = ASK_SHARD % cluster_sim_shard_count(cluster, host);
+    CHECK(!deleted_has(cluster_sim_broker(cluster, host, shard)->shard, &assignment.log));
+    CHECK_INT(ask_produce(cluster, host, &assignment.log, "b").error, PYR_OK);
+    cluster_sim_crash(cluster, host);
+    cluster_sim_start(cluster, host);
     cluster_sim_run(cluster, 10 * S);
 
-    ask_read(cluster, home, &assignment.log, values);
+    ask_read(cluster, host, &assignment.log, values);
     CHECK_TEXT(values, "ab");
     cluster_sim_destroy(cluster);
 }
@@ -442,23 +442,23 @@ TEST(cluster_sim, takes_back_a_moved_replica_with_its_old_disk)
     create(cluster, nodes, &(struct wire_settings){.replication_factor = 1});
     const struct assignment assignment = get_assignment(cluster, 0);
     const int32_t first = assignment.nodes[0];
-    const int32_t home = (first + 1) % nodes;
+    const int32_t host = (first + 1) % nodes;
     CHECK_INT(ask_produce(cluster, first, &assignment.log, "a").error, PYR_OK);
-    CHECK_INT(move(cluster, nodes, &home, 0), PYR_OK);
+    CHECK_INT(move(cluster, nodes, &host, 0), PYR_OK);
     await_move(cluster, nodes, 0);
-    cluster_sim_crash(cluster, home);
-    struct sim_disk *own = sim_disk_copy(cluster_sim_disk(cluster, home));
-    cluster_sim_disk_replace(cluster, home);
-    cluster_sim_start(cluster, home);
+    cluster_sim_crash(cluster, host);
+    struct sim_disk *own = sim_disk_copy(cluster_sim_disk(cluster, host));
+    cluster_sim_disk_replace(cluster, host);
+    cluster_sim_start(cluster, host);
     cluster_sim_run(cluster, 20 * S);
 
-    cluster_sim_crash(cluster, home);
-    cluster_sim_disk_restore(cluster, home, own);
-    cluster_sim_start(cluster, home);
+    cluster_sim_crash(cluster, host);
+    cluster_sim_disk_restore(cluster, host, own);
+    cluster_sim_start(cluster, host);
     cluster_sim_run(cluster, 20 * S);
 
-    CHECK_INT(ask_produce(cluster, home, &assignment.log, "b").error, PYR_OK);
-    ask_read(cluster, home, &assignment.log, values);
+    CHECK_INT(ask_produce(cluster, host, &assignment.log, "b").error, PYR_OK);
+    ask_read(cluster, host, &assignment.log, values);
     CHECK_TEXT(values, "ab");
     sim_disk_destroy(own);
     cluster_sim_destroy(cluster);

@@ -208,9 +208,9 @@ static bool timed_fault_start(struct world *world, enum world_fault fault, int32
     if (is_link && active.other == node) {
         return false;
     }
-    bool are_at_home =
+    bool have_own_disks =
         world->nodes[node].machine == node && world->nodes[active.other].machine == active.other;
-    if (fault == WORLD_FAULT_swap_disks && (active.other == node || !are_at_home)) {
+    if (fault == WORLD_FAULT_swap_disks && (active.other == node || !have_own_disks)) {
         return false;
     }
     if (fault == WORLD_FAULT_stale_election) { /* Keep the cut-off follower's log up to date. */

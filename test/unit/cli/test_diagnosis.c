@@ -78,3 +78,32 @@ TEST(stop_impact, respects_min_insync_replicas)
     CHECK_INT(impact_with(2, "", "2"), IMPACT_NONE);
     CHECK_INT(impact_with(2, "", "3"), IMPACT_NO_APPENDS);
 }
+
+/* The pages have the keys of version 0.1.0, which a rolling upgrade depends on. */
+TEST(node_status, merges_the_shards_of_an_old_node)
+{
+    static const char *const pages[] = {
+        "{\"shards\":2,\"quarantine\":1,\"cache_bytes\":9,\"wal\":{\"waiting_ms\":7},"
+        "\"requests\":{\"produce\":{\"records\":3,\"latency_ns\":{\"buckets\":[[15,2]]}}},"
+        "\"peers\":[{\"node\":2,\"is_live\":false},{\"node\":3,\"is_live\":true}]}",
+        "{\"shards\":2,\"cache_bytes\":4,\"wal\":{\"waiting_ms\":0},"
+        "\"requests\":{\"produce\":{\"records\":4}},"
+        "\"peers\":[{\"node\":2,\"is_live\":true},{\"node\":3,\"is_live\":true}]}"};
+    struct view view = {.response = &(struct wire_metadata_response){0}};
+    struct view_node *node = calloc(1, sizeof *node);
+    char next[WIRE_NAME_BYTES_MAX] = "";
+    CHECK(node != NULL);
+    node->row = &(struct wire_node){.node = {1}};
+
+    CHECK_INT(view_merge_status(&view, node, bytes_of_text(pages[0]), next), 2);
+    CHECK_INT(view_merge_status(&view, node, bytes_of_text(pages[1]), next), 2);
+
+    CHECK_INT(node->status.quarantined, 1);
+    CHECK_INT(node->status.cache_bytes, 9);
+    CHECK_INT(node->disk.flushing_ms, 7);
+    CHECK_INT(node->produces.records, 7);
+    CHECK_INT(node->produces.latency_ns.count, 2);
+    CHECK(!node_sees_peer(node, (struct node_id){2}));
+    CHECK(node_sees_peer(node, (struct node_id){3}));
+    free(node);
+}

@@ -148,7 +148,7 @@ static uint64_t bytes_spread(void)
     uint64_t least = UINT64_MAX;
     for (uint32_t index = 0; index < fixture.view.partition_count * COPIES; index++) {
         bytes[fixture.replicas[index / COPIES][index % COPIES].node.value] +=
-            fixture.sizes[index / COPIES].bytes;
+            fixture.sizes[index / COPIES].status.bytes;
     }
     for (int32_t node = 1; node <= 5; node++) {
         most = bytes[node] > most ? bytes[node] : most;
@@ -164,7 +164,7 @@ TEST(cluster_plan, balances_bytes_and_leaders_of_each_topic)
         fixture_init(5, 60); /* The last 50 partitions are an empty topic. */
         for (uint32_t index = 0; index < 10; index++) {
             fixture.views[index].topic = fixture.topics;
-            fixture.sizes[index].bytes = (100 - prng_below(&prng, seed + 1)) * MIB;
+            fixture.sizes[index].status.bytes = (100 - prng_below(&prng, seed + 1)) * MIB;
         }
         rebalance();
         CHECK(bytes_spread() <= 150 * MIB);
@@ -178,7 +178,7 @@ TEST(cluster_plan, balances_topics_with_one_partition)
     fixture_init(5, 60);
     for (uint32_t index = 0; index < 60; index++) {
         fixture.views[index].topic = &fixture.topics[index];
-        fixture.sizes[index].bytes = index < 50 ? 0 : 100 * MIB;
+        fixture.sizes[index].status.bytes = index < 50 ? 0 : 100 * MIB;
     }
     rebalance();
     CHECK_INT(bytes_spread(), 0);
@@ -200,9 +200,9 @@ TEST(cluster_plan, respects_free_space)
     struct plan plan;
     fixture_init(4, 8);
     for (uint32_t index = 0; index < 8; index++) {
-        fixture.sizes[index].bytes = 20 * MIB;
+        fixture.sizes[index].status.bytes = 20 * MIB;
     }
-    fixture.nodes[3].spare_bytes = 50 * MIB;
+    fixture.nodes[3].disk.spare_bytes = 50 * MIB;
     plan_make(&fixture.view, &plan);
     CHECK_INT(plan.copies, 2);
     CHECK_INT(plan.short_node.value, 4);

@@ -161,7 +161,8 @@ static void step(struct report_case *c)
 static const char *history_of(struct report_case *c, int64_t since_ms)
 {
     FILE *out = open_text(c);
-    history_write(&c->history, since_ms, out);
+    struct json json = json_to_file(out);
+    history_write(&c->history, since_ms, &json, NULL);
     CHECK_INT(fclose(out), 0);
     return c->text;
 }

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Writes rows either as an aligned text table or as a JSON array of objects, from one table of
+ * columns. Text that a client may have chosen is escaped in both forms.
+ */
+#ifndef ADMIN_LISTING_H
+#define ADMIN_LISTING_H
+
+#include "base/json.h"
+#include "base/macros.h"
+
+enum cell_type {
+    CELL_TEXT,
+    CELL_BINARY, /* Text that JSON must not alter; see json_put_bytes. */
+    CELL_FLAG,
+    /* For the remaining types, a negative number is unknown: "-" in text, and null in JSON. */
+    CELL_NUMBER,   /* "1234" */
+    CELL_COUNT,    /* "1,234" */
+    CELL_BYTES,    /* "1.2 KiB" */
+    CELL_DURATION, /* Nanoseconds: "1.23 us". 0 is unknown too, because nothing was measured. */
+    CELL_OFFSET,   /* Like CELL_COUNT, but JSON keeps a negative number. */
+    CELL_OPTIONAL, /* Like CELL_COUNT, but JSON leaves an unknown number out. */
+};
+
+/* A table of columns ends with a zeroed row. */
+struct listing_column {
+    const char *key;     /* NULL leaves the column out of JSON. */
+    const char *heading; /* NULL leaves it out of text. A leading space widens the gap before it. */
+    int width;           /* Negative to align left. */
+    enum cell_type type;
+};
+
+struct listing_cell {
+    int64_t number;
+    const char *text;   /* For a number or a flag: what the text form shows instead, if set. */
+    struct bytes bytes; /* The text, if `text` is NULL. */
+};
+
+struct listing {
+    FILE *out;
+    struct json *json;
+    const struct listing_column *columns;
+};
+
+/** Open the array @name in @json or, if @json is NULL, print the headings to @out. */
+struct listing listing_begin(FILE *out,
+                             struct json *json,
+                             const char *name,
+                             const struct listing_column *columns);
+
+/** Write a row of @count @cells, one for each column. */
+void listing_put_row(const struct listing *listing, const struct listing_cell *cells, size_t count);
+
+#define LISTING_ROW(listing, ...)                                        \
+    listing_put_row(listing, (const struct listing_cell[]){__VA_ARGS__}, \
+                    COUNT_OF(((const struct listing_cell[]){__VA_ARGS__})))
+
+/** Close the JSON array, if there is one. */
+void listing_end(const struct listing *listing);
+
+#endif /* ADMIN_LISTING_H */
