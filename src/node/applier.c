@@ -56,8 +56,9 @@ void applier_step(struct applier *applier)
         applier->cleaned_to = offset == 0 ? INT64_MAX : applier->cleaned_to;
         enum pyr_err err = partition_view_continue(partition, offset, &applier->cursor,
                                                    &applier->cleaned_to, &view, &error);
-        if (err == PYR_ERR_OUT_OF_RANGE && offset <= partition->offset_committed) {
-            offset = partition->offset_start;
+        if (err == PYR_ERR_OUT_OF_RANGE &&
+            offset <= replica_status(applier->hosted->replica).committed) {
+            offset = replica_status(applier->hosted->replica).start;
             applier->reset(applier->ctx, offset);
             applier->cleaned_to = INT64_MAX;
             err = partition_view_continue(partition, offset, NULL, &applier->cleaned_to, &view,

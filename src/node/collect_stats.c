@@ -22,15 +22,14 @@ enum { LAG_OFFSETS_PER_CALL = 2048 };
 
 /* -- Partitions -- */
 
-static const char *role_of(const struct consensus *consensus)
+static const char *role_of(const struct replica_status *status)
 {
     static const char *const roles[] = {[CONSENSUS_FOLLOWER] = "follower",
                                         [CONSENSUS_CANDIDATE] = "candidate",
                                         [CONSENSUS_LEADER] = "leader",
                                         [CONSENSUS_STOPPED] = "failed"};
-    bool is_learner =
-        consensus->role == CONSENSUS_FOLLOWER && consensus->number == QUORUM_NO_MEMBER;
-    return is_learner ? "learner" : roles[consensus->role];
+    bool is_learner = status->role == CONSENSUS_FOLLOWER && !status->is_voter;
+    return is_learner ? "learner" : roles[status->role];
 }
 
 /* Return how long the follower @peer, which lacks committed records, has been behind. The leader
@@ -38,30 +37,30 @@ static const char *role_of(const struct consensus *consensus)
 static uint64_t lag_ns(const struct hosted_partition *hosted, int32_t peer)
 {
     uint32_t checks = hosted->in_sync.lagging_checks[peer];
-    return checks > 0 ? checks * NS_PER_S
-                      : replica_consensus(hosted->replica)->progress[peer].ack_latency_ns;
+    return checks > 0 ? checks * NS_PER_S : replica_peer(hosted->replica, peer).ack_latency_ns;
 }
 
 static void collect_followers(const struct hosted_partition *hosted,
                               struct stats_partition *row,
                               struct stats_summary *summary)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
 
-    for (int32_t index = 0;
-         index < consensus->peer_count && row->follower_count < QUORUM_MEMBERS_MAX; index++) {
-        if (index == consensus->peer) {
+    for (int32_t index = 0; index < status.peer_count && row->follower_count < QUORUM_MEMBERS_MAX;
+         index++) {
+        const struct replica_peer follower = replica_peer(hosted->replica, index);
+        if (follower.is_self) {
             continue;
         }
-        struct node_id node = consensus_peer(consensus, index)->node;
+        struct node_id node = follower.id->node;
         const struct peer *peer = broker_find_peer(hosted->broker, node);
-        int64_t match = consensus->matches[index];
+        int64_t match = follower.match;
         int64_t end = match > 0 ? partition_record_offset(hosted->partition, match) : 0;
-        uint64_t behind_ns = match < consensus->committed ? lag_ns(hosted, index) : 0;
+        uint64_t behind_ns = match < status.committed ? lag_ns(hosted, index) : 0;
         row->followers[row->follower_count++] =
             (struct stats_follower){.node = (uint32_t)node.value,
                                     .is_live = peer && peer_is_alive(peer),
-                                    .is_learner = index >= consensus->set.member_count,
+                                    .is_learner = !follower.is_voter,
                                     .end = end,
                                     .lag = row->commit > end ? row->commit - end : 0,
                                     .lag_ns = behind_ns};
@@ -87,26 +86,23 @@ static void collect_table(const struct table_host *table,
 
 static void collect_partition(const struct hosted_partition *hosted, struct stats_rows *rows)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     const struct leader_report *report = &hosted->in_sync.report;
     struct stats_partition *row = partition_collect_stats(hosted->partition, rows);
     if (!row) {
         return;
     }
-    row->role = role_of(consensus);
-    row->is_leader = consensus->role == CONSENSUS_LEADER;
-    row->is_failed = consensus->role == CONSENSUS_STOPPED;
-    row->epoch = consensus->promised_epoch > 0 ? (uint32_t)consensus->promised_epoch : 0;
+    row->role = role_of(&status);
+    row->is_leader = status.role == CONSENSUS_LEADER;
+    row->is_failed = status.role == CONSENSUS_STOPPED;
+    row->epoch = status.epoch > 0 ? (uint32_t)status.epoch : 0;
     row->leader = (uint32_t)hosted_leader(hosted).value;
-    row->is_recovering = consensus->rollback.is_checking || row->is_failed ||
-                         consensus_is_recovering(consensus) ||
-                         quorum_position_compare(consensus->rollback.previous_log_end,
-                                                 epochs_position(&consensus->epochs)) > 0;
+    row->is_recovering = row->is_failed || replica_elections(hosted->replica).may_lack_data;
     if (row->is_leader) {
         /* There is no report for the metadata log, or from a leader that was only just elected. */
         row->in_sync =
             report->is_leading ? report->in_sync_count : (uint32_t)hosted_live_voter_count(hosted);
-        row->replicas = (uint32_t)consensus->set.member_count;
+        row->replicas = (uint32_t)status.voters->member_count;
         collect_followers(hosted, row, &rows->summary);
     }
     if (hosted->table) {

@@ -285,7 +285,7 @@ struct node_id disk_space_find_low_node(const struct broker_shard *broker)
 
 static uint32_t voters_below(const struct hosted_partition *hosted, enum disk_state state)
 {
-    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
     uint32_t voters = 0;
     for (int32_t number = 0; number < set->member_count; number++) {
         struct node_id node = set->members[number].node;
@@ -306,27 +306,27 @@ static enum pyr_err check_reserve(const struct hosted_partition *hosted, struct 
 {
     const struct broker_shard *broker = hosted->broker;
     const struct disk_space *space = broker->node->disk;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     struct node_id self = broker->node->self.node;
-    if (consensus->role != CONSENSUS_LEADER) {
+    if (status.role != CONSENSUS_LEADER) {
         return PYR_OK;
     }
     if (disk_space_state(broker, self) == DISK_FULL || is_below(space, space->reserve_bytes)) {
         return err_set(reterr, PYR_ERR_DISK_FULL,
                        "log '%s': the disk of node %" PRId32 " is full (%" PRId64
                        " MiB free, %" PRId64 " MiB needed); " ADVICE,
-                       hosted->partition->name, self.value, disk_space_free_bytes(space) / MIB,
+                       hosted->name, self.value, disk_space_free_bytes(space) / MIB,
                        (resume_bytes(space) + MIB - 1) / MIB);
     }
-    for (int32_t number = 0; number < consensus->set.member_count; number++) {
-        struct node_id node = consensus->set.members[number].node;
+    for (int32_t number = 0; number < status.voters->member_count; number++) {
+        struct node_id node = status.voters->members[number].node;
         if (disk_space_state(broker, node) == DISK_FULL &&
             1 + __builtin_popcount(disk_space_voters(hosted)) < hosted_write_quorum(hosted)) {
             return err_set(reterr, PYR_ERR_DISK_FULL,
                            "log '%s': the disk of node %" PRId32
                            " is full, which leaves fewer replicas than the write quorum of %" PRId32
                            "; " ADVICE,
-                           hosted->partition->name, node.value, hosted_write_quorum(hosted));
+                           hosted->name, node.value, hosted_write_quorum(hosted));
         }
     }
     return PYR_OK;
@@ -364,7 +364,7 @@ enum pyr_err disk_space_check_produce(const struct hosted_partition *hosted,
 {
     const struct disk_space *space = hosted->broker->node->disk;
     enum pyr_err err = check_reserve(hosted, reterr);
-    if (!hosted->partition->options.is_compacted) {
+    if (!replica_status(hosted->replica).options->is_compacted) {
         return err;
     }
     uint32_t voters = voters_below(hosted, DISK_EXHAUSTED);
@@ -402,7 +402,7 @@ bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_messa
         return message->kind == WIRE_REPAIR_RESPONSE && message->as.repair.is_copy;
     }
     const struct wire_append *append = &message->as.append;
-    int64_t end = hosted->partition->offset_end;
+    int64_t end = replica_status(hosted->replica).end;
     if (message->payload.count == 0) {
         /* An answer to this probe would only make the leader resend the rejected records. */
         return hosted->rejected_end > end && append->before.end <= end && append->committed > end;

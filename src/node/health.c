@@ -262,7 +262,7 @@ void health_put_json(struct broker_shard *broker, struct json *json)
         string_copy(string_bytes(series->activity), problem.activity, sizeof problem.activity);
         string_copy(string_bytes(series->error), problem.error, sizeof problem.error);
         json_begin_object(json, NULL);
-        json_put_text(json, "log", hosted ? hosted->partition->name : "");
+        json_put_text(json, "log", hosted ? hosted->name : "");
         reported_put(json, reported_problem_fields, &problem);
         json_end(json);
     }

@@ -115,14 +115,14 @@ void hosted_fire_timers(struct broker_shard *broker)
 
 int32_t hosted_write_quorum(const struct hosted_partition *hosted)
 {
-    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
     return set->halves[set->half_count - 1].write_quorum;
 }
 
 static void report_elections(struct hosted_partition *hosted)
 {
     struct stats_counters *numbers = hosted->broker->counters;
-    enum consensus_role role = replica_consensus(hosted->replica)->role;
+    enum consensus_role role = replica_status(hosted->replica).role;
 
     if (numbers && role != hosted->role) {
         numbers->elections_started += role == CONSENSUS_CANDIDATE;
@@ -137,7 +137,7 @@ static void report_elections(struct hosted_partition *hosted)
 static void report_repairs(struct hosted_partition *hosted)
 {
     const struct replica_counts *counts = replica_counts(hosted->replica);
-    const char *name = hosted->partition->name;
+    const char *name = hosted->name;
     ASSERT(counts->repairs >= hosted->repairs);
 
     if (counts->repairs > hosted->repairs || counts->installs > hosted->installs) {
@@ -176,8 +176,8 @@ static void report_repairs(struct hosted_partition *hosted)
 /* Log when a replica starts or finishes recovering unsynced writes. */
 static void report_recovery(struct hosted_partition *hosted)
 {
-    bool is_recovering = consensus_is_recovering(replica_consensus(hosted->replica));
-    const char *name = hosted->partition->name;
+    bool is_recovering = replica_elections(hosted->replica).is_recovering;
+    const char *name = hosted->name;
 
     if (is_recovering && !hosted->is_recovering) {
         broker_log(hosted->broker, "replica_recovering",
@@ -207,8 +207,7 @@ static void mark_metadata_stale(const struct hosted_partition *hosted)
     const struct broker_shard *broker = hosted->broker;
     ASSERT(hosted->has_failed);
 
-    if (hosted_is_metadata(hosted) &&
-        replica_consensus(hosted->replica)->role == CONSENSUS_STOPPED) {
+    if (hosted_is_metadata(hosted) && replica_status(hosted->replica).role == CONSENSUS_STOPPED) {
         broker->node->identity->is_metadata_stale = true;
     }
 }
@@ -245,7 +244,7 @@ static void check_metadata_file(struct hosted_partition *hosted)
             hosted->broker, "log_repaired",
             "log '%s': partition.metadata was damaged, and was restored from the checkpoint; "
             "replace the disk if this happens again",
-            partition->name);
+            hosted->name);
     }
 }
 
@@ -272,7 +271,7 @@ static void register_partition(struct hosted_partition *hosted)
 bool hosted_is_unconfirmed(const struct hosted_partition *hosted)
 {
     const struct broker_shard *broker = hosted->broker;
-    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
 
     return !hosted->is_confirmed && set->member_count == 1 &&
            broker->node->identity->node_count > 1 && !hosted_is_metadata(hosted);
@@ -342,6 +341,7 @@ static enum pyr_err open_start(struct broker_shard *broker,
         io_free(broker->io, hosted);
         return err;
     }
+    hosted->name = hosted->partition->name;
     hosted->self = (struct replica_id){
         .node = broker->node->self.node,
         .storage = storage_id_for_assignment(&broker->node->self.storage,
@@ -482,23 +482,19 @@ enum pyr_err hosted_append(struct hosted_partition *hosted,
 
 struct node_id hosted_leader(const struct hosted_partition *hosted)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    if (consensus->role == CONSENSUS_LEADER) {
+    const struct replica_status status = replica_status(hosted->replica);
+    if (status.role == CONSENSUS_LEADER) {
         return hosted->broker->node->self.node;
     }
-    if (consensus->role != CONSENSUS_FOLLOWER || consensus->leader == QUORUM_NO_MEMBER) {
-        return (struct node_id){0};
-    }
-    return consensus_peer(consensus, consensus->leader)->node;
+    return status.leader ? status.leader->node : (struct node_id){0};
 }
 
 int32_t hosted_leader_epoch(const struct hosted_partition *hosted)
 {
-    /* `promised_epoch` (Raft's current term) also rises in elections that nobody wins. Report it
+    /* The promised epoch also rises in elections that nobody wins. Report it
      * only while there is a leader, or a client could wait for a leader that never existed. */
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    return hosted_leader(hosted).value != 0 ? consensus->promised_epoch
-                                            : epochs_position(&consensus->epochs).epoch;
+    const struct replica_status status = replica_status(hosted->replica);
+    return hosted_leader(hosted).value != 0 ? status.epoch : epochs_position(status.epochs).epoch;
 }
 
 uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct op *op)
@@ -619,8 +615,7 @@ enum pyr_err hosted_read(struct hosted_partition *hosted,
     if (!read) {
         struct segment_view view = wanted->view;
         segment_log_view_release(hosted->partition->segments, &view);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
-                       hosted->partition->name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'", hosted->name);
     }
     *read = (struct hosted_read){.log = *wanted, .hosted = hosted, .done = done};
     read->log.reader.buffer_bytes_min = wanted->want.bytes_max + BLOCK_BYTES;

@@ -41,7 +41,8 @@ struct hosted_partition {
     struct hosted_partition *all_next; /* List of all partitions on this shard. */
     struct hosted_partition *all_prev;
     struct log_id id;
-    struct partition *partition;
+    const char *name;
+    struct partition *partition; /* For reading records. See replica_status() for its state. */
     struct replica *replica;
     struct replica *opening;     /* The replica, until hosted_open() has succeeded. */
     struct bytes_mut compressed; /* See produce_op.is_compressed. */

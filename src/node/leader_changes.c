@@ -16,19 +16,18 @@ static const char *step_down_reason(const struct hosted_partition *hosted)
         [CONSENSUS_STEP_DOWN_FULL_DISK] = "this node's disk is full",
         [CONSENSUS_STEP_DOWN_REQUESTED] = "an operator or a reassignment requested a transfer",
     };
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    int32_t successor = consensus->leadership.successor;
+    const struct replica_elections elections = replica_elections(hosted->replica);
 
-    if (consensus->leadership.step_down != CONSENSUS_STEP_DOWN_REQUESTED) {
-        return reasons[consensus->leadership.step_down];
+    if (elections.step_down != CONSENSUS_STEP_DOWN_REQUESTED) {
+        return reasons[elections.step_down];
     }
     if (hosted->broker->is_stopping) {
         return "this node is shutting down";
     }
-    if (successor < 0 || successor >= consensus->set.member_count) {
+    if (elections.successor.value == 0) {
         return "a leadership transfer timed out";
     }
-    if (node_id_equal(consensus->set.members[successor].node, hosted->preferred)) {
+    if (node_id_equal(elections.successor, hosted->preferred)) {
         return "leadership returns to the preferred leader";
     }
     return reasons[CONSENSUS_STEP_DOWN_REQUESTED];
@@ -42,7 +41,7 @@ static const char *election_reason(struct hosted_partition *hosted, struct node_
     if (node_id_equal(previous, hosted->self.node)) {
         return "was reelected after it restarted or stepped down";
     }
-    if (replica_consensus(hosted->replica)->campaign.transfer_epoch != EPOCH_NONE) {
+    if (replica_elections(hosted->replica).was_transferred) {
         return "transferred the leadership";
     }
     if (!peer || peer_refuses_connections(hosted->broker, previous)) {
@@ -55,11 +54,11 @@ static const char *election_reason(struct hosted_partition *hosted, struct node_
 }
 
 /* Return the node that led the log before the current epoch, or node 0 if the log is new. */
-static struct node_id previous_leader(const struct consensus *consensus)
+static struct node_id previous_leader(const struct replica_status *status)
 {
-    for (uint32_t index = consensus->epochs.count; index > 0; index--) {
-        int32_t epoch = consensus->epochs.rows[index - 1].epoch;
-        if (epoch < consensus->promised_epoch && epoch_is_valid(epoch)) {
+    for (uint32_t index = status->epochs->count; index > 0; index--) {
+        int32_t epoch = status->epochs->rows[index - 1].epoch;
+        if (epoch < status->epoch && epoch_is_valid(epoch)) {
             return epoch_node(epoch);
         }
     }
@@ -100,11 +99,11 @@ void leader_changes_add(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
     struct leader_changes *changes = &broker->leader_changes;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     struct leader_change_kind kind = {0};
 
-    if (consensus->role == CONSENSUS_LEADER) {
-        struct node_id previous = previous_leader(consensus);
+    if (status.role == CONSENSUS_LEADER) {
+        struct node_id previous = previous_leader(&status);
         if (previous.value == 0 || broker->node->identity->node_count == 1) {
             return; /* The leader has not changed. */
         }
@@ -127,5 +126,5 @@ void leader_changes_add(struct hosted_partition *hosted)
         changes->summary_ns = broker->now_ns + NS_PER_S;
     }
     changes->kinds[changes->kind_count++] = kind;
-    log_change(broker, &kind, hosted->partition->name);
+    log_change(broker, &kind, hosted->name);
 }

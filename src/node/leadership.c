@@ -27,7 +27,7 @@ static bool is_leader(const struct hosted_partition *hosted)
 /* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
 static int32_t voter_find(const struct hosted_partition *hosted, struct node_id node)
 {
-    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
 
     for (int32_t number = 0; number < set->member_count; number++) {
         if (node_id_equal(set->members[number].node, node)) {
@@ -41,22 +41,21 @@ void leader_move_start(struct hosted_partition *hosted, struct op *op)
 {
     struct node_id to = ((struct message_op *)op)->args.leader_move.node;
     struct broker_shard *broker = hosted->broker;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
     struct pyr_error error;
     int32_t number = voter_find(hosted, to);
     enum pyr_err err = PYR_OK;
     if (!is_leader(hosted)) {
         err = err_set(&error, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                      hosted->partition->name);
+                      hosted->name);
     } else if (number == QUORUM_NO_MEMBER) {
         err = err_set(&error, PYR_ERR_INVALID, "node %d is not a voter of log '%s'", to.value,
-                      hosted->partition->name);
+                      hosted->name);
     }
     if (err != PYR_OK || number < 0) {
         op_fail(broker, op, &error, hosted_leader(hosted));
         return;
     }
-    replica_transfer_leadership(hosted->replica, &consensus->set.members[number]);
+    replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
     hosted_wake(hosted);
     op_complete(broker, op, STATUS_OK);
 }
@@ -68,8 +67,7 @@ void leadership_on_request(struct broker_shard *broker, const struct wire_leader
         hosted && is_leader(hosted) ? voter_find(hosted, request->node) : QUORUM_NO_MEMBER;
 
     if (hosted && number >= 0) {
-        replica_transfer_leadership(hosted->replica,
-                                    &replica_consensus(hosted->replica)->set.members[number]);
+        replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
         hosted_wake(hosted);
     }
 }
@@ -96,12 +94,12 @@ void leader_request_start(struct broker_shard *broker, struct op *op)
  * it does not respond. */
 static bool has_left(const struct hosted_partition *hosted, int32_t number)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    bool has = hosted->has_target && (consensus_unresponsive_voters(consensus) >> number & 1) != 0;
-    ASSERT(number < consensus->set.member_count);
+    bool has =
+        hosted->has_target && (replica_elections(hosted->replica).unresponsive >> number & 1) != 0;
 
     for (int32_t index = 0; has && index < hosted->wanted.rules.voter_count; index++) {
-        has = !replica_id_equal(&hosted->wanted.voters[index], &consensus->set.members[number]);
+        has = !replica_id_equal(&hosted->wanted.voters[index],
+                                replica_peer(hosted->replica, number).id);
     }
     return has;
 }
@@ -109,7 +107,7 @@ static bool has_left(const struct hosted_partition *hosted, int32_t number)
 /* Return a bit mask of the voters whose node is alive and still has the same disk. */
 static uint32_t voters_alive(const struct hosted_partition *hosted)
 {
-    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
     uint32_t alive = 0;
 
     for (int32_t number = 0; number < set->member_count; number++) {
@@ -124,8 +122,7 @@ static uint32_t voters_alive(const struct hosted_partition *hosted)
 
 int32_t hosted_live_voter_count(const struct hosted_partition *hosted)
 {
-    return __builtin_popcount(voters_alive(hosted)) +
-           (replica_consensus(hosted->replica)->number != QUORUM_NO_MEMBER);
+    return __builtin_popcount(voters_alive(hosted)) + (replica_status(hosted->replica).is_voter);
 }
 
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
@@ -164,17 +161,17 @@ void force_reconfigure_start(struct hosted_partition *hosted, struct op *op)
 
 void hosted_transfer_leadership(struct hosted_partition *hosted)
 {
-    ASSERT(replica_consensus(hosted->replica)->role == CONSENSUS_LEADER);
+    const struct replica_status status = replica_status(hosted->replica);
+    ASSERT(status.role == CONSENSUS_LEADER);
 
-    const struct consensus *consensus = replica_consensus(hosted->replica);
     int32_t best = QUORUM_NO_MEMBER;
-    for (int32_t number = 0; number < consensus->set.member_count; number++) {
-        bool is_better =
-            best == QUORUM_NO_MEMBER || consensus->matches[number] > consensus->matches[best];
-        best = number != consensus->number && is_better ? number : best;
+    for (int32_t number = 0; number < status.voters->member_count; number++) {
+        bool is_better = best == QUORUM_NO_MEMBER || replica_peer(hosted->replica, number).match >
+                                                         replica_peer(hosted->replica, best).match;
+        best = !replica_peer(hosted->replica, number).is_self && is_better ? number : best;
     }
     if (best != QUORUM_NO_MEMBER) {
-        replica_transfer_leadership(hosted->replica, &consensus->set.members[best]);
+        replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
         hosted_wake(hosted);
     }
 }
@@ -184,7 +181,6 @@ void hosted_transfer_leadership(struct hosted_partition *hosted)
 static bool get_balance_candidate(struct hosted_partition *hosted,
                                   struct balance_candidate *ret_row)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
     struct node_id self = hosted->broker->node->self.node;
     int32_t number = voter_find(hosted, hosted->preferred);
 
@@ -203,7 +199,7 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
     *ret_row = (struct balance_candidate){.log = hosted->id,
                                           .preferred = hosted->preferred,
                                           .is_caught_up =
-                                              consensus->matches[number] >= consensus->committed};
+                                              replica_peer(hosted->replica, number).is_caught_up};
     return true;
 }
 
@@ -211,7 +207,7 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
  * quorum has space without this node, and return whether a transfer was started. */
 static bool transfer_from_full_disk(struct hosted_partition *hosted)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     uint32_t voters = is_leader(hosted) ? disk_space_voters(hosted) : 0;
     if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
         hosted->full_disk_ns = 0;
@@ -223,11 +219,13 @@ static bool transfer_from_full_disk(struct hosted_partition *hosted)
     if (hosted->broker->now_ns < hosted->full_disk_ns) {
         return false;
     }
-    uint32_t count = (uint32_t)consensus->set.member_count;
+    uint32_t count = (uint32_t)status.voters->member_count;
     for (uint32_t index = 0; index < count; index++) {
-        uint32_t number = (hosted->key % count + index) % count; /* Spread the leaderships. */
-        if ((voters >> number & 1) != 0 && consensus->matches[number] >= consensus->committed) {
-            replica_transfer_from_full_disk(hosted->replica, &consensus->set.members[number]);
+        /* Spread the leaderships. */
+        int32_t number = (int32_t)((hosted->key % count + index) % count);
+        if ((voters >> number & 1) != 0 && replica_peer(hosted->replica, number).is_caught_up) {
+            replica_transfer_from_full_disk(hosted->replica,
+                                            replica_peer(hosted->replica, number).id);
             hosted_wake(hosted);
             return true;
         }
@@ -277,8 +275,7 @@ void leadership_step(struct broker_shard *broker)
     for (size_t index = 0; index < chosen_count; index++) {
         struct hosted_partition *hosted = hosted_find(broker, &rows[chosen[index]].log);
         int32_t number = voter_find(hosted, hosted->preferred);
-        replica_transfer_leadership(hosted->replica,
-                                    &replica_consensus(hosted->replica)->set.members[number]);
+        replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
     }
     if (balance->is_moving || balance->succeeded > 0) {
         broker->lead_ns = broker->now_ns + TRANSFER_PAUSE_NS;

@@ -69,7 +69,7 @@ static void report_completion(struct hosted_partition *hosted)
 
     if (is_led && is_first) {
         broker_log(broker, "members_changed", "log '%s' has reached its target replica set",
-                   hosted->partition->name);
+                   hosted->name);
     }
     if (hosted->move == 0) {
         hosted->move_reported_ns = 0;
@@ -99,26 +99,26 @@ static void report_completion(struct hosted_partition *hosted)
 static bool transfer_if_removed(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     int32_t best = QUORUM_NO_MEMBER;
 
-    if (consensus->role != CONSENSUS_LEADER || is_wanted_here(hosted) ||
+    if (status.role != CONSENSUS_LEADER || is_wanted_here(hosted) ||
         broker->now_ns < hosted->leave_ns) {
         return false;
     }
     for (int32_t index = 0; index < hosted->wanted.rules.voter_count; index++) {
         const struct replica_id *voter = &hosted->wanted.voters[index];
         const struct peer *peer = broker_find_peer(broker, voter->node);
-        int32_t number = quorum_set_find(&consensus->set, voter);
+        int32_t number = quorum_set_find(status.voters, voter);
         bool is_caught_up = number != QUORUM_NO_MEMBER && peer && peer_is_alive(peer) &&
-                            consensus->matches[number] >= consensus->committed;
+                            replica_peer(hosted->replica, number).is_caught_up;
         best = is_caught_up ? number : best;
     }
     if (best == QUORUM_NO_MEMBER) {
         return false;
     }
     hosted->leave_ns = broker->now_ns + LEAVE_TIMEOUTS * broker->node->timeout_ns;
-    replica_transfer_leadership(hosted->replica, &consensus->set.members[best]);
+    replica_transfer_leadership(hosted->replica, &status.voters->members[best]);
     hosted_wake(hosted);
     return true;
 }
@@ -129,7 +129,7 @@ static bool transfer_if_removed(struct hosted_partition *hosted)
 static bool advance_reassignment(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    int64_t end = hosted->partition->offset_end;
+    int64_t end = replica_status(hosted->replica).end;
     struct pyr_error error;
 
     if (replica_has_config(hosted->replica, &hosted->wanted)) {
@@ -145,8 +145,8 @@ static bool advance_reassignment(struct hosted_partition *hosted)
         clear_target(hosted);
         broker_log(broker, "members_refused", "%s", error.message);
     }
-    return err == PYR_ERR_BUSY &&
-           (hosted->partition->offset_end > end || replica_has_lagging_learner(hosted->replica));
+    return err == PYR_ERR_BUSY && (replica_status(hosted->replica).end > end ||
+                                   replica_has_lagging_learner(hosted->replica));
 }
 
 void reassignment_step(struct broker_shard *broker)

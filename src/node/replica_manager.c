@@ -380,7 +380,7 @@ static bool is_transferring(const struct hosted_partition *hosted)
     int32_t epoch = 0;
 
     return replica_leads(hosted->replica, &epoch) &&
-           replica_consensus(hosted->replica)->set.member_count > 1;
+           replica_status(hosted->replica).voters->member_count > 1;
 }
 
 /* During shutdown, close the replicas that have no leadership to hand over, or all replicas if time

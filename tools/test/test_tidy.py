@@ -113,6 +113,8 @@ class Planted(unittest.TestCase):
         for line in ("ring->is_due = false;", "ring->part.count++;", "struct part *part = &ring->part;"):
             self.add(f"    {line}")
             self.finds("R71", "other.c owns")
+        self.put("src/node/a.c", "int end = hosted->partition->offset_end;\n")
+        self.finds("R71", "private to src/partition")
 
     def test_good_tree(self):
         """a good tree passes"""

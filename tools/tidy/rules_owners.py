@@ -51,4 +51,12 @@ def owners(tree):
                                       f"{files[0]} owns '{match[1]}' of struct {struct}: move this logic there")
 
 
-RULES = [owners]
+def replica_status(tree):
+    """R71: the node reads a replica through its status."""
+    for source in tree.under("src/node"):
+        for match in re.finditer(r"replica_consensus|->partition->(?!segments|name|assignment_epoch)", source.code):
+            yield Problem(source.path, source.line_of(match.start()), "R71",
+                          "this is private to src/partition: use partition/replica/status.h")
+
+
+RULES = [owners, replica_status]

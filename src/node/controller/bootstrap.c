@@ -244,7 +244,7 @@ void bootstrap_record_peers(struct bootstrap *bootstrap)
     struct broker_shard *broker = bootstrap->broker;
 
     if (!broker->node->identity->has_peers && bootstrap->next_ns <= broker->now_ns &&
-        replica_consensus(broker->manager->log->replica)->set.member_count > 1) {
+        replica_status(broker->manager->log->replica).voters->member_count > 1) {
         bootstrap->next_ns = broker->now_ns + REPEAT_NS;
         persist_has_peers(broker);
     }

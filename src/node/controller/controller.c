@@ -464,7 +464,8 @@ static bool image_is_current(const struct metadata_manager *manager, const struc
     struct replica *replica = manager->log->replica;
 
     bool is_new = replica_lease_holds(replica) || replica_barrier_holds(replica, op->since_ns);
-    return is_new && metadata_image_end(manager->meta) >= manager->log->partition->offset_committed;
+    return is_new &&
+           metadata_image_end(manager->meta) >= replica_status(manager->log->replica).committed;
 }
 
 /* Process the first queued request. Return false if it must be retried later. */

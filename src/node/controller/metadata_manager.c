@@ -52,7 +52,7 @@ static void reset_image(void *ctx, int64_t offset)
      * that are now deleted. It must catch up with the cluster before it serves metadata again. If
      * not, the node is starting, and only needs to apply its local log. */
     bool was_behind = metadata_image_end(manager->meta) > 0;
-    manager->known_end = was_behind ? INT64_MAX : manager->log->partition->offset_committed;
+    manager->known_end = was_behind ? INT64_MAX : replica_status(manager->log->replica).committed;
     metadata_image_reset(manager->meta, offset);
     manager->is_current = false;
     manager->walk = MANAGER_WALK_NONE;
@@ -64,7 +64,7 @@ static void reset_image(void *ctx, int64_t offset)
  * only after that, so that a crash cannot lose the record that ordered the deletion (OFC-3). */
 static bool image_is_durable(const struct metadata_manager *manager)
 {
-    return manager->log->partition->offset_durable >= metadata_image_end(manager->meta);
+    return replica_status(manager->log->replica).durable >= metadata_image_end(manager->meta);
 }
 
 /* Deliver @msg to the shard that owns the log named in it. Return false if that shard's mailbox is
@@ -298,7 +298,7 @@ static bool notify_if_moved(struct metadata_manager *manager, const struct clust
 bool manager_is_caught_up(const struct metadata_manager *manager)
 {
     return replica_is_caught_up(manager->log->replica) &&
-           metadata_image_end(manager->meta) >= manager->log->partition->offset_committed;
+           metadata_image_end(manager->meta) >= replica_status(manager->log->replica).committed;
 }
 
 /* Start notifying the shards of the next metadata change. Return false if there is none. */
@@ -466,10 +466,10 @@ struct node_id manager_controller(const struct metadata_manager *manager)
     if (!manager->log) {
         return (struct node_id){0};
     }
-    const struct consensus *consensus = replica_consensus(manager->log->replica);
-    bool is_behind = consensus->role == CONSENSUS_LEADER &&
-                     (consensus->leadership.epoch_start < 0 ||
-                      metadata_image_end(manager->meta) <= consensus->leadership.epoch_start);
+    const struct replica_status status = replica_status(manager->log->replica);
+    bool is_behind =
+        status.role == CONSENSUS_LEADER &&
+        (status.epoch_start < 0 || metadata_image_end(manager->meta) <= status.epoch_start);
     return (struct node_id){is_behind ? 0 : hosted_leader(manager->log).value};
 }
 
@@ -527,7 +527,7 @@ bool manager_step(struct metadata_manager *manager)
     bootstrap_record_peers(&manager->bootstrap);
     /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the
      * whole compacted part of the log has been applied. */
-    int64_t cleaned_end = segment_log_cleaned_end(manager->log->partition->segments);
+    int64_t cleaned_end = replica_compacted_end(manager->log->replica);
     bool is_partial = metadata_image_end(manager->meta) < cleaned_end;
     if (is_partial) {
         manager->known_end = MAX(manager->known_end, cleaned_end);

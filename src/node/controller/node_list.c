@@ -367,7 +367,7 @@ enum pyr_err node_list_add(struct metadata_manager *manager,
 /* Return whether node @id can be disconnected without weakening a quorum. */
 static bool is_drained(const struct metadata_manager *manager, struct node_id id)
 {
-    const struct quorum_set *voters = &replica_consensus(manager->log->replica)->set;
+    const struct quorum_set *voters = replica_status(manager->log->replica).voters;
     struct cluster_node node;
     bool is_needed = !metadata_image_node(manager->meta, id, &node) || !node.is_decommissioning ||
                      node_id_equal(id, manager->broker->node->self.node);

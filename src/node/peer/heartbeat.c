@@ -80,15 +80,14 @@ static bool is_at(const struct replica_id *member, const struct replica_id *node
 static struct replica_id member_at(const struct hosted_partition *hosted,
                                    const struct replica_id *node)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    bool is_led = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER;
+    const struct replica_status status = replica_status(hosted->replica);
 
-    if (is_led && is_at(consensus_peer(consensus, consensus->leader), node)) {
-        return *consensus_peer(consensus, consensus->leader);
+    if (status.leader && is_at(status.leader, node)) {
+        return *status.leader;
     }
-    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
-        if (is_at(consensus_peer(consensus, peer), node)) {
-            return *consensus_peer(consensus, peer);
+    for (int32_t peer = 0; peer < status.peer_count; peer++) {
+        if (is_at(replica_peer(hosted->replica, peer).id, node)) {
+            return *replica_peer(hosted->replica, peer).id;
         }
     }
     return *node;
@@ -190,18 +189,19 @@ bool heartbeats_are_watched(void *ctx)
     if (!hosted->replica) {
         return false;
     }
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    if (consensus->role == CONSENSUS_LEADER) {
+    const struct replica_status status = replica_status(hosted->replica);
+    if (status.role == CONSENSUS_LEADER) {
         return true;
     }
-    const struct peer *peer = peer_of(hosted->broker, consensus_peer(consensus, consensus->leader));
+    ASSERT(status.leader);
+    const struct peer *peer = peer_of(hosted->broker, status.leader);
     if (!peer) {
         return false;
     }
     const struct heartbeat_pair *pair = pair_of(hosted, peer);
     struct heartbeats_heard heard;
     return !pair->is_late && heartbeats_in_heard(&pair->in, &hosted->id, &heard) &&
-           heard.epoch == consensus->promised_epoch;
+           heard.epoch == status.epoch;
 }
 
 /* -- List updates -- */
@@ -211,10 +211,14 @@ bool heartbeats_are_watched(void *ctx)
 static bool is_peer(const struct hosted_partition *hosted, const struct replica_id *node)
 {
     const struct replica_id member = member_at(hosted, node);
-    int32_t number = consensus_find(replica_consensus(hosted->replica), &member);
+    int32_t count = replica_status(hosted->replica).peer_count;
 
-    return hosted_is_metadata(hosted) ||
-           (number != QUORUM_NO_MEMBER && number < CONSENSUS_NON_MEMBER_LEADER);
+    for (int32_t index = 0; index < count; index++) {
+        if (replica_id_equal(replica_peer(hosted->replica, index).id, &member)) {
+            return true;
+        }
+    }
+    return hosted_is_metadata(hosted);
 }
 
 /* Update whether heartbeats to @peer list @hosted as a log that this node leads. */
@@ -222,7 +226,7 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
 {
     struct heartbeats_out *out = &pair_of(hosted, peer)->out;
     struct heartbeat_led led = {.log = hosted->id,
-                                .committed = hosted->partition->offset_committed};
+                                .committed = replica_status(hosted->replica).committed};
     struct pyr_error error;
 
     if (!replica_leads(hosted->replica, &led.epoch) || !is_peer(hosted, &peer->member)) {
@@ -230,8 +234,7 @@ static void lead_update(struct hosted_partition *hosted, struct peer *peer)
         return;
     }
     if (heartbeats_out_lead(out, &led, &error) != PYR_OK) {
-        broker_log(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->partition->name,
-                   error.message);
+        broker_log(hosted->broker, "heartbeat_error", "log '%s': %s", hosted->name, error.message);
     }
 }
 
@@ -246,7 +249,7 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
     if (heartbeats_in_heard(in, &hosted->id, &heard) &&
         !replica_follows(hosted->replica, &leader, heard.epoch)) {
         heartbeats_in_follow(in, &hosted->id, heard.epoch, false,
-                             replica_consensus(hosted->replica)->promised_epoch_durable);
+                             replica_status(hosted->replica).epoch_durable);
     }
 }
 
@@ -254,12 +257,12 @@ static void follow_update(struct hosted_partition *hosted, struct peer *peer)
  * @updates_lists, also update what heartbeats tell them about the log. */
 static void share_with_members(struct hosted_partition *hosted, bool updates_lists)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
 
-    for (int32_t number = 0; number < consensus->peer_count; number++) {
-        struct peer *peer = peer_of(hosted->broker, consensus_peer(consensus, number));
+    for (int32_t number = 0; number < status.peer_count; number++) {
+        struct peer *peer = peer_of(hosted->broker, replica_peer(hosted->replica, number).id);
         if (peer) {
-            pair_of(hosted, peer)->is_shared |= consensus->peer != QUORUM_NO_MEMBER;
+            pair_of(hosted, peer)->is_shared |= status.is_member;
         }
         if (peer && updates_lists) {
             lead_update(hosted, peer);
@@ -270,13 +273,11 @@ static void share_with_members(struct hosted_partition *hosted, bool updates_lis
 void heartbeats_update(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     int32_t epoch = 0;
     bool leads = replica_leads(hosted->replica, &epoch);
-    bool follows =
-        consensus->leader != QUORUM_NO_MEMBER &&
-        replica_follows(hosted->replica, consensus_peer(consensus, consensus->leader), epoch);
-    bool is_same_config = hosted->heartbeat_config == (uint32_t)consensus->config_version;
+    bool follows = status.leader && replica_follows(hosted->replica, status.leader, epoch);
+    bool is_same_config = hosted->heartbeat_config == (uint32_t)status.config_version;
     bool is_same_leader = (leads || follows) && hosted->heartbeat_epoch == epoch;
 
     /* Usually only the commit offset has changed, which does not concern the other nodes. */
@@ -287,7 +288,7 @@ void heartbeats_update(struct hosted_partition *hosted)
         return;
     }
     hosted->heartbeat_epoch = leads || follows ? epoch : EPOCH_NONE;
-    hosted->heartbeat_config = (uint32_t)consensus->config_version;
+    hosted->heartbeat_config = (uint32_t)status.config_version;
     broker->may_share_less |= !is_same_config;
     share_with_members(hosted, false);
     for (uint32_t number = 0; number < broker->peer_count; number++) {
@@ -536,23 +537,23 @@ static void notify_follower(struct broker_shard *broker,
         return;
     }
     const struct replica_id leader = member_at(hosted, from);
-    bool is_known = led->committed <= hosted->partition->offset_committed;
+    bool is_known = led->committed <= replica_status(hosted->replica).committed;
     bool is_followed = (is_known && replica_follows(hosted->replica, &leader, led->epoch)) ||
                        replica_on_heartbeat(hosted->replica, &leader, led->epoch, led->committed);
+    const struct replica_status status = replica_status(hosted->replica);
     /* A heartbeat response identifies the node, not the replica. If the partition was moved away
      * and then back to this node, an old leader could mistake the new replica for the old one. So
      * tell the leader that this replica follows it only once the membership configuration in the
      * replica's own log includes the replica. */
-    bool is_member = replica_consensus(hosted->replica)->peer != QUORUM_NO_MEMBER;
+    bool is_member = status.is_member;
     /* That cannot happen to the metadata log, whose replicas are never deleted. An observer of that
      * log withholds its confirmation to ask for the batches that it lacks. So does a learner, which
      * may have become an observer without knowing it. */
     bool may_confirm = hosted_is_metadata(hosted)
-                           ? replica_consensus(hosted->replica)->number != QUORUM_NO_MEMBER ||
-                                 led->committed <= hosted->partition->offset_committed
+                           ? status.is_voter || led->committed <= status.committed
                            : is_member;
     heartbeats_in_follow(in, &led->log, led->epoch, is_followed && may_confirm,
-                         replica_consensus(hosted->replica)->promised_epoch_durable);
+                         status.epoch_durable);
 }
 
 /* Return the heartbeat state kept for the peer shard that sent @message, or NULL. */

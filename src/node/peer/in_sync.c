@@ -41,47 +41,46 @@ static int32_t in_sync_find(const struct leader_report *report, struct node_id n
  * before it is out of sync, or 0 if it already is. */
 static uint8_t checks_left(struct hosted_partition *hosted, int32_t peer, bool is_thorough)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
-    const struct replica_id *member = consensus_peer(consensus, peer);
+    const struct replica_peer member = replica_peer(hosted->replica, peer);
     const struct in_sync *state = &hosted->in_sync;
 
-    if (peer == consensus->peer) {
+    if (member.is_self) {
         return LAG_CHECKS;
     }
-    if (!view_node_is_alive(service_metadata(hosted->broker), member->node)) {
+    if (!view_node_is_alive(service_metadata(hosted->broker), member.id->node)) {
         return 0;
     }
     if (!state->report.is_leading) {
-        return peer < consensus->set.member_count ? ELECTION_CHECKS : 0;
+        return member.is_voter ? ELECTION_CHECKS : 0;
     }
-    int32_t index = in_sync_find(&state->report, member->node);
+    int32_t index = in_sync_find(&state->report, member.id->node);
     uint8_t left = index >= 0 ? state->checks_left[index] : 0;
     /* Followers of an idle log send no acknowledgements, so only heartbeats show that they still
      * run. */
-    bool is_caught_up = consensus->matches[peer] >= state->committed &&
+    bool is_caught_up = member.match >= state->committed &&
                         ((left == LAG_CHECKS && !is_thorough) ||
-                         heartbeats_confirmed_ns(hosted, member, state->report.epoch) > 0);
+                         heartbeats_confirmed_ns(hosted, member.id, state->report.epoch) > 0);
     return is_caught_up ? LAG_CHECKS : (uint8_t)MAX(left - 1, 0);
 }
 
 /* Work out the in-sync replicas of @hosted, which leads in @epoch. */
 static void in_sync_check(struct hosted_partition *hosted, int32_t epoch, bool is_thorough)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
     const struct leader_report *before = &hosted->in_sync.report;
     struct in_sync next = {.report = {.log = hosted->id, .epoch = epoch, .is_leading = true},
-                           .committed = consensus->committed};
+                           .committed = status.committed};
     struct leader_report *report = &next.report;
 
-    for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
+    for (int32_t peer = 0; peer < status.peer_count; peer++) {
         uint8_t left = checks_left(hosted, peer, is_thorough);
-        bool is_lagging =
-            before->is_leading && consensus->matches[peer] < hosted->in_sync.committed;
+        bool is_lagging = before->is_leading &&
+                          replica_peer(hosted->replica, peer).match < hosted->in_sync.committed;
         next.lagging_checks[peer] = is_lagging ? hosted->in_sync.lagging_checks[peer] + 1 : 0;
         if (left > 0 && report->in_sync_count < VIEW_REPLICAS_MAX) {
             next.checks_left[report->in_sync_count] = left;
             report->in_sync[report->in_sync_count++] =
-                (uint16_t)consensus_peer(consensus, peer)->node.value;
+                (uint16_t)replica_peer(hosted->replica, peer).id->node.value;
         }
     }
     uint32_t turns = 1 + hosted->broker->hosted_count / WATERMARKS_PER_CHECK;

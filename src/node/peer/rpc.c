@@ -41,11 +41,12 @@ void rpc_send(void *ctx, const struct replica_id *to, const struct peer_msg *msg
 
     peer_msg_to_wire(msg, &message);
     if (message.kind == WIRE_APPEND) {
-        message.as.append.log_start = hosted->partition->offset_start;
+        message.as.append.log_start = replica_status(hosted->replica).start;
     }
     if (message.kind == WIRE_APPEND_RESPONSE && msg->message.as.response.buffered == 0) {
-        message.as.append_response.wal_write_ns = hosted->partition->last_sync.wal_write_ns;
-        message.as.append_response.fsync_ns = hosted->partition->last_sync.fsync_ns;
+        const struct partition_sync *sync = replica_status(hosted->replica).last_sync;
+        message.as.append_response.wal_write_ns = sync->wal_write_ns;
+        message.as.append_response.fsync_ns = sync->fsync_ns;
     }
     broker_send(hosted->broker, to->node, priority_of(msg->message.kind), &message);
 }
@@ -61,7 +62,7 @@ static enum pyr_err msg_deliver(struct hosted_partition *hosted, const struct pe
 
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_INVALID) {
         broker_log(hosted->broker, "peer_message_rejected", "node %d, log '%s': %s",
-                   msg->envelope.from.node.value, hosted->partition->name, error.message);
+                   msg->envelope.from.node.value, hosted->name, error.message);
     }
     return err;
 }

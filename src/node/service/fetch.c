@@ -64,8 +64,8 @@ static bool has_diverged(const struct hosted_partition *hosted,
         /* The consumer is past this replica's commit offset, which may only mean that the replica
          * is lagging. The two have certainly diverged only if this replica has already committed a
          * batch from a newer epoch than the last batch that the consumer read. */
-        const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
-        return epochs_before(epochs, hosted->partition->offset_committed) > fetch->last_epoch;
+        const struct replica_status status = replica_status(hosted->replica);
+        return epochs_before(status.epochs, status.committed) > fetch->last_epoch;
     }
     struct epoch_end end = hosted_epoch_end(hosted, fetch->last_epoch);
     return fetch->offset > end.offset ||
@@ -123,10 +123,9 @@ static bool is_newest(struct hosted_partition *hosted,
                       const struct op *op,
                       const struct read_check *check)
 {
-    const struct partition *partition = hosted->partition;
-
-    bool is_committed = partition->offset_committed >= check->relaxed_ack_end ||
-                        partition->offset_committed == partition->offset_end;
+    const struct replica_status status = replica_status(hosted->replica);
+    bool is_committed =
+        status.committed >= check->relaxed_ack_end || status.committed == status.end;
     return is_committed && (replica_lease_holds(hosted->replica) ||
                             replica_barrier_holds(hosted->replica, op->since_ns));
 }
@@ -141,7 +140,7 @@ enum pyr_err read_check_poll(struct hosted_partition *hosted,
 
     if (level == READ_LEADER && !replica_leads(hosted->replica, &epoch)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                       hosted->partition->name);
+                       hosted->name);
     }
     if (check->is_allowed || level == READ_LOCAL) {
         return PYR_OK;
@@ -278,13 +277,13 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
                        ", and its high watermark is %" PRId64,
-                       offset, partition->name, bounds.start, bounds.committed);
+                       offset, hosted->name, bounds.start, bounds.committed);
     }
     /* A consumer whose offset is past the high watermark may have read from a replica that is ahead
      * of this one. Let the fetch wait as if it were at the end of the log, because an error would
      * make the consumer reset its position. */
     *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
-                                         : partition->offset_committed;
+                                         : replica_status(hosted->replica).committed;
     if (fetch->cleaned_to_given <= 0 && offset == bounds.start) {
         /* A consumer that begins at the log start has read no records yet, so it needs none of the
          * tombstones that compaction removed. Disable the check for missed tombstones. */

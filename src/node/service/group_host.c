@@ -54,7 +54,7 @@ enum pyr_err groups_open(struct hosted_partition *hosted, struct pyr_error *rete
     struct broker_shard *broker = hosted->broker;
     ASSERT(!hosted->groups);
 
-    if (!hosted->is_internal || strncmp(hosted->partition->name, prefix, sizeof prefix - 1) != 0) {
+    if (!hosted->is_internal || strncmp(hosted->name, prefix, sizeof prefix - 1) != 0) {
         return PYR_OK;
     }
     struct groups *groups = io_alloc(broker->io, sizeof *groups, _Alignof(struct groups));
@@ -171,7 +171,7 @@ static bool is_caught_up(const struct groups *groups, uint64_t since_ns)
 
     bool is_new =
         replica_lease_holds(hosted->replica) || replica_barrier_holds(hosted->replica, since_ns);
-    return is_new && offsets_end(groups->offsets) >= replica_consensus(hosted->replica)->committed;
+    return is_new && offsets_end(groups->offsets) >= replica_status(hosted->replica).committed;
 }
 
 /* Load groups into a new coordinator for one time slice. Return whether all are loaded. */

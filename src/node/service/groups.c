@@ -19,7 +19,7 @@ void group_enqueue(struct hosted_partition *hosted, struct op *op)
 
     if (!groups) {
         (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store consumer groups",
-                      hosted->partition->name);
+                      hosted->name);
         op_fail(hosted->broker, op, &error, (struct node_id){0});
         return;
     }

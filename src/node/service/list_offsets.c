@@ -10,7 +10,7 @@ enum { GUESS_GROWTH = 16 };
 
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch)
 {
-    struct quorum_position end = epochs_end_of(&replica_consensus(hosted->replica)->epochs, epoch);
+    struct quorum_position end = epochs_end_of(replica_status(hosted->replica).epochs, epoch);
 
     return (struct epoch_end){end.epoch, partition_record_offset(hosted->partition, end.end)};
 }
@@ -18,12 +18,13 @@ struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t
 /* Return the epoch that wrote the record at @offset or will write it, or -1. */
 static int32_t epoch_at(const struct hosted_partition *hosted, int64_t offset)
 {
-    const struct epoch_table *epochs = &replica_consensus(hosted->replica)->epochs;
+    const struct replica_status status = replica_status(hosted->replica);
+    const struct epoch_table *epochs = status.epochs;
     const struct partition *partition = hosted->partition;
 
     for (uint32_t index = epochs->count; index > 0; index--) {
         const struct epoch_row *row = &epochs->rows[index - 1];
-        if (row->offset_start <= partition->offset_start ||
+        if (row->offset_start <= status.start ||
             partition_record_offset(partition, row->offset_start) <= offset) {
             return row->epoch;
         }
@@ -47,8 +48,8 @@ static void complete_with_offset(struct hosted_partition *hosted,
 static void complete_with_epoch_end(struct hosted_partition *hosted, struct find_offset_op *find)
 {
     struct epoch_end end = hosted_epoch_end(hosted, find->epoch);
-    int32_t newest = epochs_position(&replica_consensus(hosted->replica)->epochs).epoch;
-    int64_t start = hosted->partition->record_start;
+    int32_t newest = epochs_position(replica_status(hosted->replica).epochs).epoch;
+    int64_t start = partition_record_bounds(hosted->partition).start;
 
     if (find->epoch < 0 || find->epoch > newest) {
         find->epoch = -1;
@@ -75,10 +76,10 @@ static bool reject_unless_leader(struct broker_shard *broker,
                    "only the leader of a log can look up this offset");
         return true;
     }
+    const struct replica_status status = replica_status(hosted->replica);
     /* A new leader's high watermark may be below records that its predecessor committed. */
     if (find->query != OFFSET_START && find->query != OFFSET_EPOCH_END &&
-        hosted->partition->offset_committed <=
-            replica_consensus(hosted->replica)->leadership.epoch_start) {
+        status.committed <= status.epoch_start) {
         find->op.leader = hosted_leader(hosted);
         op_complete(broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
         return true;
@@ -153,7 +154,7 @@ static void lookup_finish_search(struct time_lookups *lookups)
         complete_with_offset(hosted, find, find->offset, find->timestamp_ms);
     }
     if (search->error.code == PYR_ERR_CORRUPT &&
-        search->offset < hosted->partition->offset_committed) {
+        search->offset < replica_status(hosted->replica).committed) {
         partition_report_damage(hosted->partition, search->offset);
     }
     hosted->pending_reads--;

@@ -543,7 +543,7 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
     if (node->identity->state == IDENTITY_FORMED) {
         ret_status->cluster = node->identity->cluster;
     }
-    ret_status->received_end = manager->log ? manager->log->partition->offset_end : 0;
+    ret_status->received_end = manager->log ? replica_status(manager->log->replica).end : 0;
     ret_status->applied_end = metadata_image_end(manager->meta);
     ret_status->clock_offset_ms = broker->clock.offset_ms;
     ret_status->controller = manager_controller(manager);

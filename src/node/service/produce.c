@@ -30,13 +30,13 @@ static enum pyr_err check_in_sync(const struct hosted_partition *hosted, struct 
 
     count = MIN(report->in_sync_count, count);
     if (!report->is_leading || count >= hosted->limits.in_sync_min ||
-        count == replica_consensus(hosted->replica)->set.member_count) {
+        count == replica_status(hosted->replica).voters->member_count) {
         return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_BUSY,
                    "log '%s' has %s in sync, but min.insync.replicas is %" PRId32
                    "; start the other nodes, or lower the setting",
-                   hosted->partition->name, plural((uint64_t)count, "replica").text,
+                   hosted->name, plural((uint64_t)count, "replica").text,
                    hosted->limits.in_sync_min);
 }
 
@@ -83,7 +83,8 @@ static void fill_receipt(struct hosted_partition *hosted, struct produce_op *pro
     } else if (produce->acks == ACKS_ALL) {
         /* After a leader change, or for a duplicate of an old batch, the number of replicas that
          * hold the batch is unknown. Report the write quorum instead. */
-        bool is_committed = response->depends_on.offset_end <= hosted->partition->offset_committed;
+        bool is_committed =
+            response->depends_on.offset_end <= replica_status(hosted->replica).committed;
         produce->replicas_in_memory = (uint32_t)hosted_write_quorum(hosted);
         produce->replicas_durable = is_committed ? produce->replicas_in_memory : 0;
     }
@@ -96,7 +97,7 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
 
     produce->bounds = partition_record_bounds(hosted->partition);
     if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
-        produce->resume_position = hosted->partition->offset_committed;
+        produce->resume_position = replica_status(hosted->replica).committed;
     }
     if (status == STATUS_OK && op_has_records(&produce->op)) {
         fill_receipt(hosted, produce);
@@ -170,7 +171,7 @@ static void respond_to_trims(struct hosted_partition *hosted)
 {
     while (hosted->awaiting_trim.first) {
         struct produce_op *produce = (struct produce_op *)hosted->awaiting_trim.first;
-        if (produce->delete_before > hosted->partition->record_start &&
+        if (produce->delete_before > partition_record_bounds(hosted->partition).start &&
             produce->op.deadline_ns > hosted->broker->now_ns) {
             return;
         }
@@ -230,7 +231,7 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     }
     struct broker_shard *broker = hosted->broker;
     struct bytes_mut *workspace = &broker->compress_workspace;
-    enum batch_codec codec = hosted->partition->options.compression;
+    enum batch_codec codec = replica_status(hosted->replica).options->compression;
     size_t needed = produce->is_compressed ? 0 : compress_copy_workspace_bytes(codec);
     if (needed > workspace->count) {
         io_free(broker->io, workspace->data);
@@ -247,13 +248,14 @@ static size_t batch_copy(const struct hosted_partition *hosted,
 
 /* Convert the expected end of a conditional append to a raw offset, which never matches if the log
  * ends elsewhere. -1 means no condition. */
-static int64_t raw_expected_end(const struct partition *partition, int64_t record_offset)
+static int64_t raw_expected_end(const struct hosted_partition *hosted, int64_t record_offset)
 {
     if (record_offset < 0) {
         return record_offset;
     }
-    return record_offset == partition_record_bounds(partition).end ? partition->offset_end
-                                                                   : INT64_MAX;
+    return record_offset == partition_record_bounds(hosted->partition).end
+               ? replica_status(hosted->replica).end
+               : INT64_MAX;
 }
 
 void produce_set_time(const struct hosted_partition *hosted,
@@ -279,13 +281,13 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
     ASSERT(buffer.count >= produce->batch.count);
     size_t bytes = batch_copy(hosted, produce, buffer);
     produce_set_time(hosted, produce, (struct bytes_mut){buffer.data, bytes});
-    const struct replica_request wanted = {
-        .token = produce->token,
-        .expected_end = raw_expected_end(hosted->partition, produce->expected_end),
-        .since_ns = produce->op.since_ns,
-        .is_strict = produce->is_strict,
-        .is_restored = produce->is_restored,
-        .resume_position = produce->resume_position};
+    const struct replica_request wanted = {.token = produce->token,
+                                           .expected_end =
+                                               raw_expected_end(hosted, produce->expected_end),
+                                           .since_ns = produce->op.since_ns,
+                                           .is_strict = produce->is_strict,
+                                           .is_restored = produce->is_restored,
+                                           .resume_position = produce->resume_position};
     enum pyr_err err = replica_append_if(hosted->replica, (struct bytes){buffer.data, bytes},
                                          &wanted, &produce->response, reterr);
     if (err != PYR_OK) {
@@ -309,13 +311,13 @@ static enum status not_leader_status(const struct hosted_partition *hosted,
     int32_t quorum = hosted_write_quorum(hosted);
 
     if (hosted_leader(hosted).value != 0 || alive >= quorum ||
-        2 * alive <= replica_consensus(hosted->replica)->set.member_count) {
+        2 * alive <= replica_status(hosted->replica).voters->member_count) {
         return STATUS_NOT_LEADER;
     }
     (void)err_set(reterr, PYR_ERR_BUSY,
                   "log '%s': only %" PRId32 " replicas are up, but the write quorum is %" PRId32
                   "; start the other nodes",
-                  hosted->partition->name, alive, quorum);
+                  hosted->name, alive, quorum);
     return STATUS_NOT_ENOUGH_REPLICAS;
 }
 
@@ -355,7 +357,7 @@ static enum status append_op(struct hosted_partition *hosted,
     if (produce->is_restored && hosted->table && hosted->table->settings.is_enabled) {
         return status_of(err_set(reterr, PYR_ERR_INVALID,
                                  "cannot restore into '%s', which is already served as a table",
-                                 hosted->partition->name));
+                                 hosted->name));
     }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     bool is_table = produce->op.kind == OP_TABLE_WRITE;
@@ -431,7 +433,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     }
     validation->visit = hosted->broker->tracing.options.traces_per_s ? tracing_find_parent : NULL;
     validation->ctx = &produce->op;
-    validation->is_compacted = hosted->partition->options.is_compacted;
+    validation->is_compacted = replica_status(hosted->replica).options->is_compacted;
     validation->table = limits->table;
     validator_add_compression(hosted, produce);
     if (err == PYR_ERR_UNSUPPORTED && batch_header_read(produce->batch, &header, NULL) == PYR_OK &&
@@ -478,11 +480,10 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
 
 bool produce_poll(struct hosted_partition *hosted)
 {
-    const struct partition *partition = hosted->partition;
-
-    if (hosted->traced_sync_ns != partition->last_sync.end_ns) {
-        hosted->traced_sync_ns = partition->last_sync.end_ns;
-        tracing_on_ack(hosted, hosted->self.node, partition->offset_durable, partition->last_sync);
+    const struct replica_status status = replica_status(hosted->replica);
+    if (hosted->traced_sync_ns != status.last_sync->end_ns) {
+        hosted->traced_sync_ns = status.last_sync->end_ns;
+        tracing_on_ack(hosted, hosted->self.node, status.durable, *status.last_sync);
     }
     append_queued(hosted);
     respond_to_committed(hosted);

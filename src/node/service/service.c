@@ -128,8 +128,7 @@ static enum status check_internal(const struct op *op,
     /* A client's write would break the state machine of an internal log on all replicas. */
     if (hosted && rules[op->kind].is_write && hosted->is_internal) {
         (void)err_set(reterr, PYR_ERR_INVALID,
-                      "log '%s' is internal and cannot be written by clients",
-                      hosted->partition->name);
+                      "log '%s' is internal and cannot be written by clients", hosted->name);
         return STATUS_INTERNAL_TOPIC;
     }
     return STATUS_OK;
@@ -143,27 +142,27 @@ static enum pyr_err check_available(const struct hosted_partition *hosted,
                                     const struct op *op,
                                     struct pyr_error *reterr)
 {
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
 
     if (op->kind == OP_FORCE_RECONFIGURE ||
         (op->kind == OP_FETCH && ((const struct fetch_op *)op)->level == READ_LOCAL)) {
         return PYR_OK;
     }
-    if (consensus->role == CONSENSUS_STOPPED) {
+    if (status.role == CONSENSUS_STOPPED) {
         return replica_health(hosted->replica, reterr);
     }
-    if (consensus->set.member_count == 1 &&
+    if (status.voters->member_count == 1 &&
         hosted->broker->node->identity->is_metadata_stale) { /* NOD-6 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
                        "log '%s': this disk has lost cluster metadata, so this node cannot tell "
                        "whether it still owns the log; see 'pyralog why'",
-                       hosted->partition->name);
+                       hosted->name);
     }
     if (hosted_is_unconfirmed(hosted) && op->kind != OP_FIND_OFFSET) { /* NOD-7 */
         return err_set(reterr, PYR_ERR_NOT_LEADER,
                        "log '%s': waiting for the controller to confirm that this node still owns "
                        "the only replica; see 'pyralog why'",
-                       hosted->partition->name);
+                       hosted->name);
     }
     return PYR_OK;
 }

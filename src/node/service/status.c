@@ -119,17 +119,17 @@ static bool is_joining(const struct hosted_partition *hosted)
      * replicas stay learners permanently. */
     bool may_learn = manager && manager->log == hosted &&
                      broker->node->identity->node_count > METADATA_VOTERS_MAX;
-    return !may_learn && replica_consensus(hosted->replica)->number == QUORUM_NO_MEMBER;
+    return !may_learn && !replica_status(hosted->replica).is_voter;
 }
 
 /* The cluster metadata does not say which nodes vote in the metadata log or during a move. */
-static void put_voters(const struct consensus *consensus, struct json *json)
+static void put_voters(const struct replica_status *status, struct json *json)
 {
-    const struct quorum_half *half = &consensus->set.halves[0];
+    const struct quorum_half *half = &status->voters->halves[0];
 
     json_begin_array(json, "voters");
     for (int32_t index = 0; index < half->voter_count; index++) {
-        json_put_int(json, NULL, consensus->set.members[half->members[index]].node.value);
+        json_put_int(json, NULL, status->voters->members[half->members[index]].node.value);
     }
     json_end(json);
 }
@@ -140,39 +140,40 @@ static void put_partition(const struct hosted_partition *hosted, struct json *js
                       (int)CONSENSUS_STOPPED == REPORTED_STOPPED,
                   "both enums list the same roles");
     const struct partition *partition = hosted->partition;
-    const struct consensus *consensus = replica_consensus(hosted->replica);
+    const struct replica_status status = replica_status(hosted->replica);
+    const struct replica_elections elections = replica_elections(hosted->replica);
     struct record_bounds bounds = partition_record_bounds(partition);
-    struct reported_replica replica = {.role = (enum reported_role)consensus->role,
-                                       .epoch = MAX(consensus->promised_epoch, 0),
+    struct reported_replica replica = {.role = (enum reported_role)status.role,
+                                       .epoch = MAX(status.epoch, 0),
                                        .leader = hosted_leader(hosted),
                                        .start = bounds.start,
                                        .committed = bounds.committed,
                                        .end = bounds.end,
                                        .since_ms =
                                            (hosted->broker->now_ns - hosted->leader_ns) / NS_PER_MS,
-                                       .failed_elections = consensus->campaign.failures,
-                                       .bytes = segment_log_bytes(partition->segments),
-                                       .quarantined = partition->quarantined,
-                                       .is_written = partition->offset_end > 0,
-                                       .is_learner = consensus->number == QUORUM_NO_MEMBER,
+                                       .failed_elections = elections.failures,
+                                       .bytes = replica_storage(hosted->replica).segment_bytes,
+                                       .quarantined = replica_storage(hosted->replica).quarantined,
+                                       .is_written = status.end > 0,
+                                       .is_learner = !status.is_voter,
                                        .is_joining = is_joining(hosted),
-                                       .is_changing = consensus->set.half_count > 1,
-                                       .is_recovering = consensus_is_recovering(consensus),
+                                       .is_changing = status.voters->half_count > 1,
+                                       .is_recovering = elections.is_recovering,
                                        .is_unconfirmed = hosted_is_unconfirmed(hosted)};
-    uint32_t unheard = consensus_unresponsive_voters(consensus);
-    uint32_t awaited = unheard != 0 ? unheard : consensus_awaited_voters(consensus);
+    uint32_t unheard = elections.unresponsive;
+    uint32_t awaited = unheard != 0 ? unheard : elections.awaited;
     if (awaited != 0) {
-        replica.awaited = consensus->set.members[__builtin_ctz(awaited)].node;
+        replica.awaited = status.voters->members[__builtin_ctz(awaited)].node;
     }
     struct pyr_error error;
     if (replica_health(hosted->replica, &error) != PYR_OK) {
         string_copy(string_bytes(error.message), replica.error, sizeof replica.error);
     }
     json_begin_object(json, NULL);
-    json_put_text(json, "log", partition->name);
+    json_put_text(json, "log", hosted->name);
     reported_put(json, reported_replica_fields, &replica);
     if (hosted_is_metadata(hosted) || hosted->move > 0) {
-        put_voters(consensus, json);
+        put_voters(&status, json);
     }
     json_end(json);
 }
@@ -181,7 +182,7 @@ static void put_partition(const struct hosted_partition *hosted, struct json *js
  * controller and the group coordinators. */
 static bool is_visible(const struct session *session, const struct hosted_partition *hosted)
 {
-    const char *name = hosted->partition->name;
+    const char *name = hosted->name;
     const char *dash = strrchr(name, '-');
     const struct bytes topic = {(const uint8_t *)name, dash ? (size_t)(dash - name) : 0};
 
@@ -262,9 +263,9 @@ void log_usage_start(struct broker_shard *broker, struct op *op)
     result->logs = region_alloc(&op->results, broker->hosted_count, sizeof *result->logs);
     for (const struct hosted_partition *one = broker->all; one && result->logs;
          one = one->all_next) {
-        const struct partition *partition = one->partition;
-        result->logs[result->count++] = (struct log_usage){
-            one->id, segment_log_bytes(partition->segments) + partition->cached.bytes_unwritten};
+        result->logs[result->count++] =
+            (struct log_usage){one->id, replica_storage(one->replica).segment_bytes +
+                                            replica_storage(one->replica).unflushed_bytes};
     }
     op_complete(broker, op, STATUS_OK);
 }

@@ -49,7 +49,7 @@ enum pyr_err table_fail_full(const struct table_host *table,
     return err_set(reterr, code,
                    "table '%s' is full: the write does not fit in its memory limit of %" PRIu64
                    " bytes; delete keys, write fewer at a time, or raise %s",
-                   table->hosted->partition->name, memory->bytes_max,
+                   table->hosted->name, memory->bytes_max,
                    is_own ? "the limit with 'pyralog topic alter --table-memory'"
                           : "limits.table_bytes, which the node's tables share");
 }
@@ -58,7 +58,7 @@ enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *r
 {
     return err_set(reterr, PYR_ERR_BUSY,
                    "table '%s' is still applying its log or other writes; retry",
-                   table->hosted->partition->name);
+                   table->hosted->name);
 }
 
 /* -- The engine -- */
@@ -103,7 +103,7 @@ static void engine_create(struct table_host *table, struct table_position start)
                                              .is_ordered = true,
                                              .can_discard = true,
                                              .is_larger_than_memory = true,
-                                             .name = table->hosted->partition->name};
+                                             .name = table->hosted->name};
 
     engine_destroy(table);
     table->applied = start;
@@ -136,10 +136,11 @@ static void rewind_to(struct table_host *table, struct table_position position)
 static void publish_committed(struct table_host *table)
 {
     const struct partition *partition = table->hosted->partition;
+    const struct replica_status status = replica_status(table->hosted->replica);
     struct table_position end = table->applied;
 
-    if (end.raw > partition->offset_committed && !MUTANT(table_publishes_uncommitted)) {
-        end.raw = partition->offset_committed; /* TBL-1 */
+    if (end.raw > status.committed && !MUTANT(table_publishes_uncommitted)) {
+        end.raw = status.committed; /* TBL-1 */
         end.version = partition_record_offset(partition, end.raw);
     }
     if (end.raw > table->published.raw) {
@@ -300,7 +301,7 @@ static void apply_failed(struct table_host *table)
 {
     bool is_full = table->failure.code == PYR_ERR_NO_MEMORY;
 
-    err_wrap(&table->failure, "table '%s' cannot apply its log%s", table->hosted->partition->name,
+    err_wrap(&table->failure, "table '%s' cannot apply its log%s", table->hosted->name,
              is_full ? " (add memory to this machine, or move tables to other nodes)" : "");
     rewind_to(table, table->published);
     applier_fail(&table->applier, &table->failure);
@@ -343,7 +344,7 @@ static void apply_log(struct table_host *table)
     publish_committed(table);
     do {
         if (!table->run && table->work_left > 0 &&
-            table->applied.raw < table->hosted->partition->offset_committed) {
+            table->applied.raw < replica_status(table->hosted->replica).committed) {
             applier_step(&table->applier);
         }
     } while (table->run && !table->run->is_produced && log_run_continue(table));
@@ -360,7 +361,8 @@ static void restart_at(void *ctx, int64_t offset)
 {
     struct table_host *table = ctx;
 
-    engine_create(table, (struct table_position){offset, table->hosted->partition->record_start});
+    engine_create(table, (struct table_position){
+                             offset, partition_record_bounds(table->hosted->partition).start});
 }
 
 /* Return whether the uncommitted batches that @table has applied are certain to be in the log. */
@@ -384,7 +386,7 @@ static void engine_prepare(struct table_host *table)
         apply_failed(table);
         return;
     }
-    if (!table->has_tried_snapshot && table->hosted->partition->offset_end > 0) {
+    if (!table->has_tried_snapshot && replica_status(table->hosted->replica).end > 0) {
         table_snapshot_load(table);
     }
     table->has_tried_snapshot = true;
@@ -423,11 +425,12 @@ static void update_readable_from(struct table_host *table)
         return;
     }
     table->installs = installs;
-    if (segment_log_cleaned_end(hosted->partition->segments) == 0) {
+    if (replica_compacted_end(hosted->replica) == 0) {
         table->readable_from = 0;
     } else {
-        table->readable_from =
-            replica_is_caught_up(hosted->replica) ? hosted->partition->offset_committed : INT64_MAX;
+        table->readable_from = replica_is_caught_up(hosted->replica)
+                                   ? replica_status(hosted->replica).committed
+                                   : INT64_MAX;
     }
 }
 
@@ -439,7 +442,7 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (!table || !table->settings.is_enabled) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s' is not a table on this node; see 'pyralog topic alter --table'",
-                       hosted->partition->name);
+                       hosted->name);
     }
     if (hosted->is_closing) { /* Start no further segment reads. */
         return err_set(reterr, PYR_ERR_NOT_LEADER, "the replica is closed");
@@ -487,21 +490,21 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
 
     if (!replica_leads(hosted->replica, &epoch)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of table '%s'",
-                       partition->name);
+                       hosted->name);
     }
     TRY(table_advance(hosted, reterr));
+    const struct replica_status status = replica_status(hosted->replica);
     bool is_ready = table->engine.table && !table->is_shrinking && !table->run &&
                     !table->needs_discard && !table->applier.is_reading &&
                     table->applier.retry_ns <= hosted->broker->now_ns;
     /* The cache holds everything from the commit offset on. */
-    while (is_ready && table->applied.raw >= partition->offset_committed &&
-           table->applied.raw < partition->offset_end &&
+    while (is_ready && table->applied.raw >= status.committed && table->applied.raw < status.end &&
            log_run_begin(table, table_cached_batches(partition, table->applied.raw))) {
         table->tail_epoch = epoch;
         table->run->is_uncommitted = true;
         is_ready = log_run_continue(table);
     }
-    if (!is_ready || table->applied.raw < partition->offset_end) {
+    if (!is_ready || table->applied.raw < status.end) {
         return table_fail_busy(table, reterr);
     }
     table->tail_epoch = epoch;
@@ -617,7 +620,7 @@ enum status table_produce(struct table_host *table,
     bool has_tail = table->published.raw < table->applied.raw;
     rewind_to(table, table->applied);
     if (is_full && has_tail) { /* Uncommitted changes hold memory, so try again without them. */
-        table->retry_raw = hosted->partition->offset_end;
+        table->retry_raw = replica_status(hosted->replica).end;
         return status_of(table_fail_full(table, PYR_ERR_BUSY, reterr));
     }
     return is_full ? refuse_batch(table, produce, reterr) : status_of(err);
@@ -638,7 +641,7 @@ enum pyr_err table_configure(struct hosted_partition *hosted,
         table = io_alloc(hosted->broker->io, sizeof *table, _Alignof(struct table_host));
         if (!table) {
             return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening table '%s'",
-                           hosted->partition->name);
+                           hosted->name);
         }
         table->hosted = hosted;
         table->memory.pool = hosted->broker->node->tables;

@@ -149,7 +149,8 @@ static enum pyr_err release_events(const struct table_host *table,
 static int64_t compacted_end(const struct table_host *table)
 {
     const struct partition *partition = table->hosted->partition;
-    int64_t raw = MAX(partition->cleaned.thinned_to, table->readable_from);
+    int64_t raw =
+        MAX(replica_status(table->hosted->replica).cleaned->thinned_to, table->readable_from);
 
     return raw < table->published.raw ? partition_record_offset(partition, raw)
                                       : table->published.version;
@@ -209,37 +210,36 @@ static enum pyr_err read_check_ready(struct table_host *table,
                                      struct pyr_error *reterr)
 {
     struct hosted_partition *hosted = table->hosted;
-    const struct partition *partition = hosted->partition;
     const struct wire_table_query *query = &read->args.query;
     enum pyr_err err =
         read_check_poll(hosted, &read->op, (enum read_level)query->level, &read->check, reterr);
 
     if (err == PYR_ERR_BUSY) {
         return err_set(reterr, err, "a quorum has not confirmed the read of table '%s'",
-                       partition->name);
+                       hosted->name);
     }
     if (err != PYR_OK) {
         return err;
     }
-    read->committed = read->check.is_allowed ? read->committed : partition->offset_committed;
+    const struct replica_status status = replica_status(hosted->replica);
+    read->committed = read->check.is_allowed ? read->committed : status.committed;
     read->check.is_allowed = true;
     if (table->published.raw < read->committed || table->is_outdated || !table->engine.table) {
-        return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log",
-                       partition->name);
+        return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log", hosted->name);
     }
-    if ((table->published.raw < partition->cleaned.end ||
+    if ((table->published.raw < status.cleaned->end ||
          table->published.raw < table->readable_from) &&
         !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
         return err_set(reterr, PYR_ERR_BUSY,
                        "this replica of table '%s' has not caught up with its leader since it "
                        "started or copied compacted segments",
-                       partition->name);
+                       hosted->name);
     }
     if (table->published.version < query->version_min) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "this replica of table '%s' is at version %" PRId64
                        ", but the read needs version %" PRId64,
-                       partition->name, table->published.version, query->version_min);
+                       hosted->name, table->published.version, query->version_min);
     }
     if (fetch_memory_available(hosted->broker, &read->op) == 0) {
         hosted->broker->fetch_memory.has_waiting = true;

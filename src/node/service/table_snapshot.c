@@ -41,12 +41,11 @@ struct table_snapshot {
 
 static int32_t epoch_before(const struct table_host *table, int64_t offset)
 {
-    return epochs_before(&replica_consensus(table->hosted->replica)->epochs, offset);
+    return epochs_before(replica_status(table->hosted->replica).epochs, offset);
 }
 
 static struct table_snapshot *snapshot_create(struct table_host *table)
 {
-    const struct partition *partition = table->hosted->partition;
     struct io *io = table->hosted->broker->io;
     struct table_snapshot *snapshot =
         io_alloc(io, sizeof *snapshot, _Alignof(struct table_snapshot));
@@ -57,7 +56,7 @@ static struct table_snapshot *snapshot_create(struct table_host *table)
         snapshot->io = io;
         snapshot->memory = (struct table_memory){.pool = table->memory.pool,
                                                  .topic_bytes_max = table->memory.topic_bytes_max};
-        dir_path(table->hosted->broker->node->dir, partition->name, snapshot->dir);
+        dir_path(table->hosted->broker->node->dir, table->hosted->name, snapshot->dir);
         bool fits = segment_path_join(snapshot->path, snapshot->dir, SEGMENT_TABLE_FILE_NAME);
         ASSERT(fits); /* The names of the log's segment files are longer. */
     }
@@ -160,17 +159,16 @@ static void save_done(struct io_job *job)
                       save->error.message);
         broker_log(save->hosted->broker, "table_snapshot_failed",
                    "cannot save a snapshot of table '%s', so a restart will take longer: %s",
-                   save->hosted->partition->name, save->error.message);
+                   save->hosted->name, save->error.message);
     }
     snapshot_free(save);
 }
 
 void table_snapshot_save_if_due(struct table_host *table)
 {
-    const struct partition *partition = table->hosted->partition;
-
-    if (table->snapshot || !table->engine.table || partition->is_inline ||
-        table->published.raw < partition->cleaned.end ||
+    const struct replica_status status = replica_status(table->hosted->replica);
+    if (table->snapshot || !table->engine.table || status.is_inline ||
+        table->published.raw < status.cleaned->end ||
         table->unsaved_bytes < table->snapshot_bytes ||
         (table->unsaved_bytes < STATE_SAVE_BYTES &&
          table->unsaved_bytes < table->memory.bytes_max / 2)) {
@@ -185,8 +183,8 @@ void table_snapshot_save_if_due(struct table_host *table)
     kv_table_stat(table->engine.table, &stat);
     save->bytes = stat.bytes;
     save->position = (struct kv_snapshot_position){
-        .log = partition->id,
-        .offset_start = partition->record_start,
+        .log = table->hosted->id,
+        .offset_start = partition_record_bounds(table->hosted->partition).start,
         .offset = table->published.version,
         .internal_count = (uint32_t)(table->published.raw - table->published.version)};
     (void)!kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot, save->path,
@@ -239,21 +237,21 @@ void table_snapshot_load(struct table_host *table)
 bool table_snapshot_is_loading(struct table_host *table)
 {
     struct table_snapshot *load = table->snapshot;
-    const struct partition *partition = table->hosted->partition;
 
     if (!load || load->job.run != load_run || load->is_running) {
         return load && load->job.run == load_run;
     }
+    const struct replica_status status = replica_status(table->hosted->replica);
     const struct kv_snapshot_position *position = &load->position;
     int64_t raw = position->offset + position->internal_count;
     if (load->error.code == PYR_OK &&
-        (!log_id_equal(&position->log, &partition->id) || raw > position->offset_end ||
-         position->offset_start != partition->record_start ||
-         position->offset_end > partition->offset_end ||
+        (!log_id_equal(&position->log, &table->hosted->id) || raw > position->offset_end ||
+         position->offset_start != partition_record_bounds(table->hosted->partition).start ||
+         position->offset_end > status.end ||
          position->epoch != epoch_before(table, position->offset_end))) {
         (void)err_set(&load->error, PYR_ERR_CONDITION, "the snapshot does not match the log");
     }
-    if (load->error.code == PYR_OK && position->offset_end > partition->offset_committed) {
+    if (load->error.code == PYR_OK && position->offset_end > status.committed) {
         return true;
     }
     if (load->error.code == PYR_OK) {
@@ -267,7 +265,7 @@ bool table_snapshot_is_loading(struct table_host *table)
         table->snapshot_version = position->offset;
     } else if (load->error.code != PYR_ERR_NOT_FOUND) {
         broker_log(table->hosted->broker, "table_snapshot_ignored",
-                   "rebuilding table '%s' from its whole log: %s", partition->name,
+                   "rebuilding table '%s' from its whole log: %s", table->hosted->name,
                    load->error.message);
     }
     snapshot_free(load);

@@ -308,7 +308,7 @@ static void find_sum(struct hosted_partition *hosted, struct table_write_op *wri
                             .want = {.offset = end - 1, .offset_end = end, .bytes_max = 1}};
     struct pyr_error error;
 
-    if (cached.count > 0 || end <= hosted->partition->offset_start) {
+    if (cached.count > 0 || end <= replica_status(hosted->replica).start) {
         complete_with_sum(hosted, write, cached);
     } else if (segment_log_view(hosted->partition->segments, end - 1, &read.view, &error) !=
                    PYR_OK ||

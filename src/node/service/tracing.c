@@ -29,7 +29,7 @@ bool tracing_find_parent(void *ctx, const struct record_view *record)
 
 void tracing_on_append(struct hosted_partition *hosted, struct produce_op *produce)
 {
-    const struct quorum_set *set = &replica_consensus(hosted->replica)->set;
+    const struct quorum_set *set = replica_status(hosted->replica).voters;
 
     tracing_enter(hosted->broker, &produce->op, TRACE_COMMIT);
     produce->appended_ns = hosted->broker->now_ns;

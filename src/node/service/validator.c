@@ -12,7 +12,7 @@ static enum batch_codec codec_for(const struct hosted_partition *hosted,
                                   const struct produce_op *produce)
 {
     const struct batch_header *header = &produce->validation.header;
-    enum batch_codec codec = hosted->partition->options.compression;
+    enum batch_codec codec = replica_status(hosted->replica).options->compression;
     bool is_plain = batch_codec(header) == BATCH_CODEC_NONE && header->record_count > 0;
     return is_plain && compress_copy_workspace_bytes(codec) > 0 ? codec : BATCH_CODEC_NONE;
 }

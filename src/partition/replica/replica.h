@@ -39,6 +39,7 @@
 #define REPLICA_REPLICA_H
 
 #include "partition/log/partition.h"
+#include "partition/replica/status.h"
 #include "partition/state/conditions.h"
 #include "replication/consensus.h"
 #include "replication/quorum_read.h"
@@ -563,7 +564,7 @@ void replica_read_end(struct replica *replica, struct replica_read *read);
 
 /* -- Accessors -- */
 
-/** Return the consensus state machine of @replica. */
+/** Return the consensus state machine of @replica, for tests. The node uses status.h. */
 const struct consensus *replica_consensus(const struct replica *replica);
 
 /** Return the state that @replica has derived from its log. */

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "partition/replica/status.h"
+
+#include "partition/replica/internal.h"
+
+struct replica_status replica_status(const struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+    const struct partition *partition = replica->partition;
+    bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER;
+
+    return (struct replica_status){.role = consensus->role,
+                                   .leader = follows ? consensus_peer(consensus, consensus->leader)
+                                                     : NULL,
+                                   .epoch = consensus->promised_epoch,
+                                   .epoch_durable = consensus->promised_epoch_durable,
+                                   .epoch_start = consensus->leadership.epoch_start,
+                                   .epochs = &consensus->epochs,
+                                   .voters = &consensus->set,
+                                   .peer_count = consensus->peer_count,
+                                   .config_version = consensus->config_version,
+                                   .is_voter = consensus->number != QUORUM_NO_MEMBER,
+                                   .is_member = consensus->peer != QUORUM_NO_MEMBER,
+                                   .start = partition->offset_start,
+                                   .committed = partition->offset_committed,
+                                   .durable = partition->offset_durable,
+                                   .end = partition->offset_end,
+                                   .is_inline = partition->is_inline,
+                                   .options = &partition->options,
+                                   .cleaned = &partition->cleaned,
+                                   .last_sync = &partition->last_sync};
+}
+
+struct replica_peer replica_peer(const struct replica *replica, int32_t index)
+{
+    const struct consensus *consensus = &replica->consensus;
+    ASSERT(index >= 0 && index < consensus->peer_count);
+
+    return (struct replica_peer){.id = consensus_peer(consensus, index),
+                                 .is_self = index == consensus->peer,
+                                 .is_voter = index < consensus->set.member_count,
+                                 .is_caught_up = consensus->matches[index] >= consensus->committed,
+                                 .match = consensus->matches[index],
+                                 .ack_latency_ns = consensus->progress[index].ack_latency_ns};
+}
+
+struct replica_elections replica_elections(const struct replica *replica)
+{
+    const struct consensus *consensus = &replica->consensus;
+    int32_t successor = consensus->leadership.successor;
+    bool has_successor = successor >= 0 && successor < consensus->set.member_count;
+    bool is_recovering = consensus_is_recovering(consensus);
+    bool has_lost_tail = quorum_position_compare(consensus->rollback.previous_log_end,
+                                                 epochs_position(&consensus->epochs)) > 0;
+
+    return (struct replica_elections){
+        .failures = consensus->campaign.failures,
+        .was_transferred = consensus->campaign.transfer_epoch != EPOCH_NONE,
+        .step_down = consensus->leadership.step_down,
+        .successor = has_successor ? consensus->set.members[successor].node : (struct node_id){0},
+        .is_recovering = is_recovering,
+        .may_lack_data = is_recovering || consensus->rollback.is_checking || has_lost_tail,
+        .awaited = consensus_awaited_voters(consensus),
+        .unresponsive = consensus_unresponsive_voters(consensus)};
+}
+
+struct replica_storage replica_storage(const struct replica *replica)
+{
+    const struct partition *partition = replica->partition;
+    return (struct replica_storage){segment_log_bytes(partition->segments),
+                                    partition->cached.bytes_unwritten, partition->quarantined};
+}
+
+int64_t replica_compacted_end(const struct replica *replica)
+{
+    return segment_log_cleaned_end(replica->partition->segments);
+}

@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What a node may know about a replica. The node reads these values instead of struct partition and
+ * struct consensus. Their pointers and peer indexes are valid until the replica next runs.
+ */
+#ifndef REPLICA_STATUS_H
+#define REPLICA_STATUS_H
+
+#include "partition/shard/partition.h"
+#include "replication/consensus.h"
+
+/* Cheap enough to take for every request. All offsets are raw offsets. */
+struct replica_status {
+    enum consensus_role role;
+    const struct replica_id *leader; /* The leader that this replica follows, or NULL. */
+    int32_t epoch;                   /* The promised epoch. */
+    int32_t epoch_durable;
+    int64_t epoch_start; /* On the leader: the offset of its first batch, or -1. */
+    const struct epoch_table *epochs;
+
+    const struct quorum_set *voters;
+    int32_t peer_count;      /* Voters, and then learners; see replica_peer(). */
+    uint64_t config_version; /* Increases whenever the peers change. */
+    bool is_voter;
+    bool is_member; /* A voter or a learner. */
+
+    int64_t start;
+    int64_t committed;
+    int64_t durable;
+    int64_t end;
+    bool is_inline;
+    const struct partition_options *options;
+    const struct partition_cleaned *cleaned;
+    const struct partition_sync *last_sync;
+};
+
+/* A voter or learner, which may be this replica. Only the leader knows the last three fields. */
+struct replica_peer {
+    const struct replica_id *id;
+    bool is_self;
+    bool is_voter;
+    bool is_caught_up; /* It has all committed records. */
+    int64_t match;     /* Its log matches the leader's, and is durable, up to this offset. */
+    uint64_t ack_latency_ns;
+};
+
+/* Why a replica has its role, for operators. */
+struct replica_elections {
+    uint32_t failures;    /* Failed elections since there was last a leader. */
+    bool was_transferred; /* The previous leader requested this replica's last election. */
+    enum consensus_step_down step_down; /* Why this replica last stopped leading. */
+    struct node_id successor; /* The target of its last transfer, or 0 if that timed out. */
+    bool is_recovering;       /* See consensus_is_recovering(). */
+    bool may_lack_data;       /* It is recovering, in its rollback check, or has lost its tail. */
+    uint32_t awaited;         /* See consensus_awaited_voters(). */
+    uint32_t unresponsive;    /* See consensus_unresponsive_voters(). */
+};
+
+struct replica_storage {
+    uint64_t segment_bytes;
+    uint64_t unflushed_bytes;
+    uint64_t quarantined; /* Files in the log's quarantine directory. */
+};
+
+/** Return the role, members and offsets of @replica. */
+struct replica_status replica_status(const struct replica *replica);
+
+/** Return peer @index of @replica. */
+struct replica_peer replica_peer(const struct replica *replica, int32_t index);
+
+/** Return the state of the elections of @replica. */
+struct replica_elections replica_elections(const struct replica *replica);
+
+/** Return the space that the log of @replica takes. */
+struct replica_storage replica_storage(const struct replica *replica);
+
+/** Return the end offset of the last segment that compaction has rewritten, or 0. */
+int64_t replica_compacted_end(const struct replica *replica);
+
+#endif /* REPLICA_STATUS_H */
