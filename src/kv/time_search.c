@@ -51,11 +51,12 @@ bool time_search_next(struct time_search *search)
     }
     skip_to(search, partition->offset_start);
     if (search->offset >= partition->offset_committed) {
-        search->offset = partition_record_bounds(partition).committed;
+        search->offset = partition_record_bounds(partition).committed.value;
         return false;
     }
     search->record_start = partition->record_start;
-    search->internal_count = search->offset - partition_record_offset(partition, search->offset);
+    search->internal_count =
+        search->offset - partition_record_offset(partition, search->offset).value;
     return partition_view_acquire(partition, search->offset, &cursor, &search->view,
                                   &search->error) == PYR_OK;
 }
@@ -71,7 +72,7 @@ static enum pyr_err scan_records(struct time_search *search, struct bytes batch)
     kv_replay_begin(&replay, search->io, batch, search->offset);
     while (!search->is_found && kv_replay_next(&replay, &record)) {
         int64_t offset = record.offset - search->internal_count;
-        if (record.timestamp >= search->wanted_ms && offset >= search->record_start) {
+        if (record.timestamp >= search->wanted_ms && offset >= search->record_start.value) {
             search->is_found = true;
             search->offset = offset;
             search->found_ms = record.timestamp;

@@ -33,7 +33,7 @@ struct time_search {
     struct partition *partition; /* This and the following fields are private. */
     struct io *io;
     int64_t wanted_ms;
-    int64_t record_start; /* The log start. */
+    struct record_offset record_start; /* The log start. */
     /* The number of internal log entries, such as leader changes, before the batch being scanned.
      * The offsets that users see do not count these entries. */
     int64_t internal_count;

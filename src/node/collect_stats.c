@@ -55,7 +55,7 @@ static void collect_followers(const struct hosted_partition *hosted,
         struct node_id node = follower.id->node;
         const struct peer *peer = broker_find_peer(hosted->broker, node);
         int64_t match = follower.match;
-        int64_t end = match > 0 ? partition_record_offset(hosted->partition, match) : 0;
+        int64_t end = match > 0 ? partition_record_offset(hosted->partition, match).value : 0;
         uint64_t behind_ns = match < status.committed ? lag_ns(hosted, index) : 0;
         row->followers[row->follower_count++] =
             (struct stats_follower){.node = (uint32_t)node.value,
@@ -278,8 +278,9 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
         category = STATS_REQUEST_PRODUCE;
         /* A failed condition is an ordinary result of a write to a table. */
         count.is_failed &= op->kind != OP_TABLE_WRITE || op->status != STATUS_CONFLICT;
-        bool has_offsets = !count.is_failed && produce->offset_end > produce->offset;
-        count.records = has_offsets ? (uint64_t)(produce->offset_end - produce->offset) : 0;
+        bool has_offsets = !count.is_failed && produce->offset_end.value > produce->offset.value;
+        count.records =
+            has_offsets ? (uint64_t)(produce->offset_end.value - produce->offset.value) : 0;
         count.bytes = count.is_failed ? 0 : produce->batch.count;
     } else if (op->kind == OP_FETCH) {
         category = STATS_REQUEST_FETCH;

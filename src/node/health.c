@@ -113,7 +113,7 @@ static bool is_delay_expected(struct broker_shard *broker, const struct op *op)
     if (hosted && op_is_table_read(op)) {
         int64_t version_min = ((const struct table_read_op *)op)->args.query.version_min;
         return !hosted->table || !hosted->table->settings.is_enabled ||
-               version_min > partition_record_bounds(hosted->partition).committed;
+               version_min > partition_record_bounds(hosted->partition).committed.value;
     }
     /* Failed logins are slowed down, and changes to the cluster wait for earlier ones. */
     return (rule->start_on && !hosted) || op->kind == OP_LOGIN || rule->operation == ACL_ALTER ||

@@ -43,9 +43,9 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
 
     const struct record_bounds bounds = partition_record_bounds(partition);
     const struct segment_end written = segment_log_end(partition->segments); /* PAR-9 */
-    row->start = bounds.start;
-    row->commit = bounds.committed;
-    row->end = bounds.end;
+    row->start = bounds.start.value;
+    row->commit = bounds.committed.value;
+    row->end = bounds.end.value;
     row->quarantined = partition->quarantined;
     row->bytes = segment_log_bytes(partition->segments);
     row->digest_offset = written.offset;

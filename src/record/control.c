@@ -48,7 +48,7 @@ static void encode_value(const struct control *control, uint8_t *to)
     case CONTROL_START:
         ASSERT(control->as.start >= 0);
         put_be64(to, (uint64_t)control->as.start);
-        put_be64(to + 8, (uint64_t)control->record_start);
+        put_be64(to + 8, (uint64_t)control->record_start.value);
         return;
     case CONTROL_REJECTION:
         ASSERT(rejection->sequence_count > 0);
@@ -116,8 +116,8 @@ static bool decode_value(const uint8_t *from,
         return control->as.token >= 0;
     case CONTROL_START:
         control->as.start = (int64_t)get_be64(from);
-        control->record_start = (int64_t)get_be64(from + 8);
-        return control->record_start >= 0 && control->record_start <= control->as.start;
+        control->record_start.value = (int64_t)get_be64(from + 8);
+        return control->record_start.value >= 0 && control->record_start.value <= control->as.start;
     case CONTROL_REJECTION:
         *rejection = (struct control_rejection){.producer_id = header->producer_id,
                                                 .producer_epoch = header->producer_epoch,

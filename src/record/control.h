@@ -30,6 +30,7 @@
 #define RECORD_CONTROL_H
 
 #include "record/builder.h"
+#include "record/offset.h"
 
 /* Control batch types. They are stored on disk, so the values must never change. */
 enum control_type {
@@ -73,7 +74,7 @@ struct control_gap {
 struct control {
     enum control_type type;
     /* For CONTROL_START: the log start offset as users see it, not counting control entries. */
-    int64_t record_start;
+    struct record_offset record_start;
 
     union {
         int64_t clock_ms;

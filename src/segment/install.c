@@ -79,7 +79,7 @@ static void checksum_put(uint8_t *data, size_t bytes)
 
 struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          int64_t offset_start,
-                                         int64_t record_start,
+                                         struct record_offset record_start,
                                          int64_t offset_end,
                                          struct bytes suffix)
 {
@@ -113,7 +113,7 @@ struct bytes_mut segment_manifest_encode(const struct segment_log *log,
     put_le32(data + 8, count);
     put_le32(data + 12, epoch_count);
     put_le64(data + 16, (uint64_t)offset_start);
-    put_le64(data + 48, (uint64_t)record_start);
+    put_le64(data + 48, (uint64_t)record_start.value);
     size_t bytes = epoch_position(count, epoch_count) + CRC_BYTES;
     checksum_put(data, bytes);
     if (suffix.count > 0) {
@@ -131,7 +131,7 @@ static bool is_consistent(const struct segment_manifest *manifest)
         manifest->offset_start < before.offset || manifest->offset_start >= manifest->end.offset) {
         return false;
     }
-    bool is_valid = manifest->record_start >= 0 && before.internal_count >= 0 &&
+    bool is_valid = manifest->record_start.value >= 0 && before.internal_count >= 0 &&
                     before.internal_count <= before.offset;
     struct segment_epoch last = {.epoch = before.epoch, .offset_start = before.offset - 1};
     for (uint32_t index = 0; is_valid && index < manifest->epoch_count; index++) {
@@ -164,7 +164,7 @@ bool segment_manifest_decode(struct bytes data, struct segment_manifest *ret_man
                                         .cleaned_to = (int64_t)get_le64(data.data + 24),
                                         .purged_to = (int64_t)get_le64(data.data + 32),
                                         .entry_number = get_le64(data.data + 40),
-                                        .record_start = (int64_t)get_le64(data.data + 48)};
+                                        .record_start = {(int64_t)get_le64(data.data + 48)}};
     size_t checked = epoch_position(manifest.segment_count, manifest.epoch_count);
     if (manifest.epoch_count > SEGMENT_EPOCHS_MAX || checked + CRC_BYTES > data.count ||
         get_le32(data.data + checked) != checksum_crc32c(0, (struct bytes){data.data, checked})) {

@@ -33,9 +33,9 @@ struct segment_manifest {
     struct bytes data;
     uint32_t segment_count;
     uint32_t epoch_count;
-    int64_t offset_start;    /* The log start offset, which lies in the first segment. */
-    int64_t record_start;    /* The log start as a record offset. */
-    struct digest_entry end; /* The position after the last segment. */
+    int64_t offset_start;              /* The log start offset, which lies in the first segment. */
+    struct record_offset record_start; /* The log start as a record offset. */
+    struct digest_entry end;           /* The position after the last segment. */
 
     /* The remaining fields are set by the replica that copies these segments, before it switches
      * its log to them. */
@@ -49,7 +49,7 @@ struct segment_manifest {
  * The caller must free the result with io_free. The result's `data` is NULL if out of memory. */
 struct bytes_mut segment_manifest_encode(const struct segment_log *log,
                                          int64_t offset_start,
-                                         int64_t record_start,
+                                         struct record_offset record_start,
                                          int64_t offset_end,
                                          struct bytes suffix);
 

@@ -411,12 +411,12 @@ int64_t segment_log_segment_of(const struct segment_log *log, int64_t offset)
     return segment_log_end(log).segment;
 }
 
-int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset)
+struct record_offset segment_log_record_offset(const struct segment_log *log, int64_t offset)
 {
     size_t index = segment_log_index_of(log, offset);
     if (index == log->count) {
         struct digest_entry end = segment_log_end_entry(log);
-        return digest_entry_record_offset(&end);
+        return (struct record_offset){digest_entry_record_offset(&end)};
     }
     const struct segment_info *info = &log->rows[index]->info;
     offset = MAX(offset, info->start.offset);
@@ -425,22 +425,22 @@ int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset)
         count = MAX(log->epochs[row].internal_count, count);
     }
     int64_t end = digest_entry_record_offset(&info->end);
-    return MIN(offset - count, end);
+    return (struct record_offset){MIN(offset - count, end)};
 }
 
-int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset)
+int64_t segment_log_raw_floor(const struct segment_log *log, struct record_offset record_offset)
 {
     size_t low = 0;
     size_t high = log->count;
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (digest_entry_record_offset(&log->rows[middle]->info.end) > record_offset) {
+        if (digest_entry_record_offset(&log->rows[middle]->info.end) > record_offset.value) {
             high = middle;
         } else {
             low = middle + 1;
         }
     }
-    return low < log->count ? record_offset + log->rows[low]->info.start.internal_count
+    return low < log->count ? record_offset.value + log->rows[low]->info.start.internal_count
                             : segment_log_end_entry(log).offset;
 }
 

@@ -34,6 +34,7 @@
 #define SEGMENT_LOG_H
 
 #include "io/io.h"
+#include "record/offset.h"
 #include "segment/data_writer.h"
 #include "segment/file_cache.h"
 #include "segment/segment.h"
@@ -229,12 +230,12 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
 /** Convert the raw @offset to the offset that users see. Raw offsets count control entries, such as
  * leader changes, as well as records. partition_record_offset() calls this for offsets that are not
  * in the write cache. */
-int64_t segment_log_record_offset(const struct segment_log *log, int64_t offset);
+struct record_offset segment_log_record_offset(const struct segment_log *log, int64_t offset);
 
 /** Return a raw offset from which to scan forward for the record at @record_offset. The result is
  * in that record's segment. Raw offsets count both records and control entries, such as leader
  * changes; @record_offset, which users see, counts only records. */
-int64_t segment_log_raw_floor(const struct segment_log *log, int64_t record_offset);
+int64_t segment_log_raw_floor(const struct segment_log *log, struct record_offset record_offset);
 
 /** Return PYR_OK if segment_log_reset may be called now. Otherwise returns PYR_ERR_BUSY (another
  * operation on the log is in progress), PYR_ERR_NO_MEMORY or PYR_ERR_FAILED. */

@@ -327,8 +327,8 @@ TEST(replica_compaction, install_keeps_record_offsets)
     trio_await_sync();
 
     struct record_bounds bounds = partition_record_bounds(node_of(away)->log);
-    CHECK_INT(bounds.start, partition_record_bounds(log).start);
-    CHECK_INT(bounds.end, partition_record_bounds(log).end);
+    CHECK_INT(bounds.start.value, partition_record_bounds(log).start.value);
+    CHECK_INT(bounds.end.value, partition_record_bounds(log).end.value);
     CHECK_INT(first_internal_count(node_of(away)->log), first_internal_count(log));
     trio_deinit();
 }

@@ -194,7 +194,7 @@ enum pyr_err offline_log_init(struct offline_log *log,
     log->wal_records = 0;
     log->wal_bytes = 0;
     log->offset_start = state->offset_start;
-    log->record_start = state->record_start;
+    log->record_start = state->record_start.value;
     log->offset_segments = state->offset_end;
     log->offset_end = state->offset_end;
     log->offset_committed = state->offset_end;

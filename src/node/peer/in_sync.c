@@ -87,7 +87,7 @@ static void in_sync_check(struct hosted_partition *hosted, int32_t epoch, bool i
     uint32_t turn = hosted->key / hosted->broker->node->dir->shards;
     bool is_its_turn = (hosted->broker->in_sync_checks + turn) % turns == 0;
     report->high_watermark = is_its_turn || !before->is_leading
-                                 ? partition_record_bounds(hosted->partition).committed
+                                 ? partition_record_bounds(hosted->partition).committed.value
                                  : before->high_watermark;
     next.is_unreported = hosted->in_sync.is_unreported || !before->is_leading ||
                          report->high_watermark != before->high_watermark ||

@@ -272,7 +272,7 @@ static enum status check_arguments(const struct op *op,
         return list->only_caller ? STATUS_OK : op_check(op, action, reterr);
     case OP_FETCH: /* No record has this offset: it is how a client asks for the end offset. */
         action.operation = second.operation =
-            ((const struct fetch_op *)op)->offset == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
+            ((const struct fetch_op *)op)->offset.value == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
         break;
     case OP_PRODUCE: /* A batch from a backup can skip offsets. */
         second.operation = ((const struct produce_op *)op)->is_restored ? ACL_ALTER : ACL_WRITE;

@@ -42,7 +42,7 @@ static void fetch_complete(struct hosted_partition *hosted,
 {
     read_check_end(hosted, &fetch->check);
     fetch->bounds = partition_record_bounds(hosted->partition);
-    if (fetch->offset_next == fetch->offset) {
+    if (fetch->offset_next.value == fetch->offset.value) {
         fetch->cleaned_to = fetch->cleaned_to_given;
     }
     if (status != STATUS_OK) {
@@ -57,10 +57,11 @@ static bool has_diverged(const struct hosted_partition *hosted,
                          const struct fetch_op *fetch,
                          struct record_bounds bounds)
 {
-    if (fetch->last_epoch <= 0 || fetch->offset < bounds.start || MUTANT(reader_by_offset_alone)) {
+    if (fetch->last_epoch <= 0 || fetch->offset.value < bounds.start.value ||
+        MUTANT(reader_by_offset_alone)) {
         return false;
     }
-    if (fetch->offset > bounds.committed && fetch->level == READ_LOCAL) {
+    if (fetch->offset.value > bounds.committed.value && fetch->level == READ_LOCAL) {
         /* The consumer is past this replica's commit offset, which may only mean that the replica
          * is lagging. The two have certainly diverged only if this replica has already committed a
          * batch from a newer epoch than the last batch that the consumer read. */
@@ -68,7 +69,7 @@ static bool has_diverged(const struct hosted_partition *hosted,
         return epochs_before(status.epochs, status.committed) > fetch->last_epoch;
     }
     struct epoch_end end = hosted_epoch_end(hosted, fetch->last_epoch);
-    return fetch->offset > end.offset ||
+    return fetch->offset.value > end.offset.value ||
            (end.epoch != EPOCH_NONE && end.epoch != fetch->last_epoch);
 }
 
@@ -241,7 +242,7 @@ static void fetch_segment(struct hosted_partition *hosted,
     }
     const struct log_read read = {.ctx = fetch,
                                   .view = view->segment,
-                                  .want = {.offset = fetch->offset,
+                                  .want = {.offset = fetch->offset.value,
                                            .is_record_offset = true,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch->bytes_granted}};
@@ -264,27 +265,27 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     struct partition *partition = hosted->partition;
     TRY(read_check_poll(hosted, &fetch->op, fetch->level, &fetch->check, reterr));
 
-    int64_t offset = fetch->offset;
+    struct record_offset offset = fetch->offset;
     struct record_bounds bounds = partition_record_bounds(partition);
     if (has_diverged(hosted, fetch, bounds)) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "log diverged: some records that this consumer read before offset %" PRId64
                        " were lost in disk failures, and their offsets have been reused",
-                       offset);
+                       offset.value);
     }
     fetch->check.is_allowed = true;
-    if (offset < bounds.start || offset > bounds.end) {
+    if (offset.value < bounds.start.value || offset.value > bounds.end.value) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "offset %" PRId64 " is out of range: log '%s' starts at %" PRId64
                        ", and its high watermark is %" PRId64,
-                       offset, hosted->name, bounds.start, bounds.committed);
+                       offset.value, hosted->name, bounds.start.value, bounds.committed.value);
     }
     /* A consumer whose offset is past the high watermark may have read from a replica that is ahead
      * of this one. Let the fetch wait as if it were at the end of the log, because an error would
      * make the consumer reset its position. */
-    *ret_raw = offset < bounds.committed ? partition_raw_floor(partition, offset)
-                                         : replica_status(hosted->replica).committed;
-    if (fetch->cleaned_to_given <= 0 && offset == bounds.start) {
+    *ret_raw = offset.value < bounds.committed.value ? partition_raw_floor(partition, offset)
+                                                     : replica_status(hosted->replica).committed;
+    if (fetch->cleaned_to_given <= 0 && offset.value == bounds.start.value) {
         /* A consumer that begins at the log start has read no records yet, so it needs none of the
          * tombstones that compaction removed. Disable the check for missed tombstones. */
         fetch->cleaned_to_given = INT64_MAX;
@@ -328,7 +329,7 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
         progress = FETCH_RETRIES;
     } else if (is_cached) {
         budget_take(fetch, MIN(bytes_max, cached));
-        bool has_result = fetch_result_from_cache(broker, fetch, view, raw - fetch->offset);
+        bool has_result = fetch_result_from_cache(broker, fetch, view, raw - fetch->offset.value);
         budget_settle(fetch);
         fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
     } else {

@@ -263,7 +263,7 @@ static struct packer packer_of(const struct fetch_op *fetch, int64_t internal_co
     return (struct packer){.bytes_max = fetch->bytes_granted,
                            .may_exceed = fetch->may_exceed,
                            .internal_count = internal_count,
-                           .offset_next = fetch->offset};
+                           .offset_next = fetch->offset.value};
 }
 
 /* Allocate the result of @fetch, and use @packer to fill it with the batches of @source. @counted
@@ -312,7 +312,7 @@ bool fetch_result_from_cache(struct broker_shard *broker,
     struct packer counted = packer;
 
     (void)pack_all(&counted, source);
-    fetch->offset_next = counted.offset_next;
+    fetch->offset_next.value = counted.offset_next;
     return counted.bytes == 0 || result_create(broker, fetch, &source, &counted, packer);
 }
 
@@ -332,7 +332,7 @@ bool fetch_result_from_segment(struct broker_shard *broker,
         source.writable = reader->buffer.data + (run->data.data - reader->buffer.data);
     }
     bool is_complete = pack_all(&counted, source);
-    fetch->offset_next = is_complete ? run->record_next : counted.offset_next;
+    fetch->offset_next.value = is_complete ? run->record_next : counted.offset_next;
     if (counted.bytes == 0) {
         return true;
     }

@@ -16,7 +16,7 @@ struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t
 }
 
 /* Return the epoch that wrote the record at @offset or will write it, or -1. */
-static int32_t epoch_at(const struct hosted_partition *hosted, int64_t offset)
+static int32_t epoch_at(const struct hosted_partition *hosted, struct record_offset offset)
 {
     const struct replica_status status = replica_status(hosted->replica);
     const struct epoch_table *epochs = status.epochs;
@@ -25,7 +25,7 @@ static int32_t epoch_at(const struct hosted_partition *hosted, int64_t offset)
     for (uint32_t index = epochs->count; index > 0; index--) {
         const struct epoch_row *row = &epochs->rows[index - 1];
         if (row->offset_start <= status.start ||
-            partition_record_offset(partition, row->offset_start) <= offset) {
+            partition_record_offset(partition, row->offset_start).value <= offset.value) {
             return row->epoch;
         }
     }
@@ -34,7 +34,7 @@ static int32_t epoch_at(const struct hosted_partition *hosted, int64_t offset)
 
 static void complete_with_offset(struct hosted_partition *hosted,
                                  struct find_offset_op *find,
-                                 int64_t offset,
+                                 struct record_offset offset,
                                  int64_t timestamp_ms)
 {
     find->offset = offset;
@@ -49,14 +49,14 @@ static void complete_with_epoch_end(struct hosted_partition *hosted, struct find
 {
     struct epoch_end end = hosted_epoch_end(hosted, find->epoch);
     int32_t newest = epochs_position(replica_status(hosted->replica).epochs).epoch;
-    int64_t start = partition_record_bounds(hosted->partition).start;
+    struct record_offset start = partition_record_bounds(hosted->partition).start;
 
     if (find->epoch < 0 || find->epoch > newest) {
         find->epoch = -1;
-        find->offset = -1;
+        find->offset.value = -1;
     } else {
         find->epoch = end.epoch != EPOCH_NONE ? end.epoch : find->epoch;
-        find->offset = MAX(end.offset, start);
+        find->offset = record_offset_max(end.offset, start);
     }
     find->timestamp_ms = -1;
     op_complete(hosted->broker, &find->op, STATUS_OK);
@@ -143,7 +143,7 @@ static void lookup_finish_search(struct time_lookups *lookups)
     const struct time_search *search = &lookups->search;
 
     if (search->is_found || find->timestamp_ms < 0) {
-        find->offset = search->offset;
+        find->offset.value = search->offset;
         find->timestamp_ms = search->found_ms;
     }
     if (search->error.code != PYR_OK) {

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The service operations that write and read partitions. All offsets are those that users see,
- * which do not count the log's internal entries (partition/log/offsets.h). See service.h for the
- * life cycle of an operation.
+ * The service operations that write and read partitions. See service.h for the life cycle of an
+ * operation.
  */
 #ifndef SERVICE_PARTITION_OPS_H
 #define SERVICE_PARTITION_OPS_H
@@ -30,8 +29,9 @@ struct produce_op {
     /* Arguments. */
     struct bytes batch; /* One record batch, as the client sent it. */
     enum acks acks;
-    int64_t token;        /* The fencing token, or -1 for none. */
-    int64_t expected_end; /* Append only if the log ends at this offset; -1 for any offset. */
+    int64_t token; /* The fencing token, or -1 for none. */
+    struct record_offset
+        expected_end; /* Append only if the log ends at this offset; -1 for any offset. */
     /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
      * because it has no record of the producer (partition/state/producers.h). */
     bool is_strict;
@@ -41,11 +41,11 @@ struct produce_op {
      * log has no copy of the batch below it. */
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
-    int64_t delete_before;
+    struct record_offset delete_before;
 
     /* Results. */
-    int64_t offset; /* The offset of the first record. */
-    int64_t offset_end;
+    struct record_offset offset; /* The offset of the first record. */
+    struct record_offset offset_end;
     int32_t epoch;
     bool is_old_duplicate;  /* The batch was appended earlier, and its offset is no longer known. */
     int64_t append_time_ms; /* -1 unless the topic replaces the records' timestamps. */
@@ -92,7 +92,7 @@ struct fetch_budget {
 /* The end of a leader epoch in a log. */
 struct epoch_end {
     int32_t epoch;
-    int64_t offset;
+    struct record_offset offset;
 };
 
 /* OP_FETCH. Waits up to op.timeout_ms until at least one batch and `bytes_min` bytes are available.
@@ -102,7 +102,7 @@ struct fetch_op {
     struct op op;
 
     /* Arguments. */
-    int64_t offset;
+    struct record_offset offset;
     enum read_level level;
     uint32_t bytes_min;
     uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
@@ -118,7 +118,7 @@ struct fetch_op {
     const struct bytes *pieces;
     uint32_t piece_count;
     size_t bytes;
-    int64_t offset_next; /* Where the next fetch continues. */
+    struct record_offset offset_next; /* Where the next fetch continues. */
     struct record_bounds bounds;
     /* With STATUS_OFFSET_OUT_OF_RANGE: the client has read records that this log does not have. */
     bool has_diverged;
@@ -162,7 +162,7 @@ struct find_offset_op {
     /* Results. */
     /* The offset found. A timestamp query that matches no record returns the high watermark. An
      * epoch query returns -1 if the requested epoch is newer than the current one. */
-    int64_t offset;
+    struct record_offset offset;
 };
 
 #endif /* SERVICE_PARTITION_OPS_H */

@@ -73,7 +73,8 @@ static void fill_receipt(struct hosted_partition *hosted, struct produce_op *pro
 
     produce->epoch = proposal->epoch;
     produce->offset = response->record_offset;
-    produce->offset_end = response->record_offset + (proposal->offset_end - proposal->offset);
+    produce->offset_end.value =
+        response->record_offset.value + (proposal->offset_end - proposal->offset);
     produce->is_old_duplicate = response->result == REPLICA_OLD;
     if (proposal->offset >= 0 &&
         replica_receipt(hosted->replica, proposal, &reached, NULL) == PYR_OK) {
@@ -171,7 +172,7 @@ static void respond_to_trims(struct hosted_partition *hosted)
 {
     while (hosted->awaiting_trim.first) {
         struct produce_op *produce = (struct produce_op *)hosted->awaiting_trim.first;
-        if (produce->delete_before > partition_record_bounds(hosted->partition).start &&
+        if (produce->delete_before.value > partition_record_bounds(hosted->partition).start.value &&
             produce->op.deadline_ns > hosted->broker->now_ns) {
             return;
         }
@@ -248,12 +249,13 @@ static size_t batch_copy(const struct hosted_partition *hosted,
 
 /* Convert the expected end of a conditional append to a raw offset, which never matches if the log
  * ends elsewhere. -1 means no condition. */
-static int64_t raw_expected_end(const struct hosted_partition *hosted, int64_t record_offset)
+static int64_t raw_expected_end(const struct hosted_partition *hosted,
+                                struct record_offset record_offset)
 {
-    if (record_offset < 0) {
-        return record_offset;
+    if (record_offset.value < 0) {
+        return record_offset.value;
     }
-    return record_offset == partition_record_bounds(hosted->partition).end
+    return record_offset.value == partition_record_bounds(hosted->partition).end.value
                ? replica_status(hosted->replica).end
                : INT64_MAX;
 }
@@ -326,9 +328,9 @@ static enum pyr_err delete_records(struct hosted_partition *hosted,
                                    struct pyr_error *reterr)
 {
     struct replica_proposal proposal;
-    int64_t offset = produce->delete_before == -1
-                         ? partition_record_bounds(hosted->partition).committed
-                         : produce->delete_before;
+    struct record_offset offset = produce->delete_before.value == -1
+                                      ? partition_record_bounds(hosted->partition).committed
+                                      : produce->delete_before;
     TRY(replica_delete_records(hosted->replica, offset, &proposal, reterr));
     /* If the log already starts at that offset, there is no commit to wait for. */
     produce->delete_before = offset;
@@ -413,10 +415,10 @@ static enum status check_batch(const struct hosted_partition *hosted,
     struct batch_header header;
 
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
-    enum pyr_err err =
-        produce->is_restored
-            ? batch_validate_restored(produce->batch, produce->expected_end, validation, reterr)
-            : batch_validate_header(produce->batch, validation, reterr);
+    enum pyr_err err = produce->is_restored
+                           ? batch_validate_restored(produce->batch, produce->expected_end.value,
+                                                     validation, reterr)
+                           : batch_validate_header(produce->batch, validation, reterr);
     if (err == PYR_OK && produce->batch.count > limits->batch_bytes_max) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32

@@ -146,9 +146,9 @@ static void put_partition(const struct hosted_partition *hosted, struct json *js
     struct reported_replica replica = {.role = (enum reported_role)status.role,
                                        .epoch = MAX(status.epoch, 0),
                                        .leader = hosted_leader(hosted),
-                                       .start = bounds.start,
-                                       .committed = bounds.committed,
-                                       .end = bounds.end,
+                                       .start = bounds.start.value,
+                                       .committed = bounds.committed.value,
+                                       .end = bounds.end.value,
                                        .since_ms =
                                            (hosted->broker->now_ns - hosted->leader_ns) / NS_PER_MS,
                                        .failed_elections = elections.failures,

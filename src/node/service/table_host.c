@@ -141,7 +141,7 @@ static void publish_committed(struct table_host *table)
 
     if (end.raw > status.committed && !MUTANT(table_publishes_uncommitted)) {
         end.raw = status.committed; /* TBL-1 */
-        end.version = partition_record_offset(partition, end.raw);
+        end.version = partition_record_offset(partition, end.raw).value;
     }
     if (end.raw > table->published.raw) {
         table->published = end;
@@ -361,8 +361,9 @@ static void restart_at(void *ctx, int64_t offset)
 {
     struct table_host *table = ctx;
 
-    engine_create(table, (struct table_position){
-                             offset, partition_record_bounds(table->hosted->partition).start});
+    engine_create(table,
+                  (struct table_position){
+                      offset, partition_record_bounds(table->hosted->partition).start.value});
 }
 
 /* Return whether the uncommitted batches that @table has applied are certain to be in the log. */
@@ -514,18 +515,18 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
 void table_confirm(struct table_host *table, const struct replica_response *response)
 {
     int64_t count = (int64_t)table->engine.write.record_count;
-    ASSERT(response->record_offset == table->applied.version);
+    ASSERT(response->record_offset.value == table->applied.version);
 
     for (int64_t index = 0; index < count; index++) {
         const struct pyr_record *record = &table->engine.write.records[index];
-        table_note_record(table, response->record_offset + index,
+        table_note_record(table, response->record_offset.value + index,
                           (struct bytes){record->key, record->key_bytes},
                           !record->value || record->header_count > 0);
     }
     table->unsaved_bytes += table->engine.write.bytes;
-    kv_engine_confirm(&table->engine, response->record_offset);
-    table->applied =
-        (struct table_position){response->proposal.offset_end, response->record_offset + count};
+    kv_engine_confirm(&table->engine, response->record_offset.value);
+    table->applied = (struct table_position){response->proposal.offset_end,
+                                             response->record_offset.value + count};
 }
 
 /* -- Ordinary producers -- */
@@ -610,7 +611,7 @@ enum status table_produce(struct table_host *table,
         return STATUS_BUSY;
     }
     if (err == PYR_OK && response->result == REPLICA_APPENDED) {
-        ASSERT(response->record_offset == table->applied.version);
+        ASSERT(response->record_offset.value == table->applied.version);
         table->applied =
             (struct table_position){response->proposal.offset_end, table->run->version};
         table->unsaved_bytes += produce->batch.count;

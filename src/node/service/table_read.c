@@ -139,7 +139,7 @@ static enum pyr_err release_events(const struct table_host *table,
                        ": the table's versions end at %" PRId64,
                        version, table->published.version);
     }
-    int64_t raw = partition_raw_floor(partition, version);
+    int64_t raw = partition_raw_floor(partition, (struct record_offset){version});
     partition_drop_keyless(partition, MIN(raw, table->published.raw));
     return PYR_OK;
 }
@@ -152,7 +152,7 @@ static int64_t compacted_end(const struct table_host *table)
     int64_t raw =
         MAX(replica_status(table->hosted->replica).cleaned->thinned_to, table->readable_from);
 
-    return raw < table->published.raw ? partition_record_offset(partition, raw)
+    return raw < table->published.raw ? partition_record_offset(partition, raw).value
                                       : table->published.version;
 }
 

@@ -184,7 +184,7 @@ void table_snapshot_save_if_due(struct table_host *table)
     save->bytes = stat.bytes;
     save->position = (struct kv_snapshot_position){
         .log = table->hosted->id,
-        .offset_start = partition_record_bounds(table->hosted->partition).start,
+        .offset_start = partition_record_bounds(table->hosted->partition).start.value,
         .offset = table->published.version,
         .internal_count = (uint32_t)(table->published.raw - table->published.version)};
     (void)!kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot, save->path,
@@ -246,7 +246,7 @@ bool table_snapshot_is_loading(struct table_host *table)
     int64_t raw = position->offset + position->internal_count;
     if (load->error.code == PYR_OK &&
         (!log_id_equal(&position->log, &table->hosted->id) || raw > position->offset_end ||
-         position->offset_start != partition_record_bounds(table->hosted->partition).start ||
+         position->offset_start != partition_record_bounds(table->hosted->partition).start.value ||
          position->offset_end > status.end ||
          position->epoch != epoch_before(table, position->offset_end))) {
         (void)err_set(&load->error, PYR_ERR_CONDITION, "the snapshot does not match the log");

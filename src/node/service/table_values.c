@@ -156,7 +156,7 @@ static void read_batch(struct hosted_partition *hosted, struct table_read_op *re
 {
     struct table_loads *loads = read->loads;
     int64_t version = loads->items->version;
-    int64_t raw = partition_raw_floor(hosted->partition, version);
+    int64_t raw = partition_raw_floor(hosted->partition, (struct record_offset){version});
     struct cache_cursor cursor = {0};
     struct partition_view view;
 

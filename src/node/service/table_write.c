@@ -168,7 +168,7 @@ static enum pyr_err append_batch(struct hosted_partition *hosted,
 
     produce->batch = (struct bytes){batch.data, batch.count};
     produce->token = CONDITION_NONE;
-    produce->expected_end = is_accepted ? CONDITION_NONE : INT64_MAX;
+    produce->expected_end.value = is_accepted ? CONDITION_NONE : INT64_MAX;
     produce->is_strict = true;
     produce->resume_position = write->args.resume_position;
     enum pyr_err err = batch_header_read(produce->batch, &produce->validation.header, reterr);
@@ -324,7 +324,8 @@ void table_write_complete(struct hosted_partition *hosted,
     struct produce_op *produce = &write->produce;
     const struct wire_table_write *args = &write->args;
     enum replica_append_result result = produce->response.result;
-    int64_t count = result == REPLICA_REFUSED ? 1 : produce->offset_end - produce->offset;
+    int64_t count =
+        result == REPLICA_REFUSED ? 1 : produce->offset_end.value - produce->offset.value;
 
     write->sequence_next = (int32_t)((args->sequence + count) & INT32_MAX);
     if (result == REPLICA_REPEATED && args->change_count > 0 &&

@@ -41,7 +41,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
                        partition->name, offset, partition->offset_committed);
     }
     if (offset > partition->offset_start) {
-        partition_advance_start(partition, offset, offset);
+        partition_advance_start(partition, offset, record_offset_of(offset, 0));
         shard_checkpoint_request(partition->shard);
     }
     return PYR_OK;

@@ -99,7 +99,7 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
     put_le32(cursor + 16, (uint32_t)state->peer_acks.count);
     put_le32(cursor + 20, (uint32_t)state->previous_log_end.epoch);
     put_le64(cursor + 24, (uint64_t)state->previous_log_end.end);
-    put_le64(cursor + 32, (uint64_t)state->record_start);
+    put_le64(cursor + 32, (uint64_t)state->record_start.value);
     put_le64(cursor + 40, (uint64_t)state->internal_count);
     cursor += ROW_END_BYTES;
     if (state->retaining_to > 0) {
@@ -185,12 +185,12 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     state->purged_to = (int64_t)get_le64(end.data + 8);
     state->previous_log_end = (struct quorum_position){(int32_t)get_le32(end.data + 20),
                                                        (int64_t)get_le64(end.data + 24)};
-    state->record_start = (int64_t)get_le64(end.data + 32);
+    state->record_start.value = (int64_t)get_le64(end.data + 32);
     state->internal_count = (int64_t)get_le64(end.data + 40);
     state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
     state->cached = (struct bytes){state->peer_acks.data + peer_acks_bytes, left - peer_acks_bytes};
-    return state->purged_to >= 0 && state->retaining_since_ms >= 0 && state->record_start >= 0 &&
-           state->internal_count >= 0;
+    return state->purged_to >= 0 && state->retaining_since_ms >= 0 &&
+           state->record_start.value >= 0 && state->internal_count >= 0;
 }
 
 enum pyr_err checkpoint_entry_decode(struct bytes body,

@@ -54,6 +54,7 @@
 #include "base/limits.h"
 #include "base/log_id.h"
 #include "quorum/log_position.h"
+#include "record/offset.h"
 #include "segment/format.h"
 
 /* The checkpoint entry of one log. */
@@ -63,7 +64,7 @@ struct log_state {
     int32_t promised_epoch;
     int32_t epoch_last;
     int64_t offset_start;
-    int64_t record_start;
+    struct record_offset record_start;
     int64_t offset_end;
     int64_t internal_count;
     int64_t segment_base;

@@ -63,16 +63,17 @@ static int64_t cached_internal_count(const struct partition *partition, struct t
                : chunk_internal_count(chunk, target);
 }
 
-int64_t partition_record_offset(const struct partition *partition, int64_t offset)
+struct record_offset partition_record_offset(const struct partition *partition, int64_t offset)
 {
     int64_t count = cached_internal_count(partition, (struct target){.offset = offset});
-    return count >= 0 ? offset - count : segment_log_record_offset(partition->segments, offset);
+    return count >= 0 ? record_offset_of(offset, count)
+                      : segment_log_record_offset(partition->segments, offset);
 }
 
-int64_t partition_raw_floor(const struct partition *partition, int64_t record_offset)
+int64_t partition_raw_floor(const struct partition *partition, struct record_offset record_offset)
 {
-    int64_t count = cached_internal_count(partition, (struct target){record_offset, true});
-    int64_t offset = count >= 0 ? record_offset + count
+    int64_t count = cached_internal_count(partition, (struct target){record_offset.value, true});
+    int64_t offset = count >= 0 ? record_offset.value + count
                                 : segment_log_raw_floor(partition->segments, record_offset);
     return MAX(offset, partition->offset_start);
 }
@@ -82,5 +83,5 @@ struct record_bounds partition_record_bounds(const struct partition *partition)
     return (struct record_bounds){
         .start = partition->record_start,
         .committed = partition_record_offset(partition, partition->offset_committed),
-        .end = partition->offset_end - partition->cached.internal_count};
+        .end = record_offset_of(partition->offset_end, partition->cached.internal_count)};
 }

@@ -4,8 +4,8 @@
  *
  * The log numbers everything that it stores, including internal entries such as the start of a
  * leader epoch (record/control.h). These are raw offsets. Consensus, the WAL and the segment files
- * use them, and so does every variable below the service layer whose name does not say "record".
- * Users see only record offsets, which count records alone:
+ * use them, as plain integers.
+ * Users see only record offsets (record/offset.h), which count records alone:
  *
  *      entry            epoch   a   b   clock   c   epoch   d
  *      raw offset       0       1   2   3       4   5       6
@@ -32,31 +32,30 @@
 
 /* The extent of a log, in record offsets. */
 struct record_bounds {
-    int64_t start;
-    int64_t committed;
-    int64_t end;
+    struct record_offset start;
+    struct record_offset committed;
+    struct record_offset end;
 };
 
 /** Return the log start, high watermark and log end of @partition as record offsets. */
 struct record_bounds partition_record_bounds(const struct partition *partition);
 
 /**
- * Return the number of user records before @offset, without reading from disk. @offset is a raw
- * offset: it also counts internal entries, such as leader changes, that users never see.
+ * Return the record offset at the raw @offset, without reading from disk.
  *
  * The result is exact if @offset is at a segment boundary, at the start of a leader epoch, or in
  * the write cache (which holds everything from the high watermark on). Elsewhere it may be too high
  * by the number of internal entries between the nearest of these points and @offset.
  */
-int64_t partition_record_offset(const struct partition *partition, int64_t offset);
+struct record_offset partition_record_offset(const struct partition *partition, int64_t offset);
 
 /**
  * Return a raw offset from which a reader finds the record at @record_offset, which must be within
- * partition_record_bounds(). Raw offsets also count control batches; record offsets do not.
+ * partition_record_bounds().
  *
  * The result is the raw offset of that record if it is in the write cache. Otherwise the result is
  * in the record's segment, at or before the record.
  */
-int64_t partition_raw_floor(const struct partition *partition, int64_t record_offset);
+int64_t partition_raw_floor(const struct partition *partition, struct record_offset record_offset);
 
 #endif /* LOG_OFFSETS_H */

@@ -49,7 +49,8 @@ static void reset_now(struct partition *partition, const struct partition_reset_
         .internal_count = MUTANT(reset_forgets_internal_count) ? 0 : head->internal_count};
     segment_log_reset(partition->segments, &end);
     continue_at(partition, head, 0);
-    partition_advance_start(partition, end.offset, end.offset - end.internal_count);
+    partition_advance_start(partition, end.offset,
+                            record_offset_of(end.offset, end.internal_count));
 }
 
 /* -- Normal operation -- */

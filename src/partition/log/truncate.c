@@ -46,7 +46,8 @@ void truncate_cache(struct partition *partition, int64_t offset)
     ASSERT(offset <= partition->offset_end);
 
     if (!MUTANT(truncate_keeps_internal_count)) {
-        partition->cached.internal_count = offset - partition_record_offset(partition, offset);
+        partition->cached.internal_count =
+            offset - partition_record_offset(partition, offset).value;
     }
     partition_commit_truncated(partition, offset);
     clock_on_truncate(partition);

@@ -242,8 +242,9 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
     partition->checkpoint.durable = partition->checkpoint.written;
     struct pyr_error ignored; /* The original error is more informative. */
     TRY(partition_segments_open(partition, &left, ret_found, &ignored));
-    int64_t record_end = segment_log_record_offset(partition->segments, left.offset_end);
-    partition->record_start = MIN(left.record_start, record_end);
+    struct record_offset record_end =
+        segment_log_record_offset(partition->segments, left.offset_end);
+    partition->record_start = record_offset_min(left.record_start, record_end);
     partition->clock.newest_ms = segment_log_clock(partition->segments);
     partition->flush.clock_written_ms = partition->clock.newest_ms;
     partition->flush.clock_synced_ms = partition->clock.newest_ms;
@@ -281,7 +282,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
         state->tail = (struct bytes){0};
     }
     state->offset_start = MAX(manifest.offset_start, state->offset_start);
-    state->record_start = MAX(manifest.record_start, state->record_start);
+    state->record_start = record_offset_max(manifest.record_start, state->record_start);
     state->is_replicated = true;
     state->cleaned_to = manifest.cleaned_to;
     state->purged_to = manifest.purged_to;

@@ -157,8 +157,11 @@ int64_t replica_purge_limit(struct replica *replica,
     }
     /* Keep the log's last record, as Kafka does. Some clients advance only over records, and would
      * never reach the end of the log. */
-    int64_t record_end = partition_record_bounds(replica->partition).committed;
-    int64_t last = record_end > 0 ? partition_raw_floor(replica->partition, record_end - 1) : 0;
+    struct record_offset record_end = partition_record_bounds(replica->partition).committed;
+    int64_t last =
+        record_end.value > 0
+            ? partition_raw_floor(replica->partition, (struct record_offset){record_end.value - 1})
+            : 0;
 
     uint64_t interval_ms = retention_ms / QUERIES_PER_RETENTION;
     uint64_t interval_ns = MIN(interval_ms, UINT32_MAX) * NS_PER_MS;

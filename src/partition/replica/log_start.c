@@ -98,7 +98,7 @@ static enum pyr_err start_check(struct replica *replica,
 
 static enum pyr_err start_propose(struct replica *replica,
                                   int64_t offset,
-                                  int64_t record_offset,
+                                  struct record_offset record_offset,
                                   struct replica_proposal *ret_proposal,
                                   struct pyr_error *reterr)
 {
@@ -126,18 +126,18 @@ enum pyr_err replica_delete_before(struct replica *replica,
 }
 
 enum pyr_err replica_delete_records(struct replica *replica,
-                                    int64_t record_offset,
+                                    struct record_offset record_offset,
                                     struct replica_proposal *ret_proposal,
                                     struct pyr_error *reterr)
 {
     const struct partition *partition = replica->partition;
     struct record_bounds bounds = partition_record_bounds(partition);
     *ret_proposal = (struct replica_proposal){0};
-    TRY(start_check(replica, record_offset, bounds.committed, reterr));
-    if (record_offset <= bounds.start) {
+    TRY(start_check(replica, record_offset.value, bounds.committed.value, reterr));
+    if (record_offset.value <= bounds.start.value) {
         return PYR_OK;
     }
-    int64_t offset = record_offset == bounds.committed
+    int64_t offset = record_offset.value == bounds.committed.value
                          ? partition->offset_committed
                          : partition_raw_floor(partition, record_offset);
     return start_propose(replica, offset, record_offset, ret_proposal, reterr);
@@ -196,7 +196,7 @@ void replica_start_step(struct replica *replica)
     if (MUTANT(start_not_committed)) {
         start = replica->state.conditions.start;
     }
-    int64_t record_start = conditions_record_start(&replica->state.conditions);
+    struct record_offset record_start = conditions_record_start(&replica->state.conditions);
     if (replica->leader_start > start && replica->leader_start > partition->offset_start &&
         replica->leader_start <= replica->state.conditions.committed) {
         /* The record offset is known only at a segment boundary. */
@@ -206,7 +206,7 @@ void replica_start_step(struct replica *replica)
             record_start = partition_record_offset(partition, start);
         }
     }
-    if (start <= partition->offset_start && record_start <= partition->record_start) {
+    if (start <= partition->offset_start && record_start.value <= partition->record_start.value) {
         return;
     }
     if (!replica_snapshot_covers(replica, start)) { /* STR-2 */

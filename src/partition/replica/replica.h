@@ -281,7 +281,7 @@ MUST_CHECK enum pyr_err replica_delete_before(struct replica *replica,
 
 /** Like replica_delete_before(), for a record offset. */
 MUST_CHECK enum pyr_err replica_delete_records(struct replica *replica,
-                                               int64_t record_offset,
+                                               struct record_offset record_offset,
                                                struct replica_proposal *ret_proposal,
                                                struct pyr_error *reterr);
 
@@ -361,7 +361,7 @@ struct replica_response {
      * written. */
     struct replica_proposal proposal;
     /* The record offset of `proposal`; -1 if nothing was written. */
-    int64_t record_offset;
+    struct record_offset record_offset;
 
     /* The remaining fields determine when the response may be sent; see
      * replica_response_status(). */

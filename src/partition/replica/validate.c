@@ -101,7 +101,7 @@ static struct replica_response response_of(const struct replica *replica,
         .result = append_result_of(producer->result, result->reason),
         .reason = result->reason,
         .proposal = {.offset = -1},
-        .record_offset = -1,
+        .record_offset = {-1},
         .depends_on = batch_before(replica, producer->offset_end),
         .epoch = replica->consensus.promised_epoch,
         .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
@@ -113,8 +113,9 @@ static struct replica_response response_of(const struct replica *replica,
     if (is_repeat) {
         response.proposal = batch_before(replica, producer->entry.offset_end);
         response.proposal.offset = producer->entry.offset_first;
-        response.record_offset = MUTANT(repeat_gets_raw_offset) ? producer->entry.offset_first
-                                                                : producer->entry.record_offset;
+        response.record_offset = MUTANT(repeat_gets_raw_offset)
+                                     ? record_offset_of(producer->entry.offset_first, 0)
+                                     : producer->entry.record_offset;
     }
     response.needs_barrier =
         response.result == REPLICA_GAP || response.result == REPLICA_UNKNOWN ||
@@ -293,7 +294,7 @@ enum pyr_err replica_raise_token(struct replica *replica,
                                                   .entry = {.offset_end = conditions->offset_end},
                                                   .offset_end = conditions->offset_end}});
         ret_response->proposal = (struct replica_proposal){.offset = -1};
-        ret_response->record_offset = -1;
+        ret_response->record_offset.value = -1;
         return PYR_OK;
     }
     struct replica_proposal proposal;

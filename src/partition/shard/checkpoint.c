@@ -249,7 +249,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
     ASSERT(partition->offset_written <= partition->offset_end);
 
     struct segment_end end = segment_log_synced(partition->segments);
-    int64_t record_end = end.offset - end.internal_count;
+    struct record_offset record_end = record_offset_of(end.offset, end.internal_count);
     ASSERT(log_is_ready(partition)); /* SHD-1 */
     ASSERT(partition->flush.tail_bytes == end.bytes % BLOCK_BYTES);
 
@@ -258,7 +258,7 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .promised_epoch = partition->epoch,
         .epoch_last = end.epoch,
         .offset_start = MIN(partition->offset_start, end.offset),
-        .record_start = MIN(partition->record_start, record_end),
+        .record_start = record_offset_min(partition->record_start, record_end),
         .offset_end = end.offset,
         .internal_count = end.internal_count,
         .segment_base = end.segment,

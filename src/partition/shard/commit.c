@@ -114,12 +114,14 @@ void partition_commit_reset(struct partition *partition,
     partition->epoch_last = end.epoch;
 }
 
-void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start)
+void partition_advance_start(struct partition *partition,
+                             int64_t start,
+                             struct record_offset record_start)
 {
     ASSERT(start <= partition->offset_committed);
 
     partition->offset_start = MAX(start, partition->offset_start);
-    partition->record_start = MAX(record_start, partition->record_start);
+    partition->record_start = record_offset_max(record_start, partition->record_start);
 }
 
 void partition_commit_written(struct partition *partition)

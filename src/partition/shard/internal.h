@@ -399,7 +399,9 @@ void partition_commit_reset(struct partition *partition,
                             int64_t durable);
 
 /** Raise the log start to @start and @record_start. The next checkpoint makes it durable. */
-void partition_advance_start(struct partition *partition, int64_t start, int64_t record_start);
+void partition_advance_start(struct partition *partition,
+                             int64_t start,
+                             struct record_offset record_start);
 
 /** Update the commit offset after a segment write or sync. */
 void partition_commit_written(struct partition *partition);

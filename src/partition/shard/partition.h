@@ -188,7 +188,7 @@ struct partition {
     /* Owner: shard/commit.c. See the diagram in log/partition.h. */
     int64_t offset_start;
     /* After a deletion up to the middle of a segment, `offset_start` may lie a little earlier. */
-    int64_t record_start;
+    struct record_offset record_start;
     int64_t offset_end;
     int64_t offset_committed;
     int64_t offset_durable;

@@ -116,7 +116,7 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
     conditions->last_data_offset = batch->is_control ? conditions->last_data_offset : offset_end;
     conditions->token = MAX(batch->token, conditions->token);
     conditions->start = MAX(batch->start, conditions->start);
-    conditions->record_start = MAX(batch->record_start, conditions->record_start);
+    conditions->record_start = record_offset_max(batch->record_start, conditions->record_start);
 }
 
 int64_t conditions_start(const struct conditions *conditions)
@@ -132,10 +132,10 @@ int64_t conditions_start(const struct conditions *conditions)
                                       : conditions->start;
 }
 
-int64_t conditions_record_start(const struct conditions *conditions)
+struct record_offset conditions_record_start(const struct conditions *conditions)
 {
     if (conditions->undo_start > conditions->committed) {
-        return 0;
+        return (struct record_offset){0};
     }
     return conditions->undo_count > 0 ? conditions->undos[conditions->undo_first].record_start
                                       : conditions->record_start;

@@ -28,6 +28,7 @@
 #define STATE_CONDITIONS_H
 
 #include "partition/state/producers.h"
+#include "record/offset.h"
 
 /* Means "not set" for a fencing token, a log start offset, or the log end offset that a conditional
  * append expects. */
@@ -40,7 +41,7 @@ struct condition_undo {
     int64_t last_data_offset;
     int64_t token;
     int64_t start;
-    int64_t record_start;
+    struct record_offset record_start;
     int64_t internal_count;
 };
 
@@ -57,8 +58,8 @@ struct conditions {
     /* The highest log start offset set by any control batch, committed or not; see
      * conditions_start(). */
     int64_t start;
-    int64_t record_start;   /* The same log start, as a record offset. */
-    int64_t internal_count; /* Internal entries before the log end. */
+    struct record_offset record_start; /* The same log start, as a record offset. */
+    int64_t internal_count;            /* Internal entries before the log end. */
 };
 
 /* The conditions of an append. */
@@ -116,7 +117,7 @@ struct condition_batch {
     int64_t token; /* The fencing token that a control batch sets, or CONDITION_NONE. */
     int64_t start; /* Log start offset set by the batch, or CONDITION_NONE. */
     int64_t offset_end;
-    int64_t record_start; /* `start` as a record offset, or 0. */
+    struct record_offset record_start; /* `start` as a record offset, or 0. */
 };
 
 /** Apply @batch, the next batch of the log. */
@@ -126,7 +127,7 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 int64_t conditions_start(const struct conditions *conditions);
 
 /** Return the committed log start as a record offset. */
-int64_t conditions_record_start(const struct conditions *conditions);
+struct record_offset conditions_record_start(const struct conditions *conditions);
 
 /** Advance the commit offset to @offset_end. Changes below it can no longer be truncated, so drop
  * the history that was kept to undo them. */

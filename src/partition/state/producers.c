@@ -516,7 +516,7 @@ bool producers_truncate(struct producers *producers, int64_t offset_end)
 
 static bool entry_equal(const struct producer_entry *left, const struct producer_entry *right)
 {
-    return left->record_offset == right->record_offset &&
+    return left->record_offset.value == right->record_offset.value &&
            left->offset_first == right->offset_first && left->offset_end == right->offset_end &&
            left->sequence_first == right->sequence_first &&
            left->sequence_count == right->sequence_count && left->refusal == right->refusal;
@@ -603,7 +603,7 @@ static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
         put_le32(to + 16, (uint32_t)entry->sequence_first);
         put_le32(to + 20, (uint32_t)entry->sequence_count);
         to[24] = entry->refusal;
-        put_le64(to + 32, (uint64_t)entry->record_offset);
+        put_le64(to + 32, (uint64_t)entry->record_offset.value);
         to += STATE_ENTRY_BYTES;
     }
     return to;
@@ -678,10 +678,10 @@ static bool entry_decode(struct producer_row *row, int64_t offset_end, const uin
                                    .sequence_first = (int32_t)get_le32(from + 16),
                                    .sequence_count = (int32_t)get_le32(from + 20),
                                    .refusal = from[24],
-                                   .record_offset = (int64_t)get_le64(from + 32)};
+                                   .record_offset = {(int64_t)get_le64(from + 32)}};
     if (entry.offset_first < 0 || entry.offset_end <= entry.offset_first ||
         entry.offset_end > offset_end || entry.sequence_first < 0 || entry.sequence_count < 1 ||
-        entry.record_offset < 0 || entry.record_offset > entry.offset_first ||
+        entry.record_offset.value < 0 || entry.record_offset.value > entry.offset_first ||
         from[24] > REFUSAL_MAX || !is_zero(from + 25, 7)) {
         return false;
     }

@@ -50,6 +50,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "partition/partition_limits.h"
+#include "record/offset.h"
 
 enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1, PRODUCER_ANY_COUNT = 0 };
 
@@ -66,7 +67,8 @@ struct batch_sequence {
     int32_t sequence_count;
     int64_t offset_first; /* Ignored by producers_check(). */
     int64_t offset_end;
-    int64_t record_offset; /* offset_first as users see it: not counting control batches. */
+    struct record_offset
+        record_offset; /* offset_first as users see it: not counting control batches. */
 
     /* True to refuse the batch if the log has no record of its producer and so cannot rule out that
      * the batch is a duplicate or out of order (PRD-5, PRD-6). This field and the next come from
@@ -83,7 +85,7 @@ struct batch_sequence {
 struct producer_entry {
     int64_t offset_first;
     int64_t offset_end;
-    int64_t record_offset;
+    struct record_offset record_offset;
     int32_t sequence_first;
     int32_t sequence_count;
     uint8_t refusal;

@@ -67,7 +67,7 @@ static uint8_t *encode_state(struct io *io,
     put_le64(data + 40, (uint64_t)conditions->last_data_offset);
     put_le64(data + 48, (uint64_t)conditions->token);
     put_le64(data + 56, (uint64_t)conditions->start);
-    put_le64(data + 64, (uint64_t)conditions->record_start);
+    put_le64(data + 64, (uint64_t)conditions->record_start.value);
     put_le64(data + 72, (uint64_t)conditions->internal_count);
     producers_encode(producers, (struct bytes_mut){data + HEAD_BYTES, bytes});
     if (members_bytes > 0) {
@@ -237,7 +237,7 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     state->conditions.last_data_offset = users_end;
     state->conditions.token = token;
     state->conditions.start = start;
-    state->conditions.record_start = (int64_t)record_start;
+    state->conditions.record_start.value = (int64_t)record_start;
     state->conditions.internal_count = (int64_t)internal_count;
     size_t producers_bytes = get_le32(data.data + 36);
     enum pyr_err err =

@@ -172,7 +172,7 @@ struct step {
     int64_t stamp_ms; /* -1: none. */
     int64_t token;    /* CONDITION_NONE: none. */
     int64_t start;    /* Likewise. */
-    int64_t record_start;
+    struct record_offset record_start;
 };
 
 static struct step step_read(struct bytes batch, const struct batch_header *header)
@@ -238,7 +238,8 @@ void partition_state_append(struct partition_state *state,
         return;
     }
     if (step.has_producer) {
-        step.producer.record_offset = header->base_offset - state->conditions.internal_count;
+        step.producer.record_offset =
+            record_offset_of(header->base_offset, state->conditions.internal_count);
         producers_append(&state->producers, &step.producer);
     }
     if (step.stamp_ms >= 0) {

@@ -100,8 +100,9 @@ static void collect_records(struct kafka_call *call,
                             struct kafka_fetch_response_partition *row)
 {
     row->records = (struct kafka_records){last->fetch.pieces, last->fetch.piece_count};
-    if (!last->previous && last->fetch.bytes == 0 && last->fetch.offset_next > last->fetch.offset) {
-        row->records = empty_batch(call, last->fetch.offset_next);
+    if (!last->previous && last->fetch.bytes == 0 &&
+        last->fetch.offset_next.value > last->fetch.offset.value) {
+        row->records = empty_batch(call, last->fetch.offset_next.value);
     }
     if (!last->previous) {
         return;
@@ -123,8 +124,8 @@ static void fill_row(struct kafka_call *call,
                      const struct partition_read *read,
                      struct kafka_fetch_response_partition *row)
 {
-    row->high_watermark = row->last_stable_offset = read->fetch.bounds.committed;
-    row->log_start_offset = read->fetch.bounds.start;
+    row->high_watermark = row->last_stable_offset = read->fetch.bounds.committed.value;
+    row->log_start_offset = read->fetch.bounds.start.value;
     row->preferred_read_replica = read->nearer.value > 0 ? read->nearer.value : -1;
     if (call->request.fetch.isolation_level == READ_COMMITTED) {
         KAFKA_ROWS(call, row, aborted_transactions, 0);
@@ -215,13 +216,15 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
         set_ready(call);
         return;
     }
-    bool has_skipped = read->fetch.bytes == 0 && read->fetch.offset_next > read->fetch.offset;
-    if (has_skipped && !read->previous && read->fetch.offset_next < read->fetch.bounds.committed) {
+    bool has_skipped =
+        read->fetch.bytes == 0 && read->fetch.offset_next.value > read->fetch.offset.value;
+    if (has_skipped && !read->previous &&
+        read->fetch.offset_next.value < read->fetch.bounds.committed.value) {
         skip_gap(call, read, row);
         return;
     }
     if (!read->previous && read->nearer.value == 0 &&
-        read->fetch.offset < read->fetch.bounds.committed &&
+        read->fetch.offset.value < read->fetch.bounds.committed.value &&
         (!fetch->first || read->position < fetch->first->position)) {
         fetch->first = read;
         fetch->first_row = row;
@@ -274,7 +277,7 @@ static void ensure_progress(struct kafka_call *call)
 {
     const struct fetch *fetch = call->state;
 
-    if (fetch->first && fetch->first->fetch.offset_next == fetch->first->fetch.offset) {
+    if (fetch->first && fetch->first->fetch.offset_next.value == fetch->first->fetch.offset.value) {
         kafka_submit(call, &read_after(call, &fetch->first->fetch)->fetch.op, on_first_batch,
                      fetch->first_row);
     }
@@ -349,7 +352,7 @@ static bool start_read(struct kafka_call *call,
     fetch->op.timeout_ms = may_wait ? (uint32_t)request->max_wait_ms : 0;
     fetch->op.leader_epoch = wanted->current_leader_epoch;
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
-    fetch->offset = wanted->fetch_offset;
+    fetch->offset.value = wanted->fetch_offset;
     fetch->level = READ_LEADER;
     fetch->bytes_min = 1;
     fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;

@@ -57,7 +57,7 @@ static void on_offset(struct kafka_call *call, struct op *op, void *ctx)
     }
     bool needs_record = find->query == OFFSET_AT_TIME || find->query == OFFSET_MAX_TIMESTAMP;
     if (op->status == STATUS_OK && (!needs_record || find->timestamp_ms >= 0)) {
-        row->offset = find->offset;
+        row->offset = find->offset.value;
         row->timestamp = find->timestamp_ms;
         row->leader_epoch = find->epoch;
     }
@@ -119,7 +119,7 @@ static void on_epoch_end(struct kafka_call *call, struct op *op, void *ctx)
     row->error_code = kafka_error_of(op->status);
     if (op->status == STATUS_OK) {
         row->leader_epoch = find->epoch;
-        row->end_offset = find->offset;
+        row->end_offset = find->offset.value;
     }
 }
 
@@ -171,7 +171,7 @@ static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
     (void)call;
     row->error_code = kafka_error_of(op->status);
     if (op->status == STATUS_OK) {
-        row->low_watermark = container_of(op, struct produce_op, op)->bounds.start;
+        row->low_watermark = container_of(op, struct produce_op, op)->bounds.start.value;
     }
 }
 
@@ -193,8 +193,8 @@ static void delete_records(struct kafka_call *call,
         int32_t timeout_ms = call->request.delete_records.timeout_ms;
         deletion->op.timeout_ms = kafka_remaining_ms(call, MAX(timeout_ms, DELETE_RECORDS_MS_MIN));
         deletion->acks = ACKS_ALL;
-        deletion->token = deletion->expected_end = -1;
-        deletion->delete_before = before;
+        deletion->token = deletion->expected_end.value = -1;
+        deletion->delete_before.value = before;
         kafka_submit(call, &deletion->op, on_deleted, row);
     }
 }

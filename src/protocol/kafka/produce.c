@@ -123,9 +123,9 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
         fail_partition(call, write, row, kafka_message_of(op));
         return;
     }
-    row->base_offset = write->produce.offset;
+    row->base_offset = write->produce.offset.value;
     row->log_append_time_ms = write->produce.append_time_ms;
-    row->log_start_offset = write->produce.bounds.start;
+    row->log_start_offset = write->produce.bounds.start.value;
     if (*first_batch_slot(call, write->writer) == write->writer) {
         *first_batch_slot(call, write->writer) = 0;
     }
@@ -198,7 +198,7 @@ static void produce_partition(struct kafka_call *call,
     produce->op.timeout_ms =
         request->acks == -1 ? kafka_remaining_ms(call, request->timeout_ms) : REQUEST_MS_MAX;
     produce->acks = acks[request->acks + 1];
-    produce->token = produce->expected_end = -1;
+    produce->token = produce->expected_end.value = -1;
     kafka_submit(call, &produce->op, on_produced, row);
 }
 

@@ -52,7 +52,7 @@ static enum pyr_err produce_in(struct produce_op *produce,
     produce->is_restored = args->acks == WIRE_ACKS_RESTORE;
     produce->acks = produce->is_restored ? ACKS_ALL : (enum acks)args->acks;
     produce->token = args->token;
-    produce->expected_end = args->expected_end;
+    produce->expected_end.value = args->expected_end;
     produce->is_strict = args->is_strict;
     produce->resume_position = args->resume_position;
     return PYR_OK;
@@ -71,8 +71,9 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
                              const struct wire_fetch *args,
                              struct pyr_error *reterr)
 {
-    fetch->bounds.start = -1; /* Reported if the fetch fails before it reaches its partition. */
-    fetch->offset = args->offset;
+    fetch->bounds.start.value =
+        -1; /* Reported if the fetch fails before it reaches its partition. */
+    fetch->offset.value = args->offset;
     fetch->op.timeout_ms = args->wait_ms;
     fetch->level = (enum read_level)args->level;
     fetch->bytes_min = args->bytes_min;
@@ -103,7 +104,7 @@ static enum pyr_err log_trim_in(struct produce_op *produce,
     if (args->offset < 0) { /* The service would interpret -1 as the high watermark. */
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
     }
-    produce->delete_before = args->offset;
+    produce->delete_before.value = args->offset;
     return PYR_OK;
 }
 

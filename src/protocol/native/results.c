@@ -31,8 +31,8 @@ static struct wire_produce_response produce_out(const struct produce_op *produce
 
     if (op->status == STATUS_OK) {
         return (struct wire_produce_response){.epoch = produce->epoch,
-                                              .offset = produce->offset,
-                                              .offset_end = produce->offset_end,
+                                              .offset = produce->offset.value,
+                                              .offset_end = produce->offset_end.value,
                                               .replicas_in_memory = produce->replicas_in_memory,
                                               .replicas_durable = produce->replicas_durable,
                                               .is_old_duplicate = produce->is_old_duplicate};
@@ -43,7 +43,7 @@ static struct wire_produce_response produce_out(const struct produce_op *produce
      * expected-offset error only, and is -1 for all other errors. */
     return (struct wire_produce_response){
         .offset = -1,
-        .offset_end = op->status == STATUS_UNEXPECTED_END ? produce->bounds.committed : -1,
+        .offset_end = op->status == STATUS_UNEXPECTED_END ? produce->bounds.committed.value : -1,
         .resume_position = op->status == STATUS_UNKNOWN_PRODUCER ? produce->resume_position : 0};
 }
 
@@ -52,12 +52,12 @@ static struct wire_fetch_response fetch_out(const struct fetch_op *fetch)
     bool is_ok = fetch->op.status == STATUS_OK;
 
     return (struct wire_fetch_response){
-        .offset_start = fetch->bounds.start,
-        .offset_committed = fetch->bounds.committed,
-        .offset_end = fetch->bounds.end,
-        .offset_next = is_ok ? fetch->offset_next : 0,
+        .offset_start = fetch->bounds.start.value,
+        .offset_committed = fetch->bounds.committed.value,
+        .offset_end = fetch->bounds.end.value,
+        .offset_next = is_ok ? fetch->offset_next.value : 0,
         .has_diverged = fetch->has_diverged,
-        .divergence = {fetch->divergence.epoch, fetch->divergence.offset},
+        .divergence = {fetch->divergence.epoch, fetch->divergence.offset.value},
         .cleaned_to = is_ok ? fetch->cleaned_to : 0};
 }
 
@@ -73,8 +73,8 @@ static struct wire_table_write_response table_write_out(const struct table_write
         .sequence_next = write->is_final ? write->sequence_next : -1,
         .resume_position = is_unknown ? produce->resume_position : 0,
         .epoch = produce->epoch,
-        .offset = produce->offset,
-        .offset_end = produce->offset_end,
+        .offset = produce->offset.value,
+        .offset_end = produce->offset_end.value,
         .replicas_in_memory = produce->replicas_in_memory,
         .replicas_durable = produce->replicas_durable,
         .sum = write->sum};
@@ -126,7 +126,7 @@ static void success_out(const struct native_request *request, union wire_any *bo
     case OP_REASSIGN:
         break;
     case OP_FIND_OFFSET:
-        body->find_offset_response.offset = request->as.find.offset;
+        body->find_offset_response.offset = request->as.find.offset.value;
         body->find_offset_response.timestamp_ms = request->as.find.timestamp_ms;
         break;
     case OP_TABLE_READ:

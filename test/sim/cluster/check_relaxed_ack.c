@@ -72,8 +72,8 @@ static bool is_committed(struct fuzz *fuzz, const struct fuzz_stream *stream)
             uint32_t index = stream->key % cluster_sim_shard_count(fuzz->cluster, number);
             const struct hosted_partition *hosted =
                 hosted_find(cluster_sim_broker(fuzz->cluster, number, index), &stream->log);
-            is_known |= hosted &&
-                        partition_record_bounds(hosted->partition).committed >= stream->offset_end;
+            is_known |= hosted && partition_record_bounds(hosted->partition).committed.value >=
+                                      stream->offset_end;
         }
     }
     return is_known;

@@ -190,7 +190,7 @@ static int64_t produce(struct cluster_sim *cluster,
         .batch = {memory, builder_seal(&builder, &BATCH_IDENTITY_NONE).count},
         .acks = ACKS_ALL,
         .token = CONDITION_NONE,
-        .expected_end = -1};
+        .expected_end = {-1}};
     run(cluster, number, &write.op, expected);
     return write.append_time_ms;
 }

@@ -632,7 +632,7 @@ static int64_t start_at(struct cluster_sim *cluster, int32_t number)
     const struct partition *log = shard_partition_find(
         broker_storage_shard(cluster_sim_broker(cluster, number, index)), TOPIC "-0");
     CHECK(log != NULL);
-    return log->record_start;
+    return log->record_start.value;
 }
 
 /* Trimmed records are permanently deleted on all nodes. The metadata log cannot be trimmed. */

@@ -70,7 +70,7 @@ static void check_retention(struct cluster_sim *cluster, int64_t start, uint32_t
     int32_t leader = 0;
     cluster_sim_run(cluster, 20 * NS_PER_S);
     const struct partition *log = leader_log(cluster, &leader);
-    CHECK_INT(log->record_start, start);
+    CHECK_INT(log->record_start.value, start);
     CHECK_INT(shard_retention_delayed_count(log->shard), delayed_count);
 }
 

@@ -239,7 +239,7 @@ TEST(relaxed_ack, acks_a_trim_after_it_takes_effect)
         .as.log_trim = {.log = relaxed.log, .offset = end, .timeout_ms = 5000}};
     CHECK(cluster_sim_request(relaxed.cluster, relaxed.leader, &trim, 6 * S, &response));
     CHECK_INT(response.as.log_response.error, PYR_OK);
-    CHECK_INT(partition_of(&relaxed, relaxed.leader)->record_start, end);
+    CHECK_INT(partition_of(&relaxed, relaxed.leader)->record_start.value, end);
     cluster_sim_destroy(relaxed.cluster);
 }
 

@@ -98,7 +98,7 @@ static struct produce_op produce_of(struct bytes batch)
                                .batch = batch,
                                .acks = ACKS_ALL,
                                .token = 1,
-                               .expected_end = -1};
+                               .expected_end = {-1}};
 }
 
 static void append(struct world *world, size_t bytes, int64_t timestamp)
@@ -112,7 +112,7 @@ static void append(struct world *world, size_t bytes, int64_t timestamp)
 static struct fetch_op fetch_of(int64_t offset, uint32_t bytes_max, uint32_t wait_ms)
 {
     return (struct fetch_op){.op.timeout_ms = wait_ms,
-                             .offset = offset,
+                             .offset = {offset},
                              .level = READ_LEADER,
                              .bytes_max = bytes_max,
                              .cleaned_to = INT64_MAX};
@@ -141,7 +141,8 @@ static void check_pieces(const struct fetch_op *fetch)
         bytes += fetch->pieces[index].count;
     }
     CHECK_INT(bytes, fetch->bytes);
-    CHECK_INT(check_batches((struct bytes){joined, bytes}, fetch->offset), fetch->offset_next);
+    CHECK_INT(check_batches((struct bytes){joined, bytes}, fetch->offset.value),
+              fetch->offset_next.value);
 }
 
 /* -- Routing -- */
@@ -167,7 +168,7 @@ TEST(service, cancels_parked_fetches_on_any_shard)
     CHECK_INT(world.done_count, 0); /* SVC-1 */
     run_ms(&world, 0);
     CHECK_INT(world.done_count, 2);
-    CHECK(fetches[40].offset_next == 1 && fetches[41].offset_next == 1);
+    CHECK(fetches[40].offset_next.value == 1 && fetches[41].offset_next.value == 1);
 
     session_cancel(&local);
     session_cancel(&world.session);
@@ -216,7 +217,7 @@ TEST(service, keeps_writes_in_order_when_a_mailbox_is_full)
     CHECK_INT(world.done_count, COUNT);
     for (int index = 0; index < COUNT; index++) {
         CHECK_INT(produces[index].op.status, STATUS_OK);
-        CHECK_INT(produces[index].offset, index);
+        CHECK_INT(produces[index].offset.value, index);
     }
     cluster_sim_destroy(world.cluster);
 }
@@ -237,7 +238,7 @@ TEST(service, returns_slices_across_cache_chunks_within_a_budget)
     struct fetch_op all = fetch_of(0, 1 << 20, 0);
     CHECK_INT(perform(&world, &all.op, OP_FETCH), STATUS_OK);
     check_pieces(&all);
-    CHECK_INT(all.offset_next, 12);
+    CHECK_INT(all.offset_next.value, 12);
     CHECK(world.owner->fetch_memory.bytes < LARGE); /* No large batch was copied. */
     service_release(&all.op);
 
@@ -254,7 +255,7 @@ TEST(service, returns_slices_across_cache_chunks_within_a_budget)
             fetch.budget = &budget;
             CHECK_INT(perform(&world, &fetch.op, OP_FETCH), STATUS_OK);
             check_pieces(&fetch);
-            CHECK_INT(fetch.offset_next, cases[index].ends[turn]);
+            CHECK_INT(fetch.offset_next.value, cases[index].ends[turn]);
             service_release(&fetch.op);
         }
     }
@@ -386,7 +387,7 @@ TEST(service, ends_the_waits_of_a_closed_connection_but_keeps_its_writes)
     CHECK(cluster_sim_has_ended(connection));
     struct produce_op produce = produce_of(batch_of(memory, 10, 1));
     CHECK_INT(perform(&world, &produce.op, OP_PRODUCE), STATUS_OK);
-    CHECK_INT(produce.offset, 300);
+    CHECK_INT(produce.offset.value, 300);
     cluster_sim_destroy(world.cluster);
 }
 
@@ -431,15 +432,15 @@ TEST(service, finds_the_largest_timestamp_that_is_not_deleted)
     for (size_t index = 0; index < 6; index++) {
         append(&world, 10, timestamps[index]);
     }
-    CHECK_INT(find(&world, OFFSET_MAX_TIMESTAMP, 0).offset, 1);
-    struct produce_op trim = {.op.timeout_ms = 5000, .delete_before = 2};
+    CHECK_INT(find(&world, OFFSET_MAX_TIMESTAMP, 0).offset.value, 1);
+    struct produce_op trim = {.op.timeout_ms = 5000, .delete_before = {2}};
     CHECK_INT(perform(&world, &trim.op, OP_DELETE_RECORDS), STATUS_OK);
     struct find_offset_op found = find(&world, OFFSET_MAX_TIMESTAMP, 0);
-    CHECK(found.offset == 3 && found.timestamp_ms == timestamps[3]);
+    CHECK(found.offset.value == 3 && found.timestamp_ms == timestamps[3]);
 
-    trim = (struct produce_op){.op.timeout_ms = 5000, .delete_before = -1};
+    trim = (struct produce_op){.op.timeout_ms = 5000, .delete_before = {-1}};
     CHECK_INT(perform(&world, &trim.op, OP_DELETE_RECORDS), STATUS_OK);
-    CHECK_INT(trim.bounds.start, 6);
+    CHECK_INT(trim.bounds.start.value, 6);
     cluster_sim_destroy(world.cluster);
 }
 
@@ -482,7 +483,7 @@ TEST(service, follows_leader_epochs)
                                 {last + 1, -1, -1}};
     for (size_t index = 0; index < 5; index++) {
         struct find_offset_op end = find(&world, OFFSET_EPOCH_END, cases[index][0]);
-        CHECK(end.epoch == cases[index][1] && end.offset == cases[index][2]);
+        CHECK(end.epoch == cases[index][1] && end.offset.value == cases[index][2]);
     }
 
     const enum status statuses[] = {STATUS_FENCED_LEADER_EPOCH, STATUS_OK,

@@ -526,7 +526,7 @@ TEST(table_host, leader_deletes_expired_keys)
     restart_all(&world);
     CHECK_TEXT(contents(&world, 0), "a=1@0 b=2@1");
     run_ms(&world, 30000);
-    CHECK_INT(partition_record_bounds(hosted_on(&world, 0)->partition).committed, 3);
+    CHECK_INT(partition_record_bounds(hosted_on(&world, 0)->partition).committed.value, 3);
     CHECK_TEXT(contents(&world, 0), "b=2@1");
     cluster_sim_destroy(world.cluster);
 }

@@ -466,12 +466,12 @@ void checker_on_ack(struct world *world,
     struct world_batch *known = history_find(log, place->offset);
     /* Its epoch and replicas may be gone too. */
     bool is_gone = place->offset_end <= log->state.start;
-    bool is_there = known && known->offset == place->offset &&
-                    known->offset_end == place->offset_end &&
-                    (known->epoch == place->epoch || (is_gone && place->epoch == EPOCH_NONE)) &&
-                    (is_refused || (known->crc == proposal->crc &&
-                                    (!proposal->offer.is_validated ||
-                                     known->record_offset == proposal->response.record_offset)));
+    bool is_there =
+        known && known->offset == place->offset && known->offset_end == place->offset_end &&
+        (known->epoch == place->epoch || (is_gone && place->epoch == EPOCH_NONE)) &&
+        (is_refused || (known->crc == proposal->crc &&
+                        (!proposal->offer.is_validated ||
+                         known->record_offset == proposal->response.record_offset.value)));
     if (!is_there) {
         world_violate(world,
                       "node %d log %u: acknowledges %" PRId64

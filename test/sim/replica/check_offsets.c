@@ -41,18 +41,18 @@ void offsets_check_bounds(struct world *world, const struct world_replica *repli
     if (partition->offset_committed > log->committed_end) {
         return; /* Damage has kept the checker from reading the newest batches. */
     }
-    expect(world, replica, "the high watermark", bounds.committed,
+    expect(world, replica, "the high watermark", bounds.committed.value,
            records_before(log, partition->offset_committed));
     if (state->is_known) {
-        expect(world, replica, "the log end", bounds.end,
+        expect(world, replica, "the log end", bounds.end.value,
                state->conditions.offset_end - state->conditions.internal_count);
     }
-    if (bounds.start < records_before(log, partition->offset_start) ||
-        bounds.start > bounds.committed) {
+    if (bounds.start.value < records_before(log, partition->offset_start) ||
+        bounds.start.value > bounds.committed.value) {
         world_violate(world,
                       "node %d log %u: the log starts at record offset %" PRId64
                       ", which it does not have",
-                      replica->node + 1, replica->log, bounds.start);
+                      replica->node + 1, replica->log, bounds.start.value);
     }
 }
 
@@ -83,7 +83,8 @@ void offsets_check_read(struct world *world, struct world_replica *replica)
     const struct world_log *log = &world->logs[replica->log];
     struct partition *partition = replica->partition;
     struct record_bounds bounds = partition_record_bounds(partition);
-    if (bounds.start >= bounds.committed || partition->offset_committed > log->committed_end) {
+    if (bounds.start.value >= bounds.committed.value ||
+        partition->offset_committed > log->committed_end) {
         return;
     }
     const struct epoch_table *epochs = &replica_consensus(replica->replica)->epochs;
@@ -91,12 +92,13 @@ void offsets_check_read(struct world *world, struct world_replica *replica)
         epochs->rows[prng_below(&world->checker_prng, epochs->count)].offset_start;
     if (epoch_start >= partition->offset_start && epoch_start <= partition->offset_committed) {
         expect(world, replica, "the start of an epoch",
-               partition_record_offset(partition, epoch_start), records_before(log, epoch_start));
+               partition_record_offset(partition, epoch_start).value,
+               records_before(log, epoch_start));
     }
-    int64_t wanted =
-        bounds.start +
-        (int64_t)prng_below(&world->checker_prng, (uint64_t)(bounds.committed - bounds.start));
-    int64_t raw = partition_raw_floor(partition, wanted);
+    int64_t wanted = bounds.start.value +
+                     (int64_t)prng_below(&world->checker_prng,
+                                         (uint64_t)(bounds.committed.value - bounds.start.value));
+    int64_t raw = partition_raw_floor(partition, (struct record_offset){wanted});
     struct partition_view view;
     if (partition_view_acquire(partition, raw, &(struct cache_cursor){0}, &view, NULL) != PYR_OK) {
         return;

@@ -18,7 +18,7 @@ static struct log_state state_sample(void)
                               .epoch_last = 2049,
                               .offset_start = 10,
                               .offset_end = 4711,
-                              .record_start = 8,
+                              .record_start = {8},
                               .internal_count = 3,
                               .segment_base = 700,
                               .segment_position = 4096,
@@ -64,7 +64,7 @@ TEST(checkpoint_entry, round_trips)
     CHECK_INT(got.promised_epoch, 2049);
     CHECK_INT(got.offset_start, 10);
     CHECK_INT(got.offset_end, 4711);
-    CHECK_INT(got.record_start, 8);
+    CHECK_INT(got.record_start.value, 8);
     CHECK_INT(got.internal_count, 3);
     CHECK_INT(got.segment_base, 700);
     CHECK_INT(got.segment_position, 4096);

@@ -140,8 +140,8 @@ TEST(conditions, are_checked_in_order)
 {
     struct fixture fixture;
     fixture_init(&fixture);
-    const struct condition_batch first[] = {{false, CONDITION_NONE, CONDITION_NONE, 1, 0},
-                                            {true, 5, CONDITION_NONE, 2, 0}};
+    const struct condition_batch first[] = {{false, CONDITION_NONE, CONDITION_NONE, 1, {0}},
+                                            {true, 5, CONDITION_NONE, 2, {0}}};
     conditions_append(&fixture.conditions, &first[0]);
     conditions_append(&fixture.conditions, &first[1]);
     struct condition_request both = {.token = 4, .expected_end = 0};
@@ -157,7 +157,7 @@ TEST(conditions, are_checked_in_order)
                                      .refusal = CONDITION_END};
     producers_append(&fixture.producers, &refusal);
     conditions_append(&fixture.conditions,
-                      &(struct condition_batch){true, CONDITION_NONE, CONDITION_NONE, 3, 0});
+                      &(struct condition_batch){true, CONDITION_NONE, CONDITION_NONE, 3, {0}});
     struct condition_request good = {.token = 5, .expected_end = 1};
     struct condition_response again = validate(&fixture, 1, 0, good);
     CHECK_INT(again.action, CONDITION_RESPONSE);

@@ -74,7 +74,7 @@ static void check_fetch(struct partition *log, int64_t record_offset)
 {
     struct log_reader reader = {.buffer_bytes_min = 4096};
     struct partition_view view;
-    int64_t raw = partition_raw_floor(log, record_offset);
+    int64_t raw = partition_raw_floor(log, (struct record_offset){record_offset});
     assert_int_equal(partition_view_acquire(log, raw, &(struct cache_cursor){0}, &view, NULL),
                      PYR_OK);
     struct segment_run run = {.data = view.data, .internal_count = raw - record_offset};
@@ -108,9 +108,9 @@ static void check_fetch(struct partition *log, int64_t record_offset)
 static void check_every_record(struct partition *log)
 {
     struct record_bounds bounds = partition_record_bounds(log);
-    assert_int_equal(bounds.committed, records_before[log->offset_committed]);
-    assert_int_equal(bounds.end, records_before[log->offset_end]);
-    for (int64_t offset = bounds.start; offset < bounds.committed; offset++) {
+    assert_int_equal(bounds.committed.value, records_before[log->offset_committed]);
+    assert_int_equal(bounds.end.value, records_before[log->offset_end]);
+    for (int64_t offset = bounds.start.value; offset < bounds.committed.value; offset++) {
         check_fetch(log, offset);
     }
 }
@@ -124,7 +124,7 @@ TEST(record_offsets, are_dense_in_the_cache_in_segments_and_after_a_restart)
 
     CHECK(cache_first(&log->cached) > 0);
     for (int64_t raw = cache_first(&log->cached); raw <= log->offset_end; raw++) {
-        CHECK_INT(partition_record_offset(log, raw), records_before[raw]);
+        CHECK_INT(partition_record_offset(log, raw).value, records_before[raw]);
     }
     check_every_record(log);
     shard_case_end(&life);
@@ -208,11 +208,11 @@ TEST(record_offsets, continue_after_a_reset)
     CHECK_INT(partition_reset(log, &head, NULL), PYR_OK);
 
     fill(log, 10);
-    CHECK_INT(log->record_start, 70);
+    CHECK_INT(log->record_start.value, 70);
     check_every_record(log);
     shard_case_end(&life);
     log = replica_log_open(disk);
-    CHECK_INT(log->record_start, 70);
+    CHECK_INT(log->record_start.value, 70);
     check_every_record(log);
     shard_case_end(&life);
     sim_disk_destroy(disk);

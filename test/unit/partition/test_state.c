@@ -427,7 +427,7 @@ TEST(state, encodes_the_golden_bytes)
     };
     struct partition_state state;
     const struct control token = {.type = CONTROL_TOKEN, .as.token = 42};
-    const struct control start = {.type = CONTROL_START, .as.start = 1, .record_start = 1};
+    const struct control start = {.type = CONTROL_START, .as.start = 1, .record_start = {1}};
     model_begin();
     partition_state_init(&state, io);
     partition_state_start(&state, 0, 0);

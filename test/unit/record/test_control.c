@@ -38,7 +38,9 @@ TEST(control_build, gives_the_golden_bytes)
     const struct control rejection = {.type = CONTROL_REJECTION,
                                       .as.rejection = {7, 2, 41, 3, CONTROL_REASON_END}};
     const struct control gap = {.type = CONTROL_GAP, .as.gap = {4711, 4721, 1025}};
-    const struct control start = {.type = CONTROL_START, .as.start = 4711, .record_start = 4700};
+    const struct control start = {.type = CONTROL_START,
+                                  .as.start = 4711,
+                                  .record_start.value = 4700};
 
     const struct {
         const struct control *control;
