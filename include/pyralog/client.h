@@ -234,6 +234,54 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_alter(struct pyr_client *client,
                                                     const struct pyr_topic_options *options,
                                                     struct pyr_error *reterr);
 
+/* A topic setting by name, such as {"retention.ms", "60000"}. Every setting is available in this
+ * form; docs/reference/topic-configuration.md lists them. */
+struct pyr_config {
+    const char *name;
+    const char *value; /* NULL resets the setting to its default. */
+};
+
+/** Like pyr_topic_create, with the @count settings in @configs, which take precedence over
+ * @options. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_create_with(struct pyr_client *client,
+                                                          const char *name,
+                                                          const struct pyr_topic_options *options,
+                                                          const struct pyr_config *configs,
+                                                          size_t count,
+                                                          struct pyr_error *reterr);
+
+/** Change the @count settings in @configs on the topic @name, all or none. Thread-safe. Blocks.
+ * PYR_ERR_INVALID: a name or a value is invalid. PYR_ERR_NOT_FOUND: the topic does not exist.
+ * PYR_ERR_TIMEOUT: the outcome is unknown. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_configure(struct pyr_client *client,
+                                                        const char *name,
+                                                        const struct pyr_config *configs,
+                                                        size_t count,
+                                                        struct pyr_error *reterr);
+
+/** Return whether the topic setting @name is accepted for Kafka's tools, but never has an effect. */
+PYR_API bool pyr_config_is_ignored(const char *name);
+
+/* The current value of a topic setting. */
+struct pyr_topic_setting {
+    const char *name;
+    const char *value;
+    bool is_set; /* The value was set on the topic, and is not a default. */
+    /* False for an ignored setting, and for a retention limit of a topic that is only compacted. */
+    bool has_effect;
+};
+
+/** Read all settings of the topic @name into a new array of *@ret_count elements. Free it with
+ * pyr_topic_settings_free. Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_settings_read(struct pyr_client *client,
+                                                            const char *name,
+                                                            struct pyr_topic_setting **ret_settings,
+                                                            size_t *ret_count,
+                                                            struct pyr_error *reterr);
+
+/** Free the result of pyr_topic_settings_read. NULL does nothing. */
+PYR_API void pyr_topic_settings_free(struct pyr_topic_setting *settings);
+
 /** Delete the topic @name and its records. pyr_topic_restore can undo this for a limited time.
  * Thread-safe. Blocks. PYR_ERR_NOT_FOUND: the topic does not exist. PYR_ERR_TIMEOUT: the outcome is
  * unknown. */

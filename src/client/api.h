@@ -71,7 +71,7 @@ MUST_CHECK enum pyr_err api_partition_open(struct pyr_client *client,
 
 /** Ask the controller for @topic, or for all topics if it is NULL. The caller must release
  * @ret_call even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
-MUST_CHECK enum pyr_err api_fetch_metadata(struct pyr_client *client,
+MUST_CHECK enum pyr_err api_fetch_metadata(struct client *client,
                                            const char *topic,
                                            struct client_call *ret_call,
                                            struct pyr_error *reterr);

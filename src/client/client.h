@@ -146,6 +146,9 @@ MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
                                                    const char *name,
                                                    struct pyr_error *reterr);
 
+/** Return the lowest protocol version of the nodes that have answered a handshake. */
+uint32_t client_oldest_version(struct client *client);
+
 /** Release @topic (NULL does nothing). No call on it may be in flight. */
 void client_topic_close(struct client *client, struct client_topic *topic);
 

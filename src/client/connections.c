@@ -324,6 +324,20 @@ void links_on_closed(struct client *client, uint64_t connection)
     }
 }
 
+uint32_t client_oldest_version(struct client *client)
+{
+    uint32_t version = WIRE_VERSION;
+
+    client_lock(client);
+    for (uint32_t index = 0; index < client->node_count; index++) {
+        if (client->nodes[index]->version > 0) {
+            version = MIN(version, client->nodes[index]->version);
+        }
+    }
+    client_unlock(client);
+    return version;
+}
+
 enum pyr_err links_check_addresses(const struct client *client, struct pyr_error *reterr)
 {
     const struct client_node *wrong = NULL;

@@ -508,9 +508,7 @@ enum pyr_err client_call_start(struct client *client,
     }
     /* A request is encoded before its node is known, so it uses the oldest version that has all its
      * fields. */
-    bool has_settings = message->kind == WIRE_METADATA || message->kind == WIRE_TOPIC_CREATE ||
-                        message->kind == WIRE_TOPIC_ALTER;
-    message->version = has_settings ? WIRE_VERSION_TOPIC_SETTINGS : WIRE_VERSION_MIN;
+    message->version = WIRE_VERSION_MIN;
     if ((message->kind == WIRE_NODE_ADD && message->as.node_add.is_existing) ||
         (message->kind == WIRE_PARTITION_MOVE && message->as.partition_move.bytes_per_s > 0)) {
         message->version = WIRE_VERSION_CLUSTER_OPS;
@@ -518,6 +516,9 @@ enum pyr_err client_call_start(struct client *client,
     if ((message->kind == WIRE_METADATA && message->as.metadata.page_count_max > 0) ||
         (message->kind == WIRE_OFFSETS_FETCH && message->as.offsets.page_count_max > 0)) {
         message->version = WIRE_VERSION_PAGES;
+    }
+    if (message->kind == WIRE_TOPIC_CREATE && message->as.topic_create.config_count > 0) {
+        message->version = WIRE_VERSION_CREATE_CONFIGS;
     }
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {

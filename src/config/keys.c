@@ -78,6 +78,20 @@ bool config_find(const struct config_table *table, struct bytes path, size_t *re
     return false;
 }
 
+int64_t config_number(const struct config *config, const char *path)
+{
+    size_t index = 0;
+    bool is_found = config_find(config_table(), bytes_of_text(path), &index);
+    ASSERT(is_found);
+
+    const struct config_key *key = &config_table()->keys[index];
+    const void *field = (const char *)config + key->offset;
+    if (key->type == CONFIG_TYPE_FLAG) {
+        return *(const bool *)field;
+    }
+    return key->type == CONFIG_TYPE_CHOICE ? *(const uint32_t *)field : *(const int64_t *)field;
+}
+
 bool config_is_section(const struct config_table *table, struct bytes path)
 {
     for (size_t index = 0; index < table->count; index++) {

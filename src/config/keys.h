@@ -209,6 +209,9 @@ void config_defaults(struct config_target *target);
  * if there is no such key. */
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index);
 
+/** Return the value of the key @path, which must be a number, a flag or a choice. */
+int64_t config_number(const struct config *config, const char *path);
+
 /** Return whether @path names a section, such as "storage.wal". */
 bool config_is_section(const struct config_table *table, struct bytes path);
 

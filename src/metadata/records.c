@@ -179,40 +179,33 @@ static bool take_node(struct reader *reader, uint8_t version, struct cluster_nod
            ret_node->shard_count <= DIR_SHARDS_MAX;
 }
 
-static void put_settings(struct writer *writer, const struct cluster_settings *settings)
-{
-    ASSERT(settings->policy <= PARTITION_POLICY_OS);
-    put_8(writer, (uint8_t)settings->policy);
-    put_32(writer, settings->interval_ms);
-    put_8(writer, (uint8_t)settings->compression);
-    put_8(writer, (uint8_t)settings->cleanup);
-    put_64(writer, settings->segment_bytes);
-    put_64(writer, settings->segment_age_ms);
-    put_64(writer, settings->retention_ms);
-    put_64(writer, settings->retention_bytes);
-    put_64(writer, settings->compaction.min_lag_ms);
-    put_64(writer, settings->compaction.max_lag_ms);
-    put_64(writer, settings->compaction.tombstone_retention_ms);
-    put_32(writer, settings->compaction.dirty_percent);
-}
+/* The settings in a topic's `numbers`. The list is closed: newer settings are only overrides. */
+static const struct {
+    enum topic_config key;
+    size_t bytes;
+    uint64_t max;
+} topic_numbers[TOPIC_NUMBER_COUNT] = {
+    {TOPIC_CONFIG_SYNC, 1, PARTITION_POLICY_OS},
+    {TOPIC_CONFIG_SYNC_INTERVAL_MS, 4, UINT32_MAX},
+    {TOPIC_CONFIG_COMPRESSION, 1, BATCH_CODEC_ZSTD},
+    {TOPIC_CONFIG_CLEANUP, 1, PYR_CLEANUP_COMPACT_DELETE},
+    {TOPIC_CONFIG_SEGMENT_BYTES, 8, UINT64_MAX},
+    {TOPIC_CONFIG_SEGMENT_MS, 8, UINT64_MAX},
+    {TOPIC_CONFIG_RETENTION_MS, 8, UINT64_MAX},
+    {TOPIC_CONFIG_RETENTION_BYTES, 8, UINT64_MAX},
+    {TOPIC_CONFIG_MIN_COMPACTION_LAG_MS, 8, UINT64_MAX},
+    {TOPIC_CONFIG_MAX_COMPACTION_LAG_MS, 8, UINT64_MAX},
+    {TOPIC_CONFIG_DELETE_RETENTION_MS, 8, UINT64_MAX},
+    {TOPIC_CONFIG_DIRTY_RATIO, 4, UINT32_MAX},
+};
 
-static bool take_settings(struct reader *reader, struct cluster_settings *ret_settings)
+int topic_number_index(enum topic_config key)
 {
-    uint8_t policy = take_8(reader);
-    ret_settings->policy = (enum partition_policy)policy;
-    ret_settings->interval_ms = take_32(reader);
-    ret_settings->compression = (enum batch_codec)take_8(reader);
-    ret_settings->cleanup = (enum pyr_cleanup)take_8(reader);
-    ret_settings->segment_bytes = take_64(reader);
-    ret_settings->segment_age_ms = take_64(reader);
-    ret_settings->retention_ms = take_64(reader);
-    ret_settings->retention_bytes = take_64(reader);
-    ret_settings->compaction.min_lag_ms = take_64(reader);
-    ret_settings->compaction.max_lag_ms = take_64(reader);
-    ret_settings->compaction.tombstone_retention_ms = take_64(reader);
-    ret_settings->compaction.dirty_percent = take_32(reader);
-    return policy <= PARTITION_POLICY_OS && ret_settings->cleanup <= PYR_CLEANUP_COMPACT_DELETE &&
-           ret_settings->compression <= BATCH_CODEC_ZSTD;
+    int index = TOPIC_NUMBER_COUNT - 1;
+    while (index >= 0 && topic_numbers[index].key != key) {
+        index--;
+    }
+    return index;
 }
 
 static void put_rules(struct writer *writer, const struct quorum_rules *rules)
@@ -243,7 +236,11 @@ static void put_topic(struct writer *writer, const struct cluster_topic *topic)
     put_text(writer, topic->name, TOPIC_NAME_BYTES_MAX);
     put_32(writer, (uint32_t)topic->partition_count);
     put_rules(writer, &topic->rules);
-    put_settings(writer, &topic->settings);
+    for (size_t index = 0; index < TOPIC_NUMBER_COUNT; index++) {
+        uint8_t data[8];
+        put_le64(data, topic->numbers[index]);
+        put_bytes(writer, data, topic_numbers[index].bytes);
+    }
     put_8(writer, (uint8_t)topic->state);
     put_64(writer, (uint64_t)topic->since_ms);
     if (topic->overrides.bytes > 0) {
@@ -279,7 +276,13 @@ static bool take_topic(struct reader *reader, uint8_t version, struct cluster_to
     take_text(reader, ret_topic->name, TOPIC_NAME_BYTES_MAX);
     ret_topic->partition_count = (int32_t)take_32(reader);
     bool has_rules = take_rules(reader, &ret_topic->rules);
-    bool has_settings = take_settings(reader, &ret_topic->settings);
+    bool has_settings = true;
+    for (size_t index = 0; index < TOPIC_NUMBER_COUNT; index++) {
+        uint8_t data[8] = {0};
+        take_bytes(reader, data, topic_numbers[index].bytes);
+        ret_topic->numbers[index] = get_le64(data);
+        has_settings &= ret_topic->numbers[index] <= topic_numbers[index].max;
+    }
     uint8_t state = take_8(reader);
     ret_topic->state = (enum cluster_topic_state)state;
     ret_topic->since_ms = (int64_t)take_64(reader);

@@ -46,6 +46,7 @@
 #include "quorum/config.h"
 #include "record/batch.h"
 #include "security/access.h"
+#include "wire/topic_config.h"
 
 #define CLUSTER_ID_BYTES 16
 #define REQUEST_ID_BYTES 16
@@ -106,21 +107,10 @@ enum cluster_topic_state {
     CLUSTER_TOPIC_PURGED = 3,  /* Its partition records are deleted, and its data may be removed. */
 };
 
-/* A topic's settings other than its quorums. Depending on the field, 0 means "no limit" or "use the
- * node's default". */
-struct cluster_settings {
-    enum partition_policy policy;
-    uint32_t interval_ms;         /* The sync interval of the `batch` and `os` policies. */
-    enum batch_codec compression; /* The codec for batches that arrive uncompressed. */
-    enum pyr_cleanup cleanup;
-    uint64_t segment_bytes;
-    uint64_t segment_age_ms;
-    uint64_t retention_ms;
-    uint64_t retention_bytes;
-    struct pyr_compaction compaction;
-};
+/* How many settings a topic's record holds as numbers, apart from the quorums. */
+enum { TOPIC_NUMBER_COUNT = 12 };
 
-/* The topic settings that were set explicitly; see metadata/topic_config.h. Each is stored as a
+/* The topic settings that were set explicitly; see metadata/topic_settings.h. Each is stored as a
  * one-byte key followed by its value as a NUL-terminated string. They are sorted by key. */
 struct topic_overrides {
     uint16_t bytes;
@@ -136,14 +126,13 @@ struct cluster_topic {
     /* The quorum settings that the topic's logs were created with. Set only once `rules` has
      * changed; until then, initial_rules.voter_count is 0. */
     struct quorum_rules initial_rules;
-    struct cluster_settings settings;
+    uint64_t numbers[TOPIC_NUMBER_COUNT]; /* Read them with topic_config_number(). */
     struct topic_overrides overrides;
     enum cluster_topic_state state;
     /* When the topic entered this state, by the time recorded in the metadata log. */
     int64_t since_ms;
-    uint64_t
-        /* Increases with each change. Derived from the record's offset rather than stored. */
-        version;
+    /* Increases with each change. Derived from the record's offset rather than stored. */
+    uint64_t version;
 };
 
 /* The target replicas of a partition. The actual membership is in the partition's own log. */
@@ -164,9 +153,8 @@ struct cluster_partition {
     struct replica_id initial[REPLICATION_FACTOR_MAX];
 
     /* Reassignment state; see metadata/reassignment.h. */
-    uint32_t
-        /* The number of reassignments so far, which also identifies the latest one. */
-        reassignments;
+    /* The number of reassignments so far, which also identifies the latest one. */
+    uint32_t reassignments;
     /* The log has committed the new configuration, so the removed replicas are no longer needed. */
     bool is_reassignment_done;
     int32_t removed_count;
@@ -225,6 +213,9 @@ struct metadata_encoded_record {
     uint8_t key[CLUSTER_KEY_BYTES_MAX];
     uint8_t value[CLUSTER_VALUE_BYTES_MAX];
 };
+
+/** Return the position of the setting @key in a topic's `numbers`, or -1 if it has none. */
+int topic_number_index(enum topic_config key);
 
 /** Return whether @a and @b are the same topic id. */
 bool topic_id_equal(const struct topic_id *a, const struct topic_id *b);

@@ -8,10 +8,6 @@
 #include "config/config_limits.h"
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
-#include "record/compress.h"
-
-/* The default replication factor. */
-#define REPLICAS_DEFAULT 3
 
 static void init_result(const struct controller_ctx *ctx, struct controller_result *ret_result)
 {
@@ -73,20 +69,17 @@ static enum pyr_err add_topic(const struct controller_ctx *ctx,
                               struct pyr_error *reterr)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = *topic};
-    enum pyr_err err = controller_result_add(result, &record, reterr);
-    if (err == PYR_OK && is_set(id)) {
+    result->topic = *topic;
+    TRY(controller_result_add(result, &record, reterr));
+    if (is_set(id)) {
         record = (struct metadata_record){.kind = METADATA_RECORD_REQUEST,
                                           .as.request = {.id = *id,
                                                          .action = action,
                                                          .topic = topic->id,
                                                          .time_ms = result->time_ms}};
-        err = controller_result_add(result, &record, reterr);
+        TRY(controller_result_add(result, &record, reterr));
     }
-    if (err == PYR_OK) {
-        err = cluster_expire_requests(ctx, result, reterr);
-    }
-    result->topic = *topic;
-    return err;
+    return cluster_expire_requests(ctx, result, reterr);
 }
 
 /* Return @err. If it is an error, note that it is due to @part of the request. */
@@ -141,129 +134,6 @@ enum pyr_err cluster_topic_name_check(const char *name, struct pyr_error *reterr
     return PYR_OK;
 }
 
-static enum pyr_err check_settings(const struct cluster_settings *settings,
-                                   struct pyr_error *reterr)
-{
-    if (settings->segment_bytes != 0 &&
-        (settings->segment_bytes < SEGMENT_BYTES_MIN ||
-         settings->segment_bytes > (uint64_t)SEGMENT_BYTES_SETTING_MAX)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "segment_bytes %" PRIu64 " must be between %" PRIu64 " and %" PRId64,
-                       settings->segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_SETTING_MAX);
-    }
-    if (settings->policy > PARTITION_POLICY_OS) {
-        return err_set(reterr, PYR_ERR_INVALID, "unknown sync policy %d", (int)settings->policy);
-    }
-    if (!compress_is_built_in(settings->compression)) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "compression codec %d (%s) is not built into this node; use lz4 or gzip",
-                       (int)settings->compression, batch_codec_name(settings->compression));
-    }
-    if (settings->cleanup > PYR_CLEANUP_COMPACT_DELETE) {
-        return err_set(reterr, PYR_ERR_INVALID, "unknown cleanup policy %d",
-                       (int)settings->cleanup);
-    }
-    if (settings->cleanup == PYR_CLEANUP_COMPACT &&
-        (settings->retention_ms > 0 || settings->retention_bytes > 0)) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "cleanup policy 'compact' allows no retention limit; remove the limit or "
-                       "use 'compact,delete'");
-    }
-    return compaction_settings_check(&settings->compaction, reterr);
-}
-
-/* Replace zeros in the cleanup and compaction fields of @settings with the defaults. @cleanup is
- * the default cleanup policy. */
-static void cleanup_defaults(struct cluster_settings *settings, enum pyr_cleanup cleanup)
-{
-    if (settings->cleanup == PYR_CLEANUP_DEFAULT) {
-        settings->cleanup = cleanup;
-    }
-    if (settings->compaction.tombstone_retention_ms == 0) {
-        settings->compaction.tombstone_retention_ms = TOMBSTONE_RETENTION_MS_DEFAULT;
-    }
-    if (settings->compaction.dirty_percent == 0) {
-        settings->compaction.dirty_percent = DIRTY_PERCENT_DEFAULT;
-    }
-}
-
-/* Return the topic described by @creation, with the defaults for a cluster of @node_count nodes
- * filled in. */
-static struct cluster_topic topic_with_defaults(const struct cluster_create_request *creation,
-                                                uint32_t node_count)
-{
-    struct cluster_topic topic = {.partition_count = creation->partition_count,
-                                  .rules = creation->rules,
-                                  .settings = creation->settings,
-                                  .state = CLUSTER_TOPIC_ACTIVE};
-    struct quorum_rules *rules = &topic.rules;
-    cleanup_defaults(&topic.settings, PYR_CLEANUP_DELETE);
-    if (topic.partition_count == 0) {
-        topic.partition_count = 1;
-    }
-    if (topic.settings.policy != PARTITION_POLICY_ALWAYS && topic.settings.interval_ms == 0) {
-        topic.settings.interval_ms = SYNC_INTERVAL_MS_DEFAULT;
-    }
-    if (rules->voter_count == 0) {
-        rules->voter_count = node_count < REPLICAS_DEFAULT ? (int32_t)node_count : REPLICAS_DEFAULT;
-    }
-    if (rules->write_quorum == 0) {
-        rules->write_quorum = rules->voter_count / 2 + 1;
-    }
-    if (rules->read_quorum == 0) {
-        rules->read_quorum = rules->voter_count / 2 + 1;
-    }
-    return topic;
-}
-
-struct cluster_topic cluster_topic_defaults(const struct quorum_rules *rules,
-                                            const struct cluster_settings *settings,
-                                            uint32_t node_count)
-{
-    const struct cluster_create_request creation = {.rules = *rules, .settings = *settings};
-    return topic_with_defaults(&creation, node_count);
-}
-
-/* Return a topic with @voter_count replicas that has the node's default quorums and settings. */
-static struct cluster_topic default_topic(const struct controller_ctx *ctx, int32_t voter_count)
-{
-    struct cluster_topic topic = cluster_topic_defaults(&ctx->default_rules, &ctx->default_settings,
-                                                        cluster_active_node_count(ctx->meta));
-    if (topic.rules.voter_count != voter_count) {
-        int32_t majority = voter_count / 2 + 1;
-        topic.rules = (struct quorum_rules){voter_count, majority, majority, false};
-    }
-    return topic;
-}
-
-static enum pyr_err check_quorums_and_settings(const struct cluster_topic *topic,
-                                               struct pyr_error *reterr)
-{
-    TRY(quorum_rules_check(&topic->rules, reterr));
-    return check_settings(&topic->settings, reterr);
-}
-
-/* Check the table options of @topic, which were @before until now. */
-static enum pyr_err check_table(const struct cluster_topic *topic,
-                                const struct topic_table *before,
-                                struct pyr_error *reterr)
-{
-    const struct topic_table table = topic_config_table(topic);
-
-    /* Each replica applies retention limits at its own time, so the tables would diverge. */
-    if (table.is_enabled && topic->settings.cleanup != PYR_CLEANUP_COMPACT) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "a table must have the cleanup policy 'compact' and no retention limit; "
-                       "to expire keys, write them with a TTL");
-    }
-    if (table.is_enabled && before->is_enabled && table.partitioner != before->partitioner) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "the partitioner of a table cannot change, because its keys would no "
-                       "longer be found; export it and import it into a new table");
-    }
-    return PYR_OK;
-}
-
 /* A leader of version 0.1.0 enforces min.insync.replicas only through the write quorum. */
 static void raise_quorum_for_old_nodes(const struct controller_ctx *ctx,
                                        struct cluster_topic *topic)
@@ -273,31 +143,19 @@ static void raise_quorum_for_old_nodes(const struct controller_ctx *ctx,
     }
 }
 
-/* Apply the config @changes to @topic and validate the result. First, record each quorum size or
- * setting in which @topic differs from @before as a per-topic override, so that Kafka clients see
- * it. @before is the topic's previous state, or NULL for a new topic, which is compared with the
- * defaults. Pass @topic itself as @before if no quorum size or setting has changed. */
+/* Apply @edit, whose `defaults` this function supplies, to @topic. */
 static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct cluster_topic *topic,
-                              const struct cluster_topic *before,
-                              const struct topic_config_changes *changes,
+                              struct topic_edit edit,
                               struct pyr_error *reterr)
 {
-    const struct cluster_topic defaults = default_topic(ctx, topic->rules.voter_count);
-    const struct topic_table table = topic_config_table(topic);
-    enum pyr_err err = check_quorums_and_settings(topic, reterr);
-    before = before ? before : &defaults;
-    if (err == PYR_OK && before != topic) {
-        err = topic_configs_record(topic, before, reterr);
+    struct cluster_topic defaults =
+        topic_from_defaults(&ctx->defaults, cluster_active_node_count(ctx->meta));
+    if (defaults.rules.voter_count != topic->rules.voter_count) {
+        topic_set_replication_factor(&defaults, topic->rules.voter_count);
     }
-    if (err == PYR_OK) {
-        err = topic_configs_change(topic, &defaults, changes, reterr);
-    }
-    if (err == PYR_OK) {
-        err = check_table(topic, &table, reterr);
-    }
-    return blame(ctx, REQUEST_PART_CONFIG,
-                 err == PYR_OK ? check_quorums_and_settings(topic, reterr) : err);
+    edit.defaults = &defaults;
+    return blame(ctx, REQUEST_PART_CONFIG, topic_settings_change(topic, &edit, reterr));
 }
 
 static enum pyr_err check_replication_factor(const struct controller_ctx *ctx,
@@ -378,6 +236,43 @@ static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
     return id;
 }
 
+/* Add the records of the topic that @creation describes to @result. */
+static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
+                                  const struct cluster_create_request *creation,
+                                  struct controller_result *result,
+                                  struct pyr_error *reterr)
+{
+    static const struct topic_defaults built_in;
+    const struct wire_settings *fields = creation->fields;
+    const struct topic_edit edit = {.fields = fields,
+                                    .configs = creation->configs,
+                                    .is_creation = true};
+    uint32_t node_count = cluster_active_node_count(ctx->meta);
+    struct cluster_topic topic =
+        topic_from_defaults(creation->is_internal ? &built_in : &ctx->defaults, node_count);
+
+    /* The configured quorums were chosen together, so they apply either all or not at all. */
+    if (creation->replication_factor != 0 ||
+        (fields &&
+         (fields->write_quorum > 0 || fields->read_quorum > 0 || fields->unclean_election))) {
+        int32_t usual = MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT);
+        topic_set_replication_factor(
+            &topic, creation->replication_factor != 0 ? creation->replication_factor : usual);
+        topic.rules.unclean_election = fields && fields->unclean_election;
+    }
+    if (creation->partition_count != 0) {
+        topic.partition_count = creation->partition_count;
+    }
+    TRY(check_new_topic(ctx, &topic, reterr));
+    TRY(configure(ctx, &topic, edit, reterr));
+    raise_quorum_for_old_nodes(ctx, &topic);
+    topic.id = generate_topic_id(ctx);
+    topic.since_ms = result->time_ms;
+    memcpy(topic.name, creation->name, strlen(creation->name) + 1);
+    TRY(add_topic(ctx, result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr));
+    return add_partitions(ctx, &topic, 0, &creation->assignment, result, reterr);
+}
+
 enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
                                   const struct cluster_create_request *creation,
                                   struct controller_result *ret_result,
@@ -399,24 +294,8 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
         !result.is_retry) { /* TOP-1 */
         return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists", creation->name);
     }
-    topic = topic_with_defaults(creation, cluster_active_node_count(ctx->meta));
-    enum pyr_err err = check_new_topic(ctx, &topic, reterr);
-    if (err == PYR_OK) {
-        err = configure(ctx, &topic, NULL, &creation->configs, reterr);
-        raise_quorum_for_old_nodes(ctx, &topic);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "topic '%s'", creation->name);
-        return err;
-    }
     init_result(ctx, &result);
-    topic.id = generate_topic_id(ctx);
-    topic.since_ms = result.time_ms;
-    memcpy(topic.name, creation->name, strlen(creation->name) + 1);
-    err = add_topic(ctx, &result, &topic, &creation->request, CLUSTER_ACTION_CREATE, reterr);
-    if (err == PYR_OK) {
-        err = add_partitions(ctx, &topic, 0, &creation->assignment, &result, reterr);
-    }
+    enum pyr_err err = add_new_topic(ctx, creation, &result, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
         return err;
@@ -484,32 +363,6 @@ static bool is_changed(int32_t wanted, int32_t before)
     return wanted != 0 && wanted != before;
 }
 
-/* Apply the settings in @wanted to @topic. segment_age_ms keeps its old value, because it can be
- * changed only through the Kafka topic configuration `segment.ms`. */
-static enum pyr_err alter_settings(struct cluster_topic *topic,
-                                   const struct cluster_alter_request *wanted,
-                                   struct pyr_error *reterr)
-{
-    const struct cluster_settings before = topic->settings;
-    struct cluster_settings *settings = &topic->settings;
-
-    if (wanted->rules.unclean_election != topic->rules.unclean_election) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "changing unclean_election is not supported; create a new topic instead");
-    }
-    *settings = wanted->settings;
-    settings->compression = wanted->keeps_compression ? before.compression : settings->compression;
-    settings->segment_age_ms = before.segment_age_ms;
-    cleanup_defaults(settings, before.cleanup);
-    if (settings->interval_ms == 0) {
-        settings->interval_ms = before.interval_ms;
-    }
-    if (settings->policy != PARTITION_POLICY_ALWAYS && settings->interval_ms == 0) {
-        settings->interval_ms = SYNC_INTERVAL_MS_DEFAULT;
-    }
-    return PYR_OK;
-}
-
 /* Apply the partition count of @alteration to @topic, unless it is 0. */
 static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
                                      struct cluster_topic *topic,
@@ -518,7 +371,7 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
 {
     int32_t wanted = alteration->partition_count;
     int32_t before = topic->partition_count;
-    if (wanted == before && alteration->is_incremental) {
+    if (wanted == before && !alteration->fields) {
         return err_set(reterr, PYR_ERR_INVALID, "it already has %s; the new count must be higher",
                        plural((uint64_t)before, "partition").text);
     }
@@ -530,59 +383,13 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
                        "it has %" PRId32 " partitions, and the partition count cannot be reduced",
                        before);
     }
-    if (topic_config_table(topic).is_enabled) {
+    if (topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "the partition count of a table cannot change, because its keys would no "
                        "longer be found; export it and import it into a new table");
     }
     topic->partition_count = wanted;
     return check_partitions(ctx, topic, wanted - before, reterr);
-}
-
-/* Apply the nonzero quorum sizes of @wanted to @topic. Each partition's leader then changes its
- * log's configuration (partition/replica/replica.h). */
-static void alter_quorums(struct cluster_topic *topic, const struct quorum_rules *wanted)
-{
-    struct quorum_rules *rules = &topic->rules;
-    /* The write and read quorums default to a majority of the new replication factor. */
-    if (is_changed(wanted->voter_count, rules->voter_count)) {
-        rules->voter_count = wanted->voter_count;
-        int32_t majority = wanted->voter_count / 2 + 1;
-        rules->write_quorum = majority;
-        rules->read_quorum = majority;
-    }
-    rules->write_quorum = wanted->write_quorum != 0 ? wanted->write_quorum : rules->write_quorum;
-    rules->read_quorum = wanted->read_quorum != 0 ? wanted->read_quorum : rules->read_quorum;
-}
-
-/* Apply @alteration to @topic, a copy of @before. */
-static enum pyr_err alter_topic(const struct controller_ctx *ctx,
-                                const struct cluster_alter_request *alteration,
-                                const struct cluster_topic *before,
-                                struct cluster_topic *topic,
-                                struct pyr_error *reterr)
-{
-    enum pyr_err err = check_replication_factor(ctx, alteration->rules.voter_count, reterr);
-    if (err == PYR_OK && !alteration->is_incremental) {
-        err = alter_settings(topic, alteration, reterr);
-    }
-    if (err == PYR_OK) {
-        bool is_by_name = alteration->is_incremental && alteration->rules.voter_count == 0;
-        alter_quorums(topic, &alteration->rules);
-        err = configure(ctx, topic, is_by_name ? topic : before, &alteration->configs, reterr);
-    }
-    if (topic_config_quorum_min(before) <= before->rules.write_quorum) {
-        raise_quorum_for_old_nodes(ctx, topic);
-    }
-    bool is_same = topic->rules.voter_count == before->rules.voter_count &&
-                   topic->rules.write_quorum == before->rules.write_quorum &&
-                   topic->rules.read_quorum == before->rules.read_quorum;
-    if (!is_same && topic->initial_rules.voter_count == 0) {
-        topic->initial_rules = before->rules;
-    }
-    return err != PYR_OK ? err
-                         : blame(ctx, REQUEST_PART_PARTITIONS,
-                                 alter_partitions(ctx, topic, alteration, reterr));
 }
 
 /* A topic's settings are changing from @before to result->topic. Add to @result the metadata
@@ -600,10 +407,46 @@ static enum pyr_err alter_replicas(const struct controller_ctx *ctx,
         return blame(ctx, REQUEST_PART_ASSIGNMENT,
                      cluster_partitions_reassign(ctx, topic, assignment, result, reterr));
     }
-    enum pyr_err err = cluster_topic_apply_replication_factor(ctx, topic, result, reterr);
-    return err == PYR_OK && grows
-               ? add_partitions(ctx, topic, before->partition_count, assignment, result, reterr)
-               : err;
+    TRY(cluster_topic_apply_replication_factor(ctx, topic, result, reterr));
+    if (grows) {
+        TRY(add_partitions(ctx, topic, before->partition_count, assignment, result, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Add the records that apply @alteration to the topic @before to @result. If the quorums change,
+ * each partition's leader then changes its log's configuration (partition/replica/replica.h). */
+static enum pyr_err alter_topic(const struct controller_ctx *ctx,
+                                const struct cluster_alter_request *alteration,
+                                const struct cluster_topic *before,
+                                struct controller_result *result,
+                                struct pyr_error *reterr)
+{
+    const struct topic_edit edit = {.fields = alteration->fields, .configs = alteration->configs};
+    struct cluster_topic topic = *before;
+
+    TRY(check_replication_factor(ctx, alteration->replication_factor, reterr));
+    if (edit.fields && edit.fields->unclean_election != topic.rules.unclean_election) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "changing unclean_election is not supported; create a new topic instead");
+    }
+    if (is_changed(alteration->replication_factor, topic.rules.voter_count)) {
+        topic_set_replication_factor(&topic, alteration->replication_factor);
+    }
+    TRY(configure(ctx, &topic, edit, reterr));
+    if (topic_config_quorum_min(before) <= before->rules.write_quorum) {
+        raise_quorum_for_old_nodes(ctx, &topic);
+    }
+    bool is_same = topic.rules.voter_count == before->rules.voter_count &&
+                   topic.rules.write_quorum == before->rules.write_quorum &&
+                   topic.rules.read_quorum == before->rules.read_quorum;
+    if (!is_same && topic.initial_rules.voter_count == 0) {
+        topic.initial_rules = before->rules;
+    }
+    TRY(blame(ctx, REQUEST_PART_PARTITIONS, alter_partitions(ctx, &topic, alteration, reterr)));
+    TRY(add_topic(ctx, result, &topic, &alteration->selector.request, CLUSTER_ACTION_ALTER,
+                  reterr));
+    return alter_replicas(ctx, &alteration->assignment, before, result, reterr);
 }
 
 enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
@@ -624,14 +467,7 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was modified concurrently",
                        topic.name);
     }
-    const struct cluster_topic before = topic;
-    enum pyr_err err = alter_topic(ctx, alteration, &before, &topic, reterr);
-    if (err == PYR_OK) {
-        err = add_topic(ctx, &result, &topic, &selector->request, CLUSTER_ACTION_ALTER, reterr);
-    }
-    if (err == PYR_OK) {
-        err = alter_replicas(ctx, &alteration->assignment, &before, &result, reterr);
-    }
+    enum pyr_err err = alter_topic(ctx, alteration, &topic, &result, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", topic.name);
         return err;
@@ -649,7 +485,7 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     struct cluster_topic topic;
 
     uint32_t nodes = cluster_active_node_count(ctx->meta);
-    int32_t count = nodes < REPLICAS_DEFAULT ? (int32_t)nodes : REPLICAS_DEFAULT;
+    int32_t count = MIN((int32_t)nodes, REPLICATION_FACTOR_DEFAULT);
     if (count == 0 || !metadata_image_topic_by_name(ctx->meta, name, &topic) ||
         topic.rules.voter_count == count || (topic.rules.voter_count == 1 && count == 2)) {
         return;
@@ -657,7 +493,7 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
     if (topic.initial_rules.voter_count == 0) {
         topic.initial_rules = topic.rules;
     }
-    alter_quorums(&topic, &(struct quorum_rules){.voter_count = count});
+    topic_set_replication_factor(&topic, count);
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
     const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = topic};
     if (controller_result_add(&result, &record, NULL) == PYR_OK &&

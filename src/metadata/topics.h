@@ -32,7 +32,7 @@
 
 #include "base/prng.h"
 #include "metadata/result.h"
-#include "metadata/topic_config.h"
+#include "metadata/topic_settings.h"
 
 /* The part of a request that made the controller reject it. */
 enum request_part {
@@ -61,8 +61,7 @@ struct controller_ctx {
     struct bytes_mut memory; /* Buffer for the batch, of CLUSTER_DECISION_BYTES_MAX bytes. */
     /* The node's defaults for new topics. A topic also reverts to these defaults when one of its
      * configuration overrides is deleted. */
-    struct quorum_rules default_rules;
-    struct cluster_settings default_settings;
+    struct topic_defaults defaults;
     /* Optional output: which field of a topic request (name, partition count, ...) caused the
      * request to be rejected. */
     enum request_part *ret_rejected;
@@ -75,18 +74,16 @@ struct cluster_assignment {
     const struct node_id *nodes; /* The replicas of each partition, preferred leader first. */
 };
 
-/* A request to create a topic. Zero fields select the defaults: a replication factor of 3 (or the
- * number of nodes, if lower), majority write and read quorums, one partition, and a sync interval
- * of SYNC_INTERVAL_MS_DEFAULT. */
+/* A request to create a topic. A count of zero selects the default. */
 struct cluster_create_request {
     struct request_id request;
     const char *name;
     /* An internal topic such as `__offsets`, which users cannot alter or delete. */
     bool is_internal;
     int32_t partition_count;
-    struct quorum_rules rules;
-    struct cluster_settings settings;
-    struct topic_config_changes configs; /* These take precedence over `rules` and `settings`. */
+    int32_t replication_factor;
+    const struct wire_settings *fields; /* For these two, see struct topic_edit. */
+    struct topic_config_changes configs;
     struct cluster_assignment assignment;
 };
 
@@ -97,29 +94,19 @@ struct cluster_topic_selector {
     const char *name;
 };
 
-/* A request to alter a topic. A partition count or quorum size of zero is left unchanged. */
+/* A request to alter a topic. A count of zero is left unchanged. Only a request with `fields` may
+ * repeat the current partition count. */
 struct cluster_alter_request {
     struct cluster_topic_selector selector;
     uint64_t version; /* The expected version of the topic, or 0 for any. */
     int32_t partition_count;
-    struct quorum_rules rules;
-    struct cluster_settings settings; /* The complete new settings. */
-    bool keeps_compression;           /* Ignore the codec in `settings`. */
-    /* If true, ignore `settings`: the topic keeps its current settings, apart from the changes in
-     * `configs`. In that case `rules` may set only the replication factor, and `partition_count`
-     * must be 0 (unchanged) or higher than the current count. */
-    bool is_incremental;
+    int32_t replication_factor;
+    const struct wire_settings *fields; /* For these two, see struct topic_edit. */
     struct topic_config_changes configs;
     /* The replicas of the added partitions. If the request changes the replication factor instead,
      * the new replicas of all partitions. */
     struct cluster_assignment assignment;
 };
-
-/** Return a nameless topic with a node's default @rules and @settings, in a cluster of @node_count
- * nodes. */
-struct cluster_topic cluster_topic_defaults(const struct quorum_rules *rules,
-                                            const struct cluster_settings *settings,
-                                            uint32_t node_count);
 
 /** Return whether @name belongs to one of Pyralog's internal topics, or to one of Kafka's. */
 bool cluster_topic_is_internal(struct bytes name);

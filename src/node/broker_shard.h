@@ -34,6 +34,7 @@
 #ifndef NODE_BROKER_SHARD_H
 #define NODE_BROKER_SHARD_H
 
+#include "metadata/topic_settings.h"
 #include "node/identity.h"
 #include "partition/lifecycle.h"
 #include "stats/snapshot.h"
@@ -144,9 +145,7 @@ struct broker_node {
     bool can_grow;      /* The setting is not empty, so nodes may be added to the cluster. */
     bool prefers_seeds; /* The setting node.prefer_configured_addresses. */
 
-    /* Defaults for new topics. Zeros select the defaults of metadata/topics.h. */
-    struct quorum_rules topic_rules;
-    struct cluster_settings topic_settings;
+    struct topic_defaults topic_defaults;
     uint32_t topic_partitions; /* For a Kafka client that does not give a partition count. */
     bool auto_create_topics;   /* Create a missing topic when a Kafka client asks for it. */
     bool use_mmap;             /* Read the segments of all topics through memory mappings. */

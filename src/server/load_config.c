@@ -87,12 +87,30 @@ enum pyr_err settings_load(const struct settings_sources *sources,
     return config_problems_result(&settings->problems, reterr);
 }
 
-struct quorum_rules settings_quorums(const struct config *config)
+static struct quorum_rules settings_quorums(const struct config *config)
 {
     return (struct quorum_rules){.voter_count = (int32_t)config->topic.replication_factor,
                                  .write_quorum = (int32_t)config->topic.write_quorum,
                                  .read_quorum = (int32_t)config->topic.read_quorum,
                                  .unclean_election = config->topic.unclean_election};
+}
+
+struct topic_defaults settings_topic_defaults(const struct config *config)
+{
+    struct topic_defaults defaults = {.rules = settings_quorums(config)};
+
+    if (config->has_growing_quorums) {
+        defaults.rules.voter_count = 0;
+    }
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const char *path = topic_config_info(key)->node_key;
+        if (path) {
+            defaults.is_set[key] = true;
+            defaults.numbers[key] = config_number(config, path);
+        }
+    }
+    defaults.numbers[TOPIC_CONFIG_CLEANUP] += PYR_CLEANUP_DELETE; /* The key counts from 0. */
+    return defaults;
 }
 
 void settings_describe(const struct config *config, struct settings_notes *ret_notes)

@@ -7,7 +7,7 @@
 
 #include "config/errors.h"
 #include "config/keys.h"
-#include "quorum/sizes.h"
+#include "metadata/topic_settings.h"
 
 /* Configuration sources; later ones take precedence. */
 struct settings_sources {
@@ -36,8 +36,8 @@ MUST_CHECK enum pyr_err settings_load(const struct settings_sources *sources,
                                       struct settings **ret_settings,
                                       struct pyr_error *reterr);
 
-/** Return the default quorums for new topics in the valid @config. */
-struct quorum_rules settings_quorums(const struct config *config);
+/** Return the defaults for topics that @config gives. */
+struct topic_defaults settings_topic_defaults(const struct config *config);
 
 /* Messages for the operator that describe a valid configuration and warn about its risks. */
 struct settings_notes {

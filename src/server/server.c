@@ -323,7 +323,6 @@ static void log_guarantees(const struct server *server)
 static void node_fill(struct server *server)
 {
     const struct config_node *config = &server->options.config->node;
-    const struct config_topic *topic = &server->options.config->topic;
     const struct config_nodes *nodes = &config->cluster_nodes;
     int64_t grace_ms = config->silence_timeout_ms - config->election_timeout_ms;
     server->node = (struct broker_node){
@@ -358,25 +357,8 @@ static void node_fill(struct server *server)
         .prefers_seeds = config->prefer_configured_addresses,
         .use_mmap = config->use_mmap,
         .tables = &server->tables,
-        .topic_rules = settings_quorums(server->options.config),
-        .topic_settings = {.policy = (enum partition_policy)topic->sync,
-                           .interval_ms = (uint32_t)topic->sync_interval_ms,
-                           .compression = (enum batch_codec)topic->compression,
-                           .cleanup =
-                               (enum pyr_cleanup)(PYR_CLEANUP_DELETE + topic->cleanup_policy),
-                           .compaction = {(uint64_t)topic->min_compaction_lag_ms,
-                                          (uint64_t)topic->max_compaction_lag_ms,
-                                          (uint64_t)topic->tombstone_retention_ms,
-                                          (uint32_t)topic->dirty_percent},
-                           .segment_bytes = (uint64_t)topic->segment_max_size,
-                           .segment_age_ms = (uint64_t)topic->segment_max_age_ms,
-                           .retention_ms = (uint64_t)topic->retention_ms,
-                           .retention_bytes = (uint64_t)topic->retention_bytes},
+        .topic_defaults = settings_topic_defaults(server->options.config),
     };
-    if (server->options.config->has_growing_quorums) {
-        server->node.topic_rules =
-            (struct quorum_rules){.unclean_election = topic->unclean_election};
-    }
     memcpy(server->node.self.storage.value, server->dir.storage_id, STORAGE_ID_BYTES);
     /* The shards expect the nodes sorted by id. */
     for (int64_t id = 1; id < EPOCH_NODES; id++) {

@@ -5,6 +5,8 @@ wire_lib = static_library('wire',
   'frame.c',
   'schema.c',
   'text.c',
-  include_directories: includes, implicit_include_directories: false, dependencies: base_dep, pic: true,
+  'topic_config.c',
+  'topic_fields.c',
+  include_directories: includes, implicit_include_directories: false, dependencies: [base_dep, record_dep], pic: true,
   gnu_symbol_visibility: 'hidden')
-wire_dep = declare_dependency(link_with: wire_lib, include_directories: includes, dependencies: base_dep)
+wire_dep = declare_dependency(link_with: wire_lib, include_directories: includes, dependencies: [base_dep, record_dep])

@@ -66,9 +66,13 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_VERSION_MIN 5
 #define WIRE_VERSION     6
 
-/* The versions that added the last field of topic settings, and paged lists. */
-#define WIRE_VERSION_TOPIC_SETTINGS 4
-#define WIRE_VERSION_PAGES          6
+/* The version that added paged lists. */
+#define WIRE_VERSION_PAGES 6
+
+/* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE accepts
+ * them. Clients of 0.1.0 send both requests in version 4. */
+#define WIRE_VERSION_TOPIC_SETTINGS 5
+#define WIRE_VERSION_CREATE_CONFIGS 6
 
 /* The version that added the rate of PARTITION_MOVE and the address change of NODE_ADD. */
 #define WIRE_VERSION_CLUSTER_OPS 6

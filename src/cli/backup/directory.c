@@ -10,7 +10,7 @@
 #include "base/checksum.h"
 #include "cli/backup/backup.h"
 #include "io/full_io.h"
-#include "metadata/metadata_limits.h"
+#include "wire/topic_fields.h"
 
 /* The first line of a manifest holds the checksum of all other lines. */
 #define CHECKSUM_LINE "{\"checksum\": \"%016" PRIx64 "\",\n"
@@ -20,27 +20,6 @@
 #define EXACT_NUMBER_MAX INT64_C(999999999999999)
 
 enum { CHECKSUM_LINE_BYTES = 33, NAME_BYTES = 48, DECIMAL = 10 };
-
-/* The numeric fields of struct wire_settings. */
-#define SETTINGS(FIELD)                     \
-    FIELD(uint32_t, replication_factor)     \
-    FIELD(uint32_t, write_quorum)           \
-    FIELD(uint32_t, read_quorum)            \
-    FIELD(bool, unclean_election)           \
-    FIELD(uint8_t, sync)                    \
-    FIELD(uint32_t, sync_interval_ms)       \
-    FIELD(uint8_t, compression)             \
-    FIELD(uint64_t, segment_bytes)          \
-    FIELD(uint64_t, retention_ms)           \
-    FIELD(uint64_t, retention_bytes)        \
-    FIELD(uint8_t, cleanup_policy)          \
-    FIELD(uint64_t, min_compaction_lag_ms)  \
-    FIELD(uint64_t, max_compaction_lag_ms)  \
-    FIELD(uint64_t, tombstone_retention_ms) \
-    FIELD(uint32_t, dirty_percent)          \
-    FIELD(uint8_t, table)                   \
-    FIELD(uint8_t, table_partitioner)       \
-    FIELD(uint64_t, table_memory_bytes)
 
 /* -- Files -- */
 
@@ -149,13 +128,17 @@ void manifest_set_number(cJSON *object, const char *name, int64_t value)
 
 cJSON *manifest_of_settings(const struct wire_settings *settings)
 {
-    char indexes[TABLE_INDEXES_BYTES_MAX + 1];
-    struct strbuf text = strbuf_of(indexes, sizeof indexes);
     cJSON *object = cJSON_CreateObject();
-#define STORE(type, name) manifest_set_number(object, #name, (int64_t)settings->name);
-    SETTINGS(STORE)
-    strbuf_put_bytes(&text, settings->table_indexes);
-    manifest_set(object, "table_indexes", cJSON_CreateString(indexes));
+    manifest_set_number(object, "replication_factor", settings->replication_factor);
+    manifest_set_number(object, "unclean_election", settings->unclean_election);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE_INDEXES; key++) {
+        if (topic_field_name(key)) {
+            manifest_set_number(object, topic_field_name(key),
+                                (int64_t)topic_field_get(settings, key));
+        }
+    }
+    manifest_set(object, "table_indexes",
+                 cJSON_CreateString(topic_config_text(settings->table_indexes).text));
     return object;
 }
 
@@ -163,13 +146,17 @@ cJSON *manifest_of_configs(const struct wire_topic *topic)
 {
     cJSON *object = cJSON_CreateObject();
     for (uint32_t index = 0; index < topic->config_count; index++) {
-        char name[TOPIC_OVERRIDES_BYTES_MAX];
-        char value[TOPIC_OVERRIDES_BYTES_MAX];
-        struct strbuf text = strbuf_of(name, sizeof name);
-        strbuf_put_bytes(&text, topic->configs[index].name);
-        text = strbuf_of(value, sizeof value);
-        strbuf_put_bytes(&text, topic->configs[index].value);
-        manifest_set(object, name, cJSON_CreateString(value));
+        const struct wire_config_change *row = &topic->configs[index];
+        enum topic_config key = topic_config_find(row->name);
+        /* A restore may change the replication factor, so it takes the quorums from `settings`. It
+         * also cannot set a retention limit that the cleanup policy disables. */
+        if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM ||
+            (key < TOPIC_CONFIG_COUNT && topic_field_name(key) &&
+             !topic_setting_of(topic, key).has_effect)) {
+            continue;
+        }
+        manifest_set(object, topic_config_text(row->name).text,
+                     cJSON_CreateString(topic_config_text(row->value).text));
     }
     return object;
 }
@@ -177,10 +164,16 @@ cJSON *manifest_of_configs(const struct wire_topic *topic)
 struct wire_settings manifest_settings(const cJSON *topic)
 {
     const cJSON *object = manifest_get(topic, "settings");
-    struct wire_settings settings = {.table_indexes =
-                                         bytes_of_text(manifest_text(object, "table_indexes"))};
-#define LOAD(type, name) settings.name = (type)manifest_number(object, #name);
-    SETTINGS(LOAD)
+    struct wire_settings settings = {
+        .replication_factor = (uint32_t)manifest_number(object, "replication_factor"),
+        .unclean_election = manifest_number(object, "unclean_election") != 0,
+        .table_indexes = bytes_of_text(manifest_text(object, "table_indexes"))};
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE_INDEXES; key++) {
+        if (topic_field_name(key)) {
+            topic_field_put(&settings, key,
+                            (uint64_t)manifest_number(object, topic_field_name(key)));
+        }
+    }
     return settings;
 }
 

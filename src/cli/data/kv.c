@@ -162,7 +162,7 @@ static enum pyr_err describe_partitions(struct kv_cli *cli,
 static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
     struct client_call call;
-    enum pyr_err err = api_fetch_metadata(cli->client, cli->name, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(cli->client->client, cli->name, &call, reterr);
     if (err == PYR_OK) {
         err = describe_partitions(cli, call.response.as.metadata_response.topics, reterr);
     }

@@ -613,7 +613,7 @@ static enum pyr_err group_read(struct pyr_client *client,
 
     TRY(client_run(client->client, NULL, &members, &calls[CALL_MEMBERS], reterr));
     TRY(client_run(client->client, NULL, &offsets, &calls[CALL_OFFSETS], reterr));
-    TRY(api_fetch_metadata(client, NULL, &calls[CALL_TOPICS], reterr));
+    TRY(api_fetch_metadata(client->client, NULL, &calls[CALL_TOPICS], reterr));
     return description_build_result(client->client, &description, ret_group, reterr);
 }
 

@@ -175,7 +175,7 @@ static enum pyr_err partition_metadata_fetch(struct pyr_client *client,
     TRY(api_check_fork(client, reterr));
 
     TRY(api_check_topic(topic, reterr));
-    enum pyr_err err = api_fetch_metadata(client, topic, ret_call, reterr);
+    enum pyr_err err = api_fetch_metadata(client->client, topic, ret_call, reterr);
     if (err == PYR_OK) {
         err = row_find(&ret_call->response, partition, ret_row, reterr);
     }

@@ -5,6 +5,8 @@
  * Each change carries a random request ID, so it can be retried after a lost response: the
  * controller applies it once and repeats the original result.
  */
+#include "client/admin/topics.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -61,6 +63,9 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
                   settings->table_memory_bytes, ""},
         .version = topic->version};
 
+    if (settings->tombstone_retention_ms == INT64_MAX) {
+        options.compaction.tombstone_retention_ms = PYR_FOREVER;
+    }
     if (settings->table_indexes.count > 0) { /* The decoder has checked the length. */
         memcpy(options.table.indexes, settings->table_indexes.data, settings->table_indexes.count);
     }
@@ -135,13 +140,13 @@ static struct pyr_cluster *cluster_of(const struct wire_metadata_response *respo
     return cluster;
 }
 
-enum pyr_err api_fetch_metadata(struct pyr_client *client,
+enum pyr_err api_fetch_metadata(struct client *client,
                                 const char *topic,
                                 struct client_call *ret_call,
                                 struct pyr_error *reterr)
 {
     *ret_call = (struct client_call){.target = CLIENT_CONTROLLER};
-    return client_get_metadata(client->client, topic, ret_call, reterr);
+    return client_get_metadata(client, topic, ret_call, reterr);
 }
 
 enum pyr_err pyr_cluster_read(struct pyr_client *client,
@@ -152,7 +157,7 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
     struct client_call call;
     TRY(api_check_fork(client, reterr));
 
-    enum pyr_err err = api_fetch_metadata(client, topic, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(client->client, topic, &call, reterr);
     if (err == PYR_OK) {
         struct pyr_cluster *cluster = cluster_of(&call.response.as.metadata_response);
         if (cluster) {
@@ -227,20 +232,152 @@ static enum pyr_err change_check(const struct pyr_client *client,
     return api_check_topic(name, reterr);
 }
 
+/* Return in *@ret_is_old whether the controller may run version 0.1.0. */
+static enum pyr_err probe_controller(struct client *client,
+                                     const char *name,
+                                     bool *ret_is_old,
+                                     struct pyr_error *reterr)
+{
+    /* Any request makes the client exchange a handshake with the controller. */
+    struct wire_topic_name row = {bytes_of_text(name)};
+    struct wire_message probe = {.kind = WIRE_METADATA,
+                                 .as.metadata = {.topics = &row, .topic_count = 1}};
+    struct client_call call = {.target = CLIENT_CONTROLLER,
+                               .needs_controller = true,
+                               .is_idempotent = true};
+    enum pyr_err err = client_call_sync(client, &call, &probe, NULL, reterr);
+    client_call_release(client, &call);
+    *ret_is_old = client_oldest_version(client) < WIRE_VERSION_CREATE_CONFIGS;
+    return err;
+}
+
+enum pyr_err client_topic_create(struct client *client,
+                                 const struct client_topic_change *change,
+                                 struct pyr_error *reterr)
+{
+    const struct wire_settings defaults = {.replication_factor = change->replication_factor,
+                                           .unclean_election = change->unclean_election,
+                                           .sync = PYR_SYNC_DEFAULT};
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_CREATE,
+        .as.topic_create = {.name = bytes_of_text(change->name),
+                            .partition_count = change->partition_count,
+                            .settings = change->fields ? *change->fields : defaults,
+                            .configs = change->configs,
+                            .config_count = change->config_count}};
+    bool is_old = false;
+
+    TRY(api_check_topic(change->name, reterr));
+    if (change->config_count > 0) {
+        TRY(probe_controller(client, change->name, &is_old, reterr));
+    }
+    if (is_old) {
+        TRY(topic_fields_downgrade(&message.as.topic_create, reterr));
+    }
+    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
+    if (err != PYR_OK && !(err == PYR_ERR_EXISTS && change->may_exist)) {
+        return err;
+    }
+    return client_topic_await_leaders(client, change->name, reterr);
+}
+
+/* Request @change of @topic. TOPIC_ALTER must have all fields, so it repeats the current ones on
+ * the condition that the topic has not changed since. */
+static enum pyr_err request_alter(struct client *client,
+                                  const struct client_topic_change *change,
+                                  const struct wire_topic *topic,
+                                  struct pyr_error *reterr)
+{
+    struct wire_message message = {
+        .kind = WIRE_TOPIC_ALTER,
+        .as.topic_alter = {.topic = topic->topic,
+                           .version = change->fields ? change->version : topic->version,
+                           .partition_count = change->partition_count,
+                           .settings = change->fields ? *change->fields : topic->settings,
+                           .configs = change->configs,
+                           .config_count = change->config_count}};
+    struct wire_settings *fields = &message.as.topic_alter.settings;
+
+    if (change->replication_factor > 0) {
+        fields->replication_factor = change->replication_factor;
+        fields->write_quorum = fields->read_quorum = 0;
+    }
+    TRY(client_run(client, NULL, &message, NULL, reterr));
+    if (change->partition_count > topic->partition_count) {
+        TRY(client_topic_await_leaders(client, change->name, reterr));
+    }
+    return PYR_OK;
+}
+
+enum pyr_err client_topic_alter(struct client *client,
+                                const struct client_topic_change *change,
+                                struct pyr_error *reterr)
+{
+    uint64_t deadline_ns = client_deadline_ns(client, 0);
+    enum pyr_err err = PYR_OK;
+
+    TRY(api_check_topic(change->name, reterr));
+    do { /* A reassignment or another client may change the topic between the two requests. */
+        struct client_call call;
+        err = api_fetch_metadata(client, change->name, &call, reterr);
+        if (err == PYR_OK) {
+            err = request_alter(client, change, call.response.as.metadata_response.topics, reterr);
+        }
+        client_call_release(client, &call);
+    } while (err == PYR_ERR_CONDITION && !change->fields &&
+             client_deadline_ns(client, 1) < deadline_ns);
+    return err;
+}
+
+/* Call @submit with @change and the @count settings in @configs. */
+static enum pyr_err submit_configs(struct pyr_client *client,
+                                   enum pyr_err (*submit)(struct client *,
+                                                          const struct client_topic_change *,
+                                                          struct pyr_error *),
+                                   struct client_topic_change change,
+                                   const struct pyr_config *configs,
+                                   size_t count,
+                                   struct pyr_error *reterr)
+{
+    struct wire_config_change pairs[2 * TOPIC_CONFIG_COUNT];
+
+    TRY(change_check(client, change.name, reterr));
+    if (count > COUNT_OF(pairs)) {
+        return err_set(reterr, PYR_ERR_INVALID, "%zu settings given, but a topic has only %d",
+                       count, TOPIC_CONFIG_COUNT);
+    }
+    for (size_t index = 0; index < count; index++) {
+        pairs[index] = topic_config_pair(configs[index].name, configs[index].value);
+    }
+    change.configs = pairs;
+    change.config_count = (uint32_t)count;
+    return submit(client->client, &change, reterr);
+}
+
+enum pyr_err pyr_topic_create_with(struct pyr_client *client,
+                                   const char *name,
+                                   const struct pyr_topic_options *options,
+                                   const struct pyr_config *configs,
+                                   size_t count,
+                                   struct pyr_error *reterr)
+{
+    struct client_topic_change change = {.name = name};
+    struct wire_settings fields;
+
+    if (options) {
+        fields = settings_of(options);
+        change.fields = &fields;
+        change.partition_count = options->partitions;
+    }
+    return submit_configs(client, client_topic_create, change, configs, count, reterr);
+}
+
 enum pyr_err pyr_topic_create(struct pyr_client *client,
                               const char *name,
                               const struct pyr_topic_options *options,
                               struct pyr_error *reterr)
 {
-    struct pyr_topic_options defaults;
-    pyr_topic_options_init(&defaults);
-    const struct pyr_topic_options *given = options ? options : &defaults;
-    TRY(change_check(client, name, reterr));
-    struct wire_message message = {.kind = WIRE_TOPIC_CREATE,
-                                   .as.topic_create = {.name = bytes_of_text(name),
-                                                       .partition_count = given->partitions,
-                                                       .settings = settings_of(given)}};
-    return change_submit(client, name, &message, true, reterr);
+    return pyr_topic_create_with(client, name, options, NULL, 0, reterr);
 }
 
 enum pyr_err pyr_topic_alter(struct pyr_client *client,
@@ -248,23 +385,75 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
                              const struct pyr_topic_options *options,
                              struct pyr_error *reterr)
 {
+    const struct wire_settings fields = settings_of(options);
+    const struct client_topic_change change = {.name = name,
+                                               .partition_count = options->partitions,
+                                               .fields = &fields,
+                                               .version = options->version};
+    return submit_configs(client, client_topic_alter, change, NULL, 0, reterr);
+}
+
+enum pyr_err pyr_topic_configure(struct pyr_client *client,
+                                 const char *name,
+                                 const struct pyr_config *configs,
+                                 size_t count,
+                                 struct pyr_error *reterr)
+{
+    const struct client_topic_change change = {.name = name};
+    return submit_configs(client, client_topic_alter, change, configs, count, reterr);
+}
+
+bool pyr_config_is_ignored(const char *name)
+{
+    return topic_config_is_ignored(&(struct wire_config_change){.name = bytes_of_text(name)});
+}
+
+static enum pyr_err copy_settings(const struct wire_topic *topic,
+                                  struct pyr_topic_setting **ret_settings,
+                                  size_t *ret_count,
+                                  struct pyr_error *reterr)
+{
+    struct {
+        struct pyr_topic_setting rows[TOPIC_CONFIG_COUNT];
+        struct topic_config_value values[TOPIC_CONFIG_COUNT];
+    } *copy = malloc(sizeof *copy);
+
+    if (!copy) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading the settings of a topic");
+    }
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct topic_setting setting = topic_setting_of(topic, key);
+        copy->values[key] = setting.value;
+        copy->rows[key] =
+            (struct pyr_topic_setting){topic_config_info(key)->name, copy->values[key].text,
+                                       setting.is_set, setting.has_effect};
+    }
+    *ret_settings = (struct pyr_topic_setting *)copy;
+    *ret_count = TOPIC_CONFIG_COUNT;
+    return PYR_OK;
+}
+
+enum pyr_err pyr_topic_settings_read(struct pyr_client *client,
+                                     const char *name,
+                                     struct pyr_topic_setting **ret_settings,
+                                     size_t *ret_count,
+                                     struct pyr_error *reterr)
+{
     struct client_call call;
-    struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
-    bool adds_partitions = false;
 
     TRY(change_check(client, name, reterr));
-    enum pyr_err err =
-        api_fetch_metadata(client, name, &call, reterr); /* The request needs the topic ID. */
+    enum pyr_err err = api_fetch_metadata(client->client, name, &call, reterr);
     if (err == PYR_OK) {
-        const struct wire_topic *topic = call.response.as.metadata_response.topics;
-        adds_partitions = options->partitions > topic->partition_count;
-        message.as.topic_alter = (struct wire_topic_alter){.topic = topic->topic,
-                                                           .version = options->version,
-                                                           .partition_count = options->partitions,
-                                                           .settings = settings_of(options)};
+        err = copy_settings(call.response.as.metadata_response.topics, ret_settings, ret_count,
+                            reterr);
     }
     client_call_release(client->client, &call);
-    return err == PYR_OK ? change_submit(client, name, &message, adds_partitions, reterr) : err;
+    return err;
+}
+
+void pyr_topic_settings_free(struct pyr_topic_setting *settings)
+{
+    free(settings);
 }
 
 static enum pyr_err topic_delete_or_restore(struct pyr_client *client,

@@ -57,7 +57,7 @@ enum pyr_err served_connect(struct pyr_client *client,
     struct client_call call;
     TRY(api_check_fork(client, reterr));
     TRY(api_check_topic(name, reterr));
-    enum pyr_err err = api_fetch_metadata(client, name, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(client->client, name, &call, reterr);
     err = err ? err : client_topic_open_from(client->client, name, &call, &topic, reterr);
     if (err == PYR_OK) {
         err = served_create(client, topic, call.response.as.metadata_response.topics, ret_table,

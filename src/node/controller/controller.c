@@ -78,50 +78,8 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
         .is_unresponsive = manager->is_unreachable,
         .requests_max = manager->broker->node->requests_max,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
-        .default_rules = manager->broker->node->topic_rules,
-        .default_settings = manager->broker->node->topic_settings,
+        .defaults = manager->broker->node->topic_defaults,
     };
-}
-
-static uint64_t or_default(uint64_t value, uint64_t fallback)
-{
-    return value > 0 ? value : fallback;
-}
-
-/* Fill unset topic settings from this node's defaults. Quorum sizes depend on each other, so their
- * defaults apply only if none is set. */
-static void apply_topic_defaults(const struct broker_node *node,
-                                 const struct topic_op *args,
-                                 struct cluster_create_request *creation)
-{
-    const struct cluster_settings *defaults = &node->topic_settings;
-    struct cluster_settings *settings = &creation->settings;
-    const struct pyr_compaction *compaction = &args->settings.compaction;
-
-    if (args->rules.voter_count == 0 && args->rules.write_quorum == 0 &&
-        args->rules.read_quorum == 0 && !args->rules.unclean_election) {
-        creation->rules = node->topic_rules;
-    }
-    settings->policy = args->has_policy ? settings->policy : defaults->policy;
-    if (settings->policy != PARTITION_POLICY_ALWAYS && settings->interval_ms == 0) {
-        settings->interval_ms = defaults->interval_ms;
-    }
-    settings->compression = args->has_compression ? settings->compression : defaults->compression;
-    settings->segment_bytes = or_default(settings->segment_bytes, defaults->segment_bytes);
-    settings->segment_age_ms = or_default(settings->segment_age_ms, defaults->segment_age_ms);
-    settings->cleanup = (enum pyr_cleanup)or_default(settings->cleanup, defaults->cleanup);
-    if (settings->cleanup != PYR_CLEANUP_COMPACT) {
-        settings->retention_ms = or_default(settings->retention_ms, defaults->retention_ms);
-        settings->retention_bytes =
-            or_default(settings->retention_bytes, defaults->retention_bytes);
-    }
-    settings->retention_ms *= settings->retention_ms != PYR_FOREVER;
-    settings->retention_bytes *= settings->retention_bytes != PYR_FOREVER;
-    settings->compaction = (struct pyr_compaction){
-        or_default(compaction->min_lag_ms, defaults->compaction.min_lag_ms),
-        or_default(compaction->max_lag_ms, defaults->compaction.max_lag_ms),
-        or_default(compaction->tombstone_retention_ms, defaults->compaction.tombstone_retention_ms),
-        (uint32_t)or_default(compaction->dirty_percent, defaults->compaction.dirty_percent)};
 }
 
 static enum pyr_err evaluate_creation(struct metadata_manager *manager,
@@ -133,20 +91,21 @@ static enum pyr_err evaluate_creation(struct metadata_manager *manager,
     struct cluster_create_request creation = {.request = args->request,
                                               .name = name,
                                               .partition_count = args->partition_count,
-                                              .rules = args->rules,
-                                              .settings = args->settings,
+                                              .replication_factor = args->replication_factor,
+                                              .fields = args->fields,
                                               .configs = args->configs,
                                               .assignment = args->assignment};
-    apply_topic_defaults(manager->broker->node, args, &creation);
+    /* The segment size is zero, the default, except in tests that want the log compacted early. */
+    const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                            .segment_bytes =
+                                                manager->broker->node->metadata_segment_bytes};
     /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
     if (strcmp(name, OFFSETS_TOPIC) == 0) {
         creation = (struct cluster_create_request){.request = creation.request,
                                                    .name = name,
                                                    .is_internal = true,
                                                    .partition_count = OFFSETS_PARTITIONS,
-                                                   .settings.cleanup = PYR_CLEANUP_COMPACT};
-        /* Zero, the default, except in tests that want the log compacted early. */
-        creation.settings.segment_bytes = manager->broker->node->metadata_segment_bytes;
+                                                   .fields = &compacted};
     }
     return cluster_topic_create(ctx, &creation, &manager->change, reterr);
 }
@@ -168,11 +127,9 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
         const struct cluster_alter_request alteration = {.selector = selector,
                                                          .version = args->version,
                                                          .partition_count = args->partition_count,
-                                                         .rules = args->rules,
-                                                         .settings = args->settings,
-                                                         .keeps_compression =
-                                                             !args->has_compression,
-                                                         .is_incremental = args->is_incremental,
+                                                         .replication_factor =
+                                                             args->replication_factor,
+                                                         .fields = args->fields,
                                                          .configs = args->configs,
                                                          .assignment = args->assignment};
         return cluster_topic_alter(ctx, &alteration, &manager->change, reterr);
@@ -417,6 +374,15 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
      * partition_count is 0, and only the topic id is returned. */
     if (topic && manager->change.topic.partition_count > 0) {
         topic_op_set_result(topic, &manager->change.topic);
+    }
+    /* Kafka's responses have no place for a warning. */
+    for (uint32_t index = 0; topic && !topic->is_dry_run && index < topic->configs.count; index++) {
+        const struct wire_config_change *change = &topic->configs.items[index];
+        if (topic_config_is_ignored(change)) {
+            broker_log(manager->broker, "setting_ignored",
+                       "topic '%s': %s has no effect in Pyralog", manager->change.topic.name,
+                       topic_config_text(change->name).text);
+        }
     }
     op_complete(manager->broker, op, STATUS_OK);
 }

@@ -22,9 +22,7 @@ static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC
 #define ACTION_COUNT COUNT_OF(actions)
 
 ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
-ASSERT_STATIC(TOPIC_CONFIG_CHANGES_MAX * sizeof(struct wire_config_change) +
-                      (size_t)WIRE_ASSIGNED_MAX * sizeof(struct wire_replica_node) <=
-                  BROKER_ROWS_BYTES,
+ASSERT_STATIC((size_t)WIRE_ASSIGNED_MAX * sizeof(struct wire_replica_node) <= BROKER_ROWS_BYTES,
               "the arrays of an ADMIN message fit into the shard's buffer");
 
 static bool is_self(const struct broker_shard *broker, struct node_id node)
@@ -123,15 +121,14 @@ static bool has_copy(struct forwarder *forwarder, const struct wire_uuid *id)
 static void copy_arguments(struct topic_op *copy, const struct wire_admin *request)
 {
     struct region *memory = &copy->op.results;
-    struct topic_config_change *items = region_alloc(memory, request->config_count, sizeof *items);
+    struct wire_config_change *items = region_alloc(memory, request->config_count, sizeof *items);
     struct node_id *nodes = region_alloc(memory, request->assigned_count, sizeof *nodes);
     uint32_t width = request->assignment_width;
 
     for (uint32_t index = 0; items && index < request->config_count; index++) {
         const struct wire_config_change *row = &request->configs[index];
-        items[index] = (struct topic_config_change){region_copy(memory, row->name),
-                                                    region_copy(memory, row->value),
-                                                    (enum topic_config_action)row->action};
+        items[index] = (struct wire_config_change){region_copy(memory, row->name),
+                                                   region_copy(memory, row->value), row->action};
     }
     for (uint32_t index = 0; nodes && index < request->assigned_count; index++) {
         nodes[index] = request->assigneds[index].node;
@@ -165,10 +162,9 @@ static void on_request(struct broker_shard *broker,
     copy->op.timeout_ms = request->timeout_ms;
     copy->peer = from;
     copy->is_direct = true;
-    copy->is_incremental = true;
     copy->is_dry_run = request->is_dry_run;
     copy->partition_count = request->partition_count;
-    copy->rules.voter_count = request->replication_factor;
+    copy->replication_factor = request->replication_factor;
     copy->reassignments = request->reassignments;
     memcpy(copy->request.value, request->request.value, REQUEST_ID_BYTES);
     memcpy(copy->topic.value, request->topic.value, TOPIC_ID_BYTES);
@@ -188,8 +184,7 @@ static enum pyr_err build_request(struct broker_shard *broker,
                                   struct pyr_error *reterr)
 {
     const struct cluster_assignment *assignment = &topic->assignment;
-    struct wire_config_change *configs = (void *)broker->rows;
-    struct wire_replica_node *nodes = (void *)(configs + TOPIC_CONFIG_CHANGES_MAX);
+    struct wire_replica_node *nodes = (void *)broker->rows;
     uint64_t node_count = (uint64_t)assignment->partition_count * assignment->replica_count;
     uint64_t left_ns =
         topic->op.deadline_ns > broker->now_ns ? topic->op.deadline_ns - broker->now_ns : 0;
@@ -202,10 +197,6 @@ static enum pyr_err build_request(struct broker_shard *broker,
                        "replicas of a topic",
                        TOPIC_CONFIG_CHANGES_MAX, WIRE_ASSIGNED_MAX);
     }
-    for (uint32_t index = 0; index < topic->configs.count; index++) {
-        const struct topic_config_change *item = &topic->configs.items[index];
-        configs[index] = (struct wire_config_change){item->name, item->value, item->action};
-    }
     for (uint32_t index = 0; index < node_count; index++) {
         nodes[index].node = assignment->nodes[index];
     }
@@ -214,8 +205,8 @@ static enum pyr_err build_request(struct broker_shard *broker,
                                    .timeout_ms = (uint32_t)(left_ns / NS_PER_MS),
                                    .name = topic->name,
                                    .partition_count = topic->partition_count,
-                                   .replication_factor = topic->rules.voter_count,
-                                   .configs = configs,
+                                   .replication_factor = topic->replication_factor,
+                                   .configs = topic->configs.items,
                                    .config_count = topic->configs.count,
                                    .replaces_configs = topic->configs.replaces_all,
                                    .assigneds = nodes,

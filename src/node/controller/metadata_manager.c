@@ -98,15 +98,15 @@ enum { RETENTION_SEGMENTS = 4 };
 
 /* Return the age at which a segment rolls, or 0 for never. An explicitly set age is capped at the
  * retention period. */
-static uint64_t segment_age_ms(const struct cluster_settings *settings)
+static uint64_t segment_age_ms(const struct cluster_topic *topic)
 {
-    uint64_t retention_ms = settings->retention_ms;
+    uint64_t retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS);
+    uint64_t age_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_MS);
 
-    if (settings->segment_age_ms == 0) {
-        return retention_ms / RETENTION_SEGMENTS + (retention_ms % RETENTION_SEGMENTS > 0);
+    if (age_ms == 0) {
+        return (retention_ms + RETENTION_SEGMENTS - 1) / RETENTION_SEGMENTS;
     }
-    return retention_ms > 0 && retention_ms < settings->segment_age_ms ? retention_ms
-                                                                       : settings->segment_age_ms;
+    return retention_ms > 0 ? MIN(retention_ms, age_ms) : age_ms;
 }
 
 /* Return the membership that replica @self assumes until it reads one from the log. A replica that
@@ -161,44 +161,46 @@ static void fill_start_msg(const struct metadata_manager *manager,
 {
     ASSERT(partition->replica_count == topic->rules.voter_count);
 
-    const struct cluster_settings *settings = &topic->settings;
+    int64_t cleanup = topic_config_number(topic, TOPIC_CONFIG_CLEANUP);
+    bool is_table = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
+    bool syncs_first = topic_config_number(topic, TOPIC_CONFIG_SYNC) == PARTITION_POLICY_ALWAYS;
     /* Cap the sync interval at half the election timeout. A leadership transfer has to wait for the
      * next fsync, and a leader that waits a whole election timeout for one concludes that its disk
      * is slow. */
     uint64_t interval_ns_max = manager->broker->node->timeout_ns / 2;
-    uint64_t interval_ns = (uint64_t)settings->interval_ms * 1000000;
+    uint64_t interval_ns =
+        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SYNC_INTERVAL_MS) * 1000000;
     msg->options = (struct partition_options){
         /* In a cluster, consumers see a record only after fsync. Under the sync policy `os` (never
          * fsync) they would see nothing, so use `batch` (fsync periodically) instead. */
-        .policy =
-            settings->policy == PARTITION_POLICY_OS ? PARTITION_POLICY_BATCH : settings->policy,
+        .policy = syncs_first ? PARTITION_POLICY_ALWAYS : PARTITION_POLICY_BATCH,
         .interval_ns = MIN(interval_ns, interval_ns_max),
-        .compression = settings->compression,
+        .compression = (enum batch_codec)topic_config_number(topic, TOPIC_CONFIG_COMPRESSION),
         .use_mmap = manager->broker->node->use_mmap,
         .is_cached = true,
         .is_replicated = true,
-        .is_compacted =
-            settings->cleanup >= PYR_CLEANUP_COMPACT || strcmp(topic->name, OFFSETS_TOPIC) == 0,
-        .compaction = settings->compaction,
+        .is_compacted = cleanup >= PYR_CLEANUP_COMPACT || strcmp(topic->name, OFFSETS_TOPIC) == 0,
+        .compaction = topic_config_compaction(topic),
         .id = partition->log,
-        .segment_bytes =
-            settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT,
-        .segment_age_ms = segment_age_ms(settings),
-        .retention_ms = settings->retention_ms,
-        .retention_bytes = settings->retention_bytes};
-    const struct topic_table table = topic_config_table(topic);
+        .segment_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_SEGMENT_BYTES),
+        .segment_age_ms = segment_age_ms(topic),
+        .retention_ms = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_MS),
+        .retention_bytes = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_RETENTION_BYTES)};
     msg->limits = (struct produce_limits){
         .batch_bytes_max = (uint32_t)topic_config_number(topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES),
         .in_sync_min = topic_config_quorum_min(topic),
         .sets_append_time = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_TYPE) != 0,
-        .is_compact_only = settings->cleanup == PYR_CLEANUP_COMPACT,
+        .is_compact_only = cleanup == PYR_CLEANUP_COMPACT,
         .before_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_BEFORE_MS),
         .after_ms_max = topic_config_number(topic, TOPIC_CONFIG_TIMESTAMP_AFTER_MS),
-        .table = {partition->number, table.is_enabled ? topic->partition_count : 0,
-                  table.partitioner}};
-    msg->table =
-        (struct table_settings){.is_enabled = table.is_enabled, .bytes_max = table.memory_bytes};
-    string_copy(string_bytes(table.indexes), msg->table.indexes, sizeof msg->table.indexes);
+        .table = {partition->number, is_table ? topic->partition_count : 0,
+                  (enum pyr_table_partitioner)topic_config_number(topic,
+                                                                  TOPIC_CONFIG_TABLE_PARTITIONER)}};
+    msg->table = (struct table_settings){
+        .is_enabled = is_table,
+        .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
+    string_copy(string_bytes(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
+                msg->table.indexes, sizeof msg->table.indexes);
     msg->config = first_config(topic, partition, self);
     msg->wanted = (struct quorum_config){.rules = topic->rules};
     memcpy(msg->wanted.voters, partition->replicas, sizeof partition->replicas);

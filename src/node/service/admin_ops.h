@@ -22,9 +22,7 @@ struct topic_op {
     struct topic_id topic; /* If all zeros, `name` selects the topic. */
     struct bytes name;
     int32_t partition_count;
-    /* Replication factor and quorum sizes. Quorum sizes are used only if the client sends its
-     * request straight to the controller (`is_direct`). */
-    struct quorum_rules rules;
+    int32_t replication_factor;
     struct topic_config_changes configs;
     struct cluster_assignment assignment;
     /* For OP_REASSIGN: the partition's expected number of earlier reassignments, which detects a
@@ -41,13 +39,7 @@ struct topic_op {
     bool is_direct;
     struct request_id request;
     uint64_t version; /* The version that the altered topic must have, or 0 for any. */
-    struct cluster_settings settings;
-    /* True if settings.policy is set. If not, a new topic gets the node's default sync policy. */
-    bool has_policy;
-    /* True if settings.compression is set. If not, a new topic gets the node's default codec, and
-     * an existing topic keeps its codec. */
-    bool has_compression;
-    bool is_incremental; /* See struct cluster_alter_request. */
+    const struct wire_settings *fields; /* See struct topic_edit. */
 
     /* Results. */
     const struct cluster_topic *result; /* The topic after the change; NULL if there is none. */

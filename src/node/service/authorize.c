@@ -227,8 +227,8 @@ static enum status check_alter(const struct topic_op *alter,
     const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
     bool adds_partitions =
         alter->partition_count != 0 && (!old || alter->partition_count != old->partition_count);
-    bool moves_replicas = alter->rules.voter_count != 0 &&
-                          (!old || alter->rules.voter_count != old->rules.voter_count);
+    bool moves_replicas = alter->replication_factor != 0 &&
+                          (!old || alter->replication_factor != old->rules.voter_count);
     enum status status = STATUS_OK;
 
     if (alter->is_direct || !(adds_partitions || moves_replicas)) {

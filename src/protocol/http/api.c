@@ -302,7 +302,7 @@ static enum pyr_err topic_change(struct http_request *request,
     err = err ? err : api_check_topic(name, reterr);
     err = err ? err : client_run(client, NULL, message, NULL, reterr);
     err = err || !adds_partitions ? err : client_topic_await_leaders(client, name, reterr);
-    err = err ? err : api_fetch_metadata(request->client, name, &call, reterr);
+    err = err ? err : api_fetch_metadata(request->client->client, name, &call, reterr);
     if (err == PYR_OK) {
         struct json json = json_start(request->out);
         topic_put_json(&json, call.response.as.metadata_response.topics);

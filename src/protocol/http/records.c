@@ -31,7 +31,7 @@ static enum pyr_err topic_open(struct http_request *request,
     const char *name = request->args[0];
     struct client_call call;
     TRY(api_check_topic(name, reterr));
-    enum pyr_err err = api_fetch_metadata(request->client, name, &call, reterr);
+    enum pyr_err err = api_fetch_metadata(request->client->client, name, &call, reterr);
     err =
         err ? err : client_topic_open_from(request->client->client, name, &call, ret_topic, reterr);
     client_call_release(request->client->client, &call);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. The topic configurations are those of
- * metadata/topic_config.h. A broker's configurations are read-only.
+ * wire/topic_config.h. A broker's configurations are read-only.
  */
 #include <inttypes.h>
 
@@ -56,7 +56,7 @@ bool kafka_config_source(const struct cluster_topic *topic,
     *ret_source = (int8_t)(topic_config_override(topic, key) ? KAFKA_SOURCE_TOPIC
                            : is_built_in                     ? KAFKA_SOURCE_BUILT_IN
                                                              : KAFKA_SOURCE_NODE);
-    return info->use != TOPIC_CONFIG_USE_OBSOLETE || *ret_source == KAFKA_SOURCE_TOPIC;
+    return !info->is_obsolete || *ret_source == KAFKA_SOURCE_TOPIC;
 }
 
 /* One resource that is being described. */
@@ -137,7 +137,7 @@ static void describe_topic(const struct description *description, const struct c
         if (request->include_documentation) {
             config->documentation = kafka_format(
                 description->call, "%s%s",
-                info->use == TOPIC_CONFIG_USE_EFFECTIVE ? "" : "Has no effect in Pyralog. ",
+                info->group != TOPIC_CONFIG_GROUP_NO_EFFECT ? "" : "Has no effect in Pyralog. ",
                 info->help);
         }
     }
@@ -147,8 +147,8 @@ static void describe_broker(const struct description *description)
 {
     struct kafka_call *call = description->call;
     const struct broker_node *node = broker_node_of(call->broker);
-    const struct cluster_topic defaults = cluster_topic_defaults(
-        &node->topic_rules, &node->topic_settings, service_metadata(call->broker)->node_count);
+    const struct cluster_topic defaults =
+        topic_from_defaults(&node->topic_defaults, service_metadata(call->broker)->node_count);
 
     const struct {
         const char *name;
@@ -261,7 +261,7 @@ static bool check_changes(struct kafka_call *call,
     struct bytes *names = KAFKA_NEW(call, struct bytes, changes->count);
 
     for (uint32_t index = 0; index < changes->count; index++) {
-        const struct topic_config_change *item = &changes->items[index];
+        const struct wire_config_change *item = &changes->items[index];
         names[index] = item->name;
         if (item->action > TOPIC_CONFIG_ACTION_SUBTRACT) {
             return kafka_reject(outcome, KAFKA_INVALID_REQUEST, "unknown configuration operation");
@@ -357,8 +357,8 @@ void kafka_handle_alter_configs(struct kafka_call *call)
 
     for (uint32_t index = 0; index < count; index++) {
         const struct kafka_alter_configs_resource *resource = &request->resources[index];
-        struct topic_config_change *items =
-            KAFKA_NEW(call, struct topic_config_change, resource->configs_count);
+        struct wire_config_change *items =
+            KAFKA_NEW(call, struct wire_config_change, resource->configs_count);
         for (uint32_t item = 0; item < resource->configs_count; item++) {
             items[item].name = resource->configs[item].name;
             items[item].value = resource->configs[item].value;
@@ -382,12 +382,12 @@ void kafka_handle_incremental_alter_configs(struct kafka_call *call)
     for (uint32_t index = 0; index < count; index++) {
         const struct kafka_incremental_alter_configs_resource *resource =
             &request->resources[index];
-        struct topic_config_change *items =
-            KAFKA_NEW(call, struct topic_config_change, resource->configs_count);
+        struct wire_config_change *items =
+            KAFKA_NEW(call, struct wire_config_change, resource->configs_count);
         for (uint32_t item = 0; item < resource->configs_count; item++) {
             const struct kafka_incremental_alter_configs_config *row = &resource->configs[item];
-            items[item] = (struct topic_config_change){
-                row->name, row->value, (enum topic_config_action)(uint8_t)row->config_operation};
+            items[item] =
+                (struct wire_config_change){row->name, row->value, (uint8_t)row->config_operation};
         }
         changes[index] = (struct topic_config_changes){items, resource->configs_count, false};
         results[index].resource_type = resource->resource_type;

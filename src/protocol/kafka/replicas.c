@@ -92,7 +92,7 @@ static bool try_resize(struct kafka_call *call,
         is_seen[number] = true;
     }
     op->topic = topic->topic.id;
-    op->rules.voter_count = (int32_t)op->assignment.replica_count;
+    op->replication_factor = (int32_t)op->assignment.replica_count;
     kafka_submit(call, &op->op, on_resized, response);
     return true;
 }

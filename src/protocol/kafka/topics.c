@@ -69,7 +69,7 @@ static bool take_assignments(struct kafka_call *call,
         }
     }
     op->partition_count = (int32_t)count;
-    op->rules.voter_count = (int32_t)op->assignment.replica_count;
+    op->replication_factor = (int32_t)op->assignment.replica_count;
     return true;
 }
 
@@ -79,8 +79,8 @@ static bool take_creation(struct kafka_call *call,
                           struct topic_op *op,
                           struct kafka_outcome outcome)
 {
-    struct topic_config_change *items =
-        KAFKA_NEW(call, struct topic_config_change, wanted->configs_count);
+    struct wire_config_change *items =
+        KAFKA_NEW(call, struct wire_config_change, wanted->configs_count);
 
     for (uint32_t index = 0; index < wanted->configs_count; index++) {
         items[index].name = wanted->configs[index].name;
@@ -102,7 +102,7 @@ static bool take_creation(struct kafka_call *call,
         return kafka_reject(outcome, KAFKA_INVALID_PARTITIONS,
                             "the number of partitions must be at least 1, or -1 for the default");
     }
-    op->rules.voter_count = MAX(wanted->replication_factor, 0);
+    op->replication_factor = MAX(wanted->replication_factor, 0);
     op->partition_count = wanted->num_partitions > 0
                               ? wanted->num_partitions
                               : (int32_t)broker_node_of(call->broker)->topic_partitions;

@@ -3,11 +3,9 @@
  * Turns a decoded request into the arguments of its operation. Strings keep pointing into the
  * frame. A struct message_op takes the request as it is, so it needs no code here.
  */
-#include <inttypes.h>
 #include <string.h>
 
 #include "protocol/native/request.h"
-#include "record/partitioner.h"
 #include "wire/schema.h"
 
 ASSERT_STATIC((int)READ_LEADER == WIRE_LEVEL_LEADER && (int)READ_QUORUM == WIRE_LEVEL_QUORUM,
@@ -143,73 +141,17 @@ static void group_in(struct group_op *group, struct wire_message *message)
 
 /* -- Administration -- */
 
-/* Translate the table options in @settings into configuration changes, which @topic owns. */
-static void table_in(struct topic_op *topic, const struct wire_settings *settings)
+static void settings_in(struct topic_op *topic,
+                        const struct wire_settings *fields,
+                        const struct wire_config_change *configs,
+                        uint32_t count)
 {
-    struct {
-        struct topic_config_change items[TOPIC_CONFIG_TABLE_INDEXES - TOPIC_CONFIG_TABLE + 1];
-        char memory[sizeof "18446744073709551615"];
-    } *changes = region_alloc(&topic->op.results, 1, sizeof *changes);
-
-    if (!changes) {
-        return;
-    }
-    struct strbuf memory = strbuf_of(changes->memory, sizeof changes->memory);
-    strbuf_format(&memory, "%" PRIu64, settings->table_memory_bytes);
-    const struct bytes values[] = {
-        bytes_of_text(settings->table == WIRE_TABLE_ON ? "true" : "false"),
-        bytes_of_text(partitioner_name(settings->table_partitioner)),
-        bytes_of_text(changes->memory), settings->table_indexes};
-
-    topic->configs = (struct topic_config_changes){changes->items, COUNT_OF(values), false};
-    for (uint32_t index = 0; index < topic->configs.count; index++) {
-        const struct topic_config_info *info = topic_config_info(TOPIC_CONFIG_TABLE + index);
-        bool is_default = bytes_equal(values[index], bytes_of_text(info->standard));
-        changes->items[index] = (struct topic_config_change){
-            bytes_of_text(info->name), values[index],
-            is_default ? TOPIC_CONFIG_ACTION_DELETE : TOPIC_CONFIG_ACTION_SET};
-    }
-}
-
-static void settings_in(struct topic_op *topic, const struct wire_settings *settings)
-{
-    topic->rules = (struct quorum_rules){.voter_count = (int32_t)settings->replication_factor,
-                                         .write_quorum = (int32_t)settings->write_quorum,
-                                         .read_quorum = (int32_t)settings->read_quorum,
-                                         .unclean_election = settings->unclean_election};
-    topic->has_policy = settings->sync != PYR_SYNC_DEFAULT;
-    topic->has_compression = settings->compression > 0;
-    topic->settings = (struct cluster_settings){
-        .policy = (enum partition_policy)settings->sync,
-        .interval_ms = settings->sync_interval_ms,
-        .compression = (enum batch_codec)(topic->has_compression ? settings->compression - 1 : 0),
-        .cleanup = (enum pyr_cleanup)settings->cleanup_policy,
-        .compaction = {settings->min_compaction_lag_ms, settings->max_compaction_lag_ms,
-                       settings->tombstone_retention_ms, settings->dirty_percent},
-        .segment_bytes = settings->segment_bytes,
-        .retention_ms = settings->retention_ms,
-        .retention_bytes = settings->retention_bytes};
-    if (settings->table != WIRE_TABLE_UNCHANGED) {
-        table_in(topic, settings);
-    }
-}
-
-/* Add the `configs` of @alter to the changes that its table options have produced. */
-static void configs_in(struct topic_op *topic, const struct wire_topic_alter *alter)
-{
-    uint32_t first = topic->configs.count;
-    uint32_t count = first + alter->config_count;
-    struct topic_config_change *items = region_alloc(&topic->op.results, count, sizeof *items);
-
-    for (uint32_t index = 0; items && index < first; index++) {
-        items[index] = topic->configs.items[index];
-    }
-    for (uint32_t index = first; items && index < count; index++) {
-        const struct wire_config_change *row = &alter->configs[index - first];
-        items[index] = (struct topic_config_change){row->name, row->value,
-                                                    (enum topic_config_action)row->action};
-    }
-    topic->configs = (struct topic_config_changes){items, items ? count : 0, false};
+    topic->replication_factor = (int32_t)fields->replication_factor;
+    topic->fields = (const void *)region_copy(&topic->op.results,
+                                              (struct bytes){(const void *)fields, sizeof *fields})
+                        .data;
+    topic->configs.items = configs;
+    topic->configs.count = count;
 }
 
 static void topic_in(struct topic_op *topic, const struct wire_message *message)
@@ -223,17 +165,13 @@ static void topic_in(struct topic_op *topic, const struct wire_message *message)
         memcpy(topic->request.value, create->request.value, REQUEST_ID_BYTES);
         topic->name = create->name;
         topic->partition_count = (int32_t)create->partition_count;
-        settings_in(topic, &create->settings);
-        if (create->settings.table == WIRE_TABLE_ON && create->settings.cleanup_policy == 0) {
-            topic->settings.cleanup = PYR_CLEANUP_COMPACT;
-        }
+        settings_in(topic, &create->settings, create->configs, create->config_count);
     } else if (message->kind == WIRE_TOPIC_ALTER) {
         memcpy(topic->request.value, alter->request.value, REQUEST_ID_BYTES);
         memcpy(topic->topic.value, alter->topic.value, TOPIC_ID_BYTES);
         topic->version = alter->version;
         topic->partition_count = (int32_t)alter->partition_count;
-        settings_in(topic, &alter->settings);
-        configs_in(topic, alter);
+        settings_in(topic, &alter->settings, alter->configs, alter->config_count);
     } else {
         memcpy(topic->request.value, selector->request.value, REQUEST_ID_BYTES);
         memcpy(topic->topic.value, selector->topic.value, TOPIC_ID_BYTES);

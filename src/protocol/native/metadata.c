@@ -5,53 +5,38 @@
 #include "kv/entry.h"
 #include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
+#include "wire/topic_fields.h"
 
 /* The response points to the cached metadata's arrays of node ids instead of copying them. */
 ASSERT_STATIC(sizeof(struct wire_replica_node) == sizeof(struct node_id), "layouts must match");
 
-static struct wire_settings settings_out(const struct cluster_topic *topic)
-{
-    const struct pyr_compaction *compaction = &topic->settings.compaction;
-    const struct topic_table table = topic_config_table(topic);
-    return (struct wire_settings){.replication_factor = (uint32_t)topic->rules.voter_count,
-                                  .write_quorum = (uint32_t)topic->rules.write_quorum,
-                                  .read_quorum = (uint32_t)topic->rules.read_quorum,
-                                  .unclean_election = topic->rules.unclean_election,
-                                  .sync = (uint8_t)topic->settings.policy,
-                                  .sync_interval_ms = topic->settings.interval_ms,
-                                  .compression = (uint8_t)(topic->settings.compression + 1),
-                                  .segment_bytes = topic->settings.segment_bytes,
-                                  .retention_ms = topic->settings.retention_ms,
-                                  .retention_bytes = topic->settings.retention_bytes,
-                                  .cleanup_policy = (uint8_t)topic->settings.cleanup,
-                                  .min_compaction_lag_ms = compaction->min_lag_ms,
-                                  .max_compaction_lag_ms = compaction->max_lag_ms,
-                                  .tombstone_retention_ms = compaction->tombstone_retention_ms,
-                                  .dirty_percent = compaction->dirty_percent,
-                                  .table = table.is_enabled ? WIRE_TABLE_ON : WIRE_TABLE_OFF,
-                                  .table_partitioner = (uint8_t)table.partitioner,
-                                  .table_memory_bytes = table.memory_bytes,
-                                  .table_indexes = bytes_of_text(table.indexes)};
-}
-
-/* Add the overrides of @topic that struct wire_settings cannot express to @row. */
-static void configs_out(struct region *rows,
-                        const struct cluster_topic *topic,
-                        struct wire_topic *row)
+/* Fill the `settings` and `configs` of @row, for a response in protocol @version. */
+static void settings_out(struct region *rows,
+                         const struct cluster_topic *topic,
+                         uint8_t version,
+                         struct wire_topic *row)
 {
     struct wire_config_change found[TOPIC_CONFIG_COUNT];
+    bool lists_all = version >= WIRE_VERSION_TOPIC_SETTINGS;
     uint32_t count = 0;
 
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT && topic->overrides.bytes > 0; key++) {
-        const struct topic_config_info *info = topic_config_info(key);
-        bool is_extra =
-            info->use != TOPIC_CONFIG_USE_EFFECTIVE || key == TOPIC_CONFIG_SEGMENT_MS ||
-            key == TOPIC_CONFIG_MIN_IN_SYNC ||
-            (key >= TOPIC_CONFIG_MAX_MESSAGE_BYTES && key <= TOPIC_CONFIG_TIMESTAMP_AFTER_MS);
-        const char *value = is_extra ? topic_config_override(topic, key) : NULL;
-        if (value) {
-            found[count++] = (struct wire_config_change){.name = bytes_of_text(info->name),
-                                                         .value = bytes_of_text(value)};
+    row->settings.replication_factor = (uint32_t)topic->rules.voter_count;
+    row->settings.unclean_election = topic->rules.unclean_election;
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const char *text = topic_config_override(topic, key);
+        bool has_field = topic_field_name(key) != NULL;
+        if (has_field) {
+            topic_field_encode(&row->settings, key, topic_config_number(topic, key),
+                               bytes_of_text(text ? text : ""));
+        }
+        if (text && (lists_all || !has_field)) {
+            found[count++] = topic_config_pair(topic_config_info(key)->name, text);
+        } else if (lists_all && key == TOPIC_CONFIG_SEGMENT_MS &&
+                   topic_config_number(topic, key) > 0) {
+            /* This is the only inherited default that has neither a field nor an override. */
+            found[count] = topic_config_pair(topic_config_info(key)->name, NULL);
+            found[count++].value =
+                region_copy(rows, bytes_of_text(topic_config_value(topic, key).text));
         }
     }
     struct wire_config_change *configs =
@@ -62,18 +47,20 @@ static void configs_out(struct region *rows,
     }
 }
 
-static void topic_fill(struct region *rows, const struct view_topic *topic, struct wire_topic *row)
+static void topic_fill(struct region *rows,
+                       const struct view_topic *topic,
+                       uint8_t version,
+                       struct wire_topic *row)
 {
     uint32_t count = (uint32_t)topic->topic.partition_count;
     struct wire_partition *partitions = region_alloc(rows, count, sizeof *partitions);
 
     *row = (struct wire_topic){.name = topic->name,
                                .version = topic->topic.version,
-                               .settings = settings_out(&topic->topic),
                                .partitions = partitions,
                                .partition_count = count};
     memcpy(row->topic.value, topic->topic.id.value, TOPIC_ID_BYTES);
-    configs_out(rows, &topic->topic, row);
+    settings_out(rows, &topic->topic, version, row);
     for (uint32_t number = 0; partitions && number < count; number++) {
         const struct view_partition *partition = &topic->partitions[number];
         const struct wire_replica_node *replicas = (const void *)partition->replicas;
@@ -117,6 +104,7 @@ static const struct view_topic *find_topic(const struct op *op,
 static void response_fill(struct region *rows,
                           struct broker_shard *broker,
                           const struct native_metadata *request,
+                          uint8_t version,
                           struct wire_metadata_response *response)
 {
     const struct metadata_view *view = service_metadata(broker);
@@ -149,7 +137,7 @@ static void response_fill(struct region *rows,
             topic = view->topics[index];
         }
         if (topic) {
-            topic_fill(rows, topic, row);
+            topic_fill(rows, topic, version, row);
         }
         response->topic_count += topic || args->topic_count > 0;
     }
@@ -201,7 +189,8 @@ static void read_metadata(struct metadata_op *op, struct broker_shard *broker)
                "only once");
         return;
     }
-    response_fill(&rows, broker, &request->as.metadata, &response.as.metadata_response);
+    response_fill(&rows, broker, &request->as.metadata, request->version,
+                  &response.as.metadata_response);
     /* Clients trust the controller when it says that a topic does not exist, so this node names
      * itself as the controller only while it holds the leader lease. */
     if (has_missing && node_id_equal(view->controller, broker_node_of(broker)->self.node) &&

@@ -67,7 +67,8 @@ static const char *view_differs(struct cluster_sim *cluster, struct broker_shard
         const struct view_topic *row = view_topic_by_name(view, string_bytes(topic.name));
         if (!row || row != view_topic_by_id(view, &topic.id) || row != view->topics[topics++] ||
             row->topic.partition_count != topic.partition_count ||
-            row->topic.settings.retention_ms != topic.settings.retention_ms) {
+            topic_config_number(&row->topic, TOPIC_CONFIG_RETENTION_MS) !=
+                topic_config_number(&topic, TOPIC_CONFIG_RETENTION_MS)) {
             return "a view's topic differs from the image";
         }
         struct cluster_partition partition = {.topic = topic.id, .number = -1};

@@ -159,8 +159,8 @@ TEST(forwarder, times_out_without_a_controller)
 
 static void configure(struct cluster_sim *cluster, const char *name, const char *value)
 {
-    const struct topic_config_change item = {ask_text(name), ask_text(value),
-                                             TOPIC_CONFIG_ACTION_SET};
+    const struct wire_config_change item = {ask_text(name), ask_text(value),
+                                            TOPIC_CONFIG_ACTION_SET};
     struct topic_op change = change_of(OP_TOPIC_ALTER, 0);
 
     change.configs = (struct topic_config_changes){&item, 1, false};

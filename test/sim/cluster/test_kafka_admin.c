@@ -230,7 +230,8 @@ TEST(kafka_admin, alters_configurations_incrementally)
                cases[index].expected);
     }
     const struct metadata_view *view = service_metadata(cluster_sim_broker(cluster, 3, 0));
-    CHECK_INT(view_topic_by_name(view, ask_text(ASK_TOPIC))->topic.settings.cleanup,
+    CHECK_INT(topic_config_number(&view_topic_by_name(view, ask_text(ASK_TOPIC))->topic,
+                                  TOPIC_CONFIG_CLEANUP),
               PYR_CLEANUP_COMPACT_DELETE);
     cluster_sim_destroy(cluster);
 }

@@ -99,7 +99,7 @@ static void check_up_to_date(struct cluster_sim *cluster, int32_t number)
     CHECK_INT(metadata_image_counts(manager->meta).requests, CLUSTER_REQUESTS_MAX);
     CHECK_INT(metadata_image_counts(manager->meta).nodes, NODES);
     CHECK(metadata_image_topic_by_name(manager->meta, ASK_TOPIC, &topic));
-    CHECK_INT(topic.settings.retention_ms, 3600000 + (CHANGES << 8));
+    CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_RETENTION_MS), 3600000 + (CHANGES << 8));
     CHECK(manager->is_current);
     CHECK(has_replica(cluster, number, ASK_TOPIC "-0"));
     CHECK(has_replica(cluster, number, "late-0"));

@@ -253,15 +253,16 @@ static void stream_begin(struct fuzz *fuzz, struct kafka_writer *writer)
     }
     int32_t partition = (int32_t)below(writer, (uint64_t)topic->topic.partition_count);
     writer->stream = &fuzz->streams[fuzz->stream_count];
-    *writer->stream =
-        (struct fuzz_stream){.number = fuzz->stream_count++,
-                             .name = KAFKA_TOPIC,
-                             .partition = partition,
-                             .key = topic->partitions[partition].shard_key,
-                             .log = topic->partitions[partition].log,
-                             .producer = -1,
-                             .is_compacted = topic->topic.settings.cleanup == PYR_CLEANUP_COMPACT,
-                             .is_kafka = true};
+    *writer->stream = (struct fuzz_stream){
+        .number = fuzz->stream_count++,
+        .name = KAFKA_TOPIC,
+        .partition = partition,
+        .key = topic->partitions[partition].shard_key,
+        .log = topic->partitions[partition].log,
+        .producer = -1,
+        .is_compacted =
+            topic_config_number(&topic->topic, TOPIC_CONFIG_CLEANUP) == PYR_CLEANUP_COMPACT,
+        .is_kafka = true};
     /* Half of the clients start with a stale leader, which refuses their first batches. */
     writer->node = number;
     writer->leader_epoch = -1;

@@ -43,22 +43,15 @@ static struct metadata_record sample(enum metadata_record_kind kind)
                                                 .client_address = "b:2",
                                                 .rack = "r"};
     } else if (kind == METADATA_RECORD_TOPIC) {
-        decoded.as.topic =
-            (struct cluster_topic){.id = topic,
-                                   .name = "orders",
-                                   .partition_count = 3,
-                                   .rules = {3, 2, 2, true},
-                                   .settings = {.policy = PARTITION_POLICY_BATCH,
-                                                .interval_ms = 5,
-                                                .compression = BATCH_CODEC_GZIP,
-                                                .cleanup = PYR_CLEANUP_COMPACT_DELETE,
-                                                .compaction = {11, 12, 13, 14},
-                                                .segment_bytes = 6,
-                                                .segment_age_ms = 7,
-                                                .retention_ms = 8,
-                                                .retention_bytes = 9},
-                                   .state = CLUSTER_TOPIC_DELETED,
-                                   .since_ms = 10};
+        decoded.as.topic = (struct cluster_topic){
+            .id = topic,
+            .name = "orders",
+            .partition_count = 3,
+            .rules = {3, 2, 2, true},
+            .numbers = {PARTITION_POLICY_BATCH, 5, BATCH_CODEC_GZIP, PYR_CLEANUP_COMPACT_DELETE, 6,
+                        7, 8, 9, 11, 12, 13, 14},
+            .state = CLUSTER_TOPIC_DELETED,
+            .since_ms = 10};
     } else if (kind == METADATA_RECORD_PARTITION) {
         decoded.as.partition = (struct cluster_partition){.topic = topic,
                                                           .number = 5,

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tests of topic configurations (metadata/topic_config.c), through the controller's operations.
- * Also covers record/table_indexes.c.
+ * Tests of topic configurations (metadata/topic_settings.c), through the controller's operations.
+ * Also covers wire/topic_config.c, wire/topic_fields.c and record/table_indexes.c.
  */
 #include <stdio.h>
 
 #include "base/strbuf.h"
 #include "lib/case.h"
 #include "metadata_case.h"
+#include "pyralog/client.h"
+#include "wire/topic_fields.h"
 
 struct config_case {
     struct fixture *fixture;
@@ -17,20 +19,20 @@ struct config_case {
     struct cluster_topic topic;
 };
 
-static struct topic_config_change set(const char *name, const char *value)
+static struct wire_config_change set(const char *name, const char *value)
 {
-    return (struct topic_config_change){bytes_of_text(name), bytes_of_text(value),
-                                        TOPIC_CONFIG_ACTION_SET};
+    return (struct wire_config_change){bytes_of_text(name), bytes_of_text(value),
+                                       TOPIC_CONFIG_ACTION_SET};
 }
 
-static struct topic_config_change with(enum topic_config_action action,
-                                       const char *name,
-                                       const char *value)
+static struct wire_config_change with(enum topic_config_action action,
+                                      const char *name,
+                                      const char *value)
 {
-    return (struct topic_config_change){bytes_of_text(name), bytes_of_text(value), action};
+    return (struct wire_config_change){bytes_of_text(name), bytes_of_text(value), action};
 }
 
-static struct topic_config_change unset(const char *name)
+static struct wire_config_change unset(const char *name)
 {
     return with(TOPIC_CONFIG_ACTION_DELETE, name, "");
 }
@@ -40,6 +42,12 @@ static void case_begin(struct config_case *test)
     *test = (struct config_case){.fixture = fixture_create(1, 5, 0)};
     test->ctx = fixture_controller_ctx(test->fixture);
     test->ctx.ret_rejected = &test->rejected;
+}
+
+static void set_default(struct config_case *test, enum topic_config key, int64_t number)
+{
+    test->ctx.defaults.is_set[key] = true;
+    test->ctx.defaults.numbers[key] = number;
 }
 
 /* Commit @result, and read the topic back from its encoded record. */
@@ -73,10 +81,9 @@ static enum pyr_err alter(struct config_case *test, struct cluster_alter_request
     return err;
 }
 
-static enum pyr_err change(struct config_case *test, struct topic_config_change item)
+static enum pyr_err change(struct config_case *test, struct wire_config_change item)
 {
-    return alter(
-        test, (struct cluster_alter_request){.is_incremental = true, .configs = {&item, 1, false}});
+    return alter(test, (struct cluster_alter_request){.configs = {&item, 1, false}});
 }
 
 #define CHECK_VALUE(test, key, expected) \
@@ -87,7 +94,7 @@ TEST(topic_config, accepts_the_values_that_it_reports)
 {
     struct config_case test;
     static struct topic_config_value values[TOPIC_CONFIG_COUNT];
-    struct topic_config_change items[TOPIC_CONFIG_COUNT];
+    struct wire_config_change items[TOPIC_CONFIG_COUNT];
     case_begin(&test);
     CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
     CHECK_INT(test.topic.overrides.bytes, 0);
@@ -99,16 +106,15 @@ TEST(topic_config, accepts_the_values_that_it_reports)
     }
     CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_MAX_MESSAGE_BYTES), BATCH_BYTES_MAX);
 
-    struct cluster_alter_request all = {.is_incremental = true,
-                                        .configs = {items, TOPIC_CONFIG_COUNT, true}};
+    struct cluster_alter_request all = {.configs = {items, TOPIC_CONFIG_COUNT, true}};
     CHECK_INT(alter(&test, all), PYR_OK);
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         CHECK_TEXT(topic_config_override(&test.topic, key), values[key].text);
     }
-    CHECK_INT(test.topic.settings.retention_ms, 0);
-    CHECK_INT(test.topic.settings.segment_age_ms, 0);
-    CHECK_INT(test.topic.settings.compaction.max_lag_ms, 0);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_MS), 0);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS), 0);
     CHECK_INT(test.topic.initial_rules.voter_count, 0);
     all.configs.count = 0;
     CHECK_INT(alter(&test, all), PYR_OK);
@@ -124,16 +130,17 @@ TEST(topic_config, a_table_is_compacted_and_keeps_its_keys_in_place)
     CHECK_INT(change(&test, set("pyralog.table", "true")), PYR_ERR_INVALID);
     CHECK_INT(change(&test, set("cleanup.policy", "compact")), PYR_OK);
     CHECK_INT(change(&test, set("pyralog.table.partitioner", "crc32")), PYR_OK);
-    CHECK(!topic_config_table(&test.topic).is_enabled);
+    CHECK_VALUE(&test, TABLE, "false");
     CHECK_INT(change(&test, set("pyralog.table", "true")), PYR_OK);
     CHECK_INT(change(&test, set("pyralog.table.memory.bytes", "4096")), PYR_OK);
 
-    const struct cluster_alter_request growth = {.is_incremental = true, .partition_count = 2};
+    const struct cluster_alter_request growth = {.partition_count = 2};
     CHECK_INT(alter(&test, growth), PYR_ERR_UNSUPPORTED);
     CHECK_INT(change(&test, unset("pyralog.table.partitioner")), PYR_ERR_INVALID);
     CHECK_INT(change(&test, set("cleanup.policy", "compact,delete")), PYR_ERR_INVALID);
-    const struct topic_table table = topic_config_table(&test.topic);
-    CHECK(table.is_enabled && table.partitioner == PYR_TABLE_CRC32 && table.memory_bytes == 4096);
+    CHECK_VALUE(&test, TABLE, "true");
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_TABLE_PARTITIONER), PYR_TABLE_CRC32);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_TABLE_MEMORY), 4096);
 
     CHECK_INT(change(&test, unset("pyralog.table")), PYR_OK);
     CHECK_INT(alter(&test, growth), PYR_OK);
@@ -168,7 +175,7 @@ TEST(topic_config, validates_the_indexes_of_a_table)
 
     CHECK_INT(change(&test, set("pyralog.table.indexes", valid)), PYR_OK);
 
-    const char *stored = topic_config_table(&test.topic).indexes;
+    const char *stored = topic_config_override(&test.topic, TOPIC_CONFIG_TABLE_INDEXES);
     CHECK_INT(table_indexes_parse(bytes_of_text(stored), &indexes, NULL), PYR_OK);
     CHECK_INT(indexes.count, 3);
     CHECK_TEXT(indexes.items[0].name, "city");
@@ -182,44 +189,44 @@ TEST(topic_config, validates_the_indexes_of_a_table)
 /* Kafka's 0 is a real limit, while a setting of 0 means no limit or the default. */
 TEST(topic_config, converts_values_to_settings)
 {
-    const struct topic_config_change items[] = {set("cleanup.policy", "delete, compact"),
-                                                set("retention.ms", "0"),
-                                                set("retention.bytes", "0"),
-                                                set("segment.bytes", " 8192 "),
-                                                set("segment.ms", "7"),
-                                                set("min.compaction.lag.ms", "8"),
-                                                set("max.compaction.lag.ms", "9"),
-                                                set("delete.retention.ms", "0"),
-                                                set("min.cleanable.dirty.ratio", "1e-3"),
-                                                set("compression.type", "lz4"),
-                                                set("pyralog.sync", "batch"),
-                                                set("preallocate", "TRUE")};
+    const struct wire_config_change items[] = {set("cleanup.policy", "delete, compact"),
+                                               set("retention.ms", "0"),
+                                               set("retention.bytes", "0"),
+                                               set("segment.bytes", " 8192 "),
+                                               set("segment.ms", "7"),
+                                               set("min.compaction.lag.ms", "8"),
+                                               set("max.compaction.lag.ms", "9"),
+                                               set("delete.retention.ms", "0"),
+                                               set("min.cleanable.dirty.ratio", "1e-3"),
+                                               set("compression.type", "lz4"),
+                                               set("pyralog.sync", "batch"),
+                                               set("preallocate", "TRUE")};
     struct config_case test;
     case_begin(&test);
 
     CHECK_INT(create(&test, (struct cluster_create_request){.configs = {items, 12, false}}),
               PYR_OK);
 
-    const struct cluster_settings *settings = &test.topic.settings;
-    CHECK_INT(settings->cleanup, PYR_CLEANUP_COMPACT_DELETE);
-    CHECK_INT(settings->retention_ms, 1);
-    CHECK_INT(settings->retention_bytes, 1);
-    CHECK_INT(settings->segment_bytes, 8192);
-    CHECK_INT(settings->segment_age_ms, 7);
-    CHECK_INT(settings->compaction.min_lag_ms, 8);
-    CHECK_INT(settings->compaction.max_lag_ms, 9);
-    CHECK_INT(settings->compaction.tombstone_retention_ms, 1);
-    CHECK_INT(settings->compaction.dirty_percent, 1);
-    CHECK_INT(settings->compression, BATCH_CODEC_LZ4);
-    CHECK_INT(settings->policy, PARTITION_POLICY_BATCH);
-    CHECK_INT(settings->interval_ms, SYNC_INTERVAL_MS_DEFAULT);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_CLEANUP), PYR_CLEANUP_COMPACT_DELETE);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 1);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_BYTES), 1);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_BYTES), 8192);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SEGMENT_MS), 7);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS), 8);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS), 9);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_DELETE_RETENTION_MS), 1);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_DIRTY_RATIO), 1);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_COMPRESSION), BATCH_CODEC_LZ4);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SYNC), PARTITION_POLICY_BATCH);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_SYNC_INTERVAL_MS),
+              SYNC_INTERVAL_MS_DEFAULT);
     CHECK_VALUE(&test, CLEANUP, "delete,compact");
     CHECK_VALUE(&test, RETENTION_MS, "0");
     CHECK_VALUE(&test, PREALLOCATE, "true");
     CHECK_INT(change(&test, set("min.cleanable.dirty.ratio", "0.29")), PYR_OK);
-    CHECK_INT(settings->compaction.dirty_percent, 29);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_DIRTY_RATIO), 29);
     CHECK_INT(change(&test, set("compression.type", "uncompressed")), PYR_OK);
-    CHECK_INT(settings->compression, BATCH_CODEC_NONE);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_COMPRESSION), BATCH_CODEC_NONE);
     fixture_destroy(test.fixture);
 }
 
@@ -250,9 +257,9 @@ TEST(topic_config, explains_invalid_values)
     CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_APPEND, "retention.ms", "1")),
               PYR_ERR_INVALID);
     CHECK_INT(change(&test, unset("added.in.a.later.kafka")), PYR_OK);
-    const struct topic_config_change nul = {bytes_of_text("retention.ms"),
-                                            {(const uint8_t *)"1\0002", 3},
-                                            TOPIC_CONFIG_ACTION_SET};
+    const struct wire_config_change nul = {bytes_of_text("retention.ms"),
+                                           {(const uint8_t *)"1\0002", 3},
+                                           TOPIC_CONFIG_ACTION_SET};
     CHECK_INT(change(&test, nul), PYR_ERR_INVALID);
     fixture_destroy(test.fixture);
 }
@@ -262,29 +269,29 @@ TEST(topic_config, applies_retention_only_with_the_delete_policy)
 {
     struct config_case test;
     case_begin(&test);
-    test.ctx.default_settings.retention_bytes = 5000;
-    const struct topic_config_change items[] = {set("retention.ms", "1000"),
-                                                set("cleanup.policy", "compact")};
-    CHECK_INT(create(&test, (struct cluster_create_request){.settings = test.ctx.default_settings,
-                                                            .configs = {items, 2, false}}),
-              PYR_OK);
-    CHECK_INT(test.topic.settings.retention_ms + test.topic.settings.retention_bytes, 0);
+    set_default(&test, TOPIC_CONFIG_RETENTION_BYTES, 5000);
+    const struct wire_config_change items[] = {set("retention.ms", "1000"),
+                                               set("cleanup.policy", "compact")};
+    CHECK_INT(create(&test, (struct cluster_create_request){.configs = {items, 2, false}}), PYR_OK);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS) +
+                  topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_BYTES),
+              0);
     CHECK_VALUE(&test, RETENTION_MS, "1000");
 
     CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_APPEND, "cleanup.policy", "delete,compact")),
               PYR_OK);
     CHECK_VALUE(&test, CLEANUP, "compact,delete");
-    CHECK_INT(test.topic.settings.retention_ms, 1000);
-    CHECK_INT(test.topic.settings.retention_bytes, 5000);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 1000);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_BYTES), 5000);
 
     CHECK_INT(change(&test, with(TOPIC_CONFIG_ACTION_SUBTRACT, "cleanup.policy", "delete,compact")),
               PYR_OK);
     CHECK_VALUE(&test, CLEANUP, "");
-    CHECK_INT(test.topic.settings.cleanup, PYR_CLEANUP_DELETE);
-    CHECK_INT(test.topic.settings.retention_ms, 0);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_CLEANUP), PYR_CLEANUP_DELETE);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 0);
 
     CHECK_INT(change(&test, unset("cleanup.policy")), PYR_OK);
-    CHECK_INT(test.topic.settings.retention_ms, 1000);
+    CHECK_INT(topic_config_number(&test.topic, TOPIC_CONFIG_RETENTION_MS), 1000);
     fixture_destroy(test.fixture);
 }
 
@@ -315,9 +322,7 @@ TEST(topic_config, derives_the_write_quorum)
 
     CHECK_INT(change(&test, unset("pyralog.write.quorum")), PYR_OK);
     CHECK_INT(change(&test, set("min.insync.replicas", "4")), PYR_OK);
-    CHECK_INT(alter(&test,
-                    (struct cluster_alter_request){.is_incremental = true, .rules.voter_count = 5}),
-              PYR_OK);
+    CHECK_INT(alter(&test, (struct cluster_alter_request){.replication_factor = 5}), PYR_OK);
     CHECK_INT(test.topic.rules.write_quorum, 3);
     CHECK_INT(topic_config_quorum_min(&test.topic), 4);
 
@@ -338,10 +343,9 @@ TEST(topic_config, follows_native_changes)
 {
     struct config_case test;
     case_begin(&test);
-    test.ctx.default_settings.segment_bytes = 8192;
-    CHECK_INT(create(&test, (struct cluster_create_request){.settings.segment_bytes = 8192,
-                                                            .settings.retention_bytes = 9000}),
-              PYR_OK);
+    set_default(&test, TOPIC_CONFIG_SEGMENT_BYTES, 8192);
+    struct wire_settings fields = {.segment_bytes = 8192, .retention_bytes = 9000};
+    CHECK_INT(create(&test, (struct cluster_create_request){.fields = &fields}), PYR_OK);
     CHECK(!topic_config_override(&test.topic, TOPIC_CONFIG_SEGMENT_BYTES));
     CHECK_VALUE(&test, SEGMENT_BYTES, "8192");
     CHECK_TEXT(topic_config_override(&test.topic, TOPIC_CONFIG_RETENTION_BYTES), "9000");
@@ -350,11 +354,12 @@ TEST(topic_config, follows_native_changes)
     CHECK_INT(change(&test, set("max.message.bytes", "100")), PYR_OK);
     CHECK_INT(change(&test, set("min.insync.replicas", "3")), PYR_OK);
 
-    struct cluster_alter_request native = {.settings = test.topic.settings,
-                                           .rules.write_quorum = 1};
-    native.settings.cleanup = PYR_CLEANUP_DELETE;
-    native.settings.compaction.dirty_percent = 7;
-    CHECK_INT(alter(&test, native), PYR_OK);
+    fields = (struct wire_settings){.write_quorum = 1,
+                                    .segment_bytes = 8192,
+                                    .cleanup_policy = PYR_CLEANUP_DELETE,
+                                    .tombstone_retention_ms = 1,
+                                    .dirty_percent = 7};
+    CHECK_INT(alter(&test, (struct cluster_alter_request){.fields = &fields}), PYR_OK);
 
     CHECK_VALUE(&test, CLEANUP, "delete");
     CHECK_VALUE(&test, RETENTION_BYTES, "-1");
@@ -364,6 +369,41 @@ TEST(topic_config, follows_native_changes)
     CHECK_VALUE(&test, DELETE_RETENTION_MS, "0");
     CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "100");
     fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, keeps_the_default_of_a_setting_that_has_no_number_in_the_record)
+{
+    struct config_case test;
+    case_begin(&test);
+    set_default(&test, TOPIC_CONFIG_MAX_MESSAGE_BYTES, 100);
+    CHECK_INT(create(&test, (struct cluster_create_request){0}), PYR_OK);
+    set_default(&test, TOPIC_CONFIG_MAX_MESSAGE_BYTES, 200);
+    CHECK_INT(change(&test, set("retention.ms", "5")), PYR_OK);
+    CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "100");
+    CHECK_INT(change(&test, unset("max.message.bytes")), PYR_OK);
+    CHECK_VALUE(&test, MAX_MESSAGE_BYTES, "200");
+    fixture_destroy(test.fixture);
+}
+
+TEST(topic_config, downgrades_a_creation_for_old_nodes)
+{
+    const struct wire_config_change items[] = {set("retention.ms", "-1"),
+                                               set("compression.type", "producer"),
+                                               set("min.cleanable.dirty.ratio", "0.07"),
+                                               set("pyralog.table", "true"),
+                                               set("pyralog.table.indexes", "a:text"),
+                                               set("max.message.bytes", "100")};
+    struct wire_topic_create message = {.configs = items, .config_count = COUNT_OF(items) - 1};
+
+    CHECK_INT(topic_fields_downgrade(&message, NULL), PYR_OK);
+    CHECK_INT(message.config_count, 0);
+    CHECK(message.settings.retention_ms == PYR_FOREVER && message.settings.retention_bytes == 0);
+    CHECK_INT(message.settings.compression, 1);
+    CHECK_INT(message.settings.dirty_percent, 7);
+    CHECK_INT(message.settings.table, WIRE_TABLE_ON);
+    CHECK(bytes_equal(message.settings.table_indexes, bytes_of_text("a:text")));
+    message.config_count = COUNT_OF(items);
+    CHECK_INT(topic_fields_downgrade(&message, NULL), PYR_ERR_UNSUPPORTED);
 }
 
 TEST(topic_config, stores_a_long_throttle_list_as_a_wildcard)
@@ -404,7 +444,7 @@ TEST(cluster_assignment, places_replicas_as_the_client_asks)
     struct config_case test;
     case_begin(&test);
     struct cluster_create_request creation = {.partition_count = 2,
-                                              .rules.voter_count = 3,
+                                              .replication_factor = 3,
                                               .assignment = {2, 3, nodes + 1}};
     CHECK_INT(create(&test, creation), PYR_ERR_INVALID);
     CHECK_TEXT(test.error.message, "topic 'orders': cannot assign a replica to node 1: it is "
@@ -415,16 +455,13 @@ TEST(cluster_assignment, places_replicas_as_the_client_asks)
     check_replicas(&test, 0, "514");
     check_replicas(&test, 1, "231");
 
-    CHECK_INT(alter(&test, (struct cluster_alter_request){.is_incremental = true,
-                                                          .rules.voter_count = 2,
+    CHECK_INT(alter(&test, (struct cluster_alter_request){.replication_factor = 2,
                                                           .assignment = {2, 2, nodes}}),
               PYR_OK);
     check_replicas(&test, 1, "42");
 
     /* The new partition starts with three replicas, like the others did. */
-    struct cluster_alter_request growth = {.is_incremental = true,
-                                           .partition_count = 3,
-                                           .assignment = {1, 2, nodes + 6}};
+    struct cluster_alter_request growth = {.partition_count = 3, .assignment = {1, 2, nodes + 6}};
     CHECK_INT(alter(&test, growth), PYR_ERR_INVALID);
     growth.assignment = (struct cluster_assignment){2, 2, nodes};
     CHECK_INT(alter(&test, growth), PYR_ERR_INVALID);
@@ -469,19 +506,30 @@ static void put_allowed(struct strbuf *page, const struct topic_config_info *inf
     }
 }
 
-static void put_table(struct strbuf *page, const char *title, bool is_effective)
+static void put_note(struct strbuf *page, const char *prefix, const char *name)
 {
-    strbuf_format(page, "\n## %s\n\n| name | values | default | %s |\n|---|---|---|---|\n", title,
-                  is_effective ? "meaning" : "note");
+    if (name) {
+        strbuf_format(page, "%s%s`.", prefix, name);
+    }
+}
+
+static void put_table(struct strbuf *page, enum topic_config_group group)
+{
+    strbuf_format(page, "\n## %s\n\n| name | values | default | %s |\n|---|---|---|---|\n",
+                  topic_config_group_name(group),
+                  group == TOPIC_CONFIG_GROUP_NO_EFFECT ? "note" : "meaning");
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_config_info *info = topic_config_info(key);
         const char *standard = info->standard ? info->standard : "a majority";
-        if ((info->use == TOPIC_CONFIG_USE_EFFECTIVE) == is_effective) {
+        if (info->group == group) {
             strbuf_format(page, "| `%s` | ", info->name);
             put_allowed(page, info);
-            strbuf_format(page, " | %s | %s |\n",
+            strbuf_format(page, " | %s | %s",
                           strcmp(standard, "9223372036854775807") == 0 ? "no limit" : standard,
                           info->help);
+            put_note(page, " Option: `--", info->flag);
+            put_note(page, " Configured default: `", info->node_key);
+            strbuf_put(page, " |\n");
         }
     }
 }
@@ -500,8 +548,9 @@ TEST(topic_config, reference_page_is_current)
 
     struct strbuf page = strbuf_of(before + PAGE_BYTES, PAGE_BYTES);
     strbuf_format(&page, "%.*s%s", (int)(head_end - before), before, begin);
-    put_table(&page, "Configurations that take effect", true);
-    put_table(&page, "Configurations that are only stored", false);
+    for (enum topic_config_group group = 0; group <= TOPIC_CONFIG_GROUP_NO_EFFECT; group++) {
+        put_table(&page, group);
+    }
     strbuf_format(&page, "\n%s", tail);
 
     if (getenv("PYRALOG_RECORD")) {

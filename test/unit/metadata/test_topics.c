@@ -75,6 +75,8 @@ TEST(cluster_topic_create, fails_on_a_stale_image)
 
 TEST(cluster_topic_create, reports_invalid_requests)
 {
+    static const struct wire_settings tiny_segments = {.segment_bytes = 1};
+
     static const struct {
         struct cluster_create_request creation;
         enum pyr_err err;
@@ -91,16 +93,16 @@ TEST(cluster_topic_create, reports_invalid_requests)
         {{.name = "a", .partition_count = 10001},
          PYR_ERR_INVALID,
          "topic 'a': 10001 partitions: the count must be between 1 and 10000"},
-        {{.name = "a", .rules = {8, 5, 5, false}},
+        {{.name = "a", .replication_factor = 8},
          PYR_ERR_INVALID,
          "topic 'a': 8 replicas: at most 7 are supported"},
-        {{.name = "a", .rules = {5, 3, 3, false}},
+        {{.name = "a", .replication_factor = 5},
          PYR_ERR_INVALID,
          "topic 'a': 5 replicas need as many nodes, but the cluster has only 3; add nodes or lower "
          "the replication factor"},
-        {{.name = "a", .settings.segment_bytes = 1},
+        {{.name = "a", .fields = &tiny_segments},
          PYR_ERR_INVALID,
-         "topic 'a': segment_bytes 1 must be between 4096 and 4294967296"},
+         "topic 'a': invalid segment.bytes: '1' is below 4096"},
     };
     struct fixture *fixture = fixture_create(1, 3, 0);
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -120,7 +122,8 @@ TEST(cluster_topic_create, protects_internal_topics)
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
     struct cluster_create_request creation = {.name = "__offsets",
                                               .is_internal = true,
-                                              .settings.policy = PARTITION_POLICY_BATCH};
+                                              .fields =
+                                                  &(struct wire_settings){.sync = PYR_SYNC_BATCH}};
     struct controller_result result;
     CHECK_INT(cluster_topic_create(&ctx, &creation, &result, NULL), PYR_OK);
     CHECK(fixture_commit(fixture, &result));
@@ -133,7 +136,7 @@ TEST(cluster_topic_create, protects_internal_topics)
     CHECK_TEXT(error.message, "topic '__offsets' is internal and cannot be changed");
     struct cluster_topic topic;
     CHECK(metadata_image_topic_by_name(fixture->meta, "__offsets", &topic));
-    CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
+    CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_SYNC_INTERVAL_MS), SYNC_INTERVAL_MS_DEFAULT);
     fixture_destroy(fixture);
 }
 
@@ -147,18 +150,19 @@ TEST(cluster_topic_alter, applies_supported_changes)
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
     CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
+    const struct wire_settings fields = {.sync = PYR_SYNC_BATCH,
+                                         .segment_bytes = 8192,
+                                         .retention_ms = 1000,
+                                         .retention_bytes = 65536,
+                                         .cleanup_policy = PYR_CLEANUP_COMPACT_DELETE};
     struct cluster_alter_request good = {.selector.topic = topic.id,
                                          .version = topic.version,
-                                         .settings.segment_bytes = 8192,
-                                         .settings.retention_ms = 1000,
-                                         .settings.retention_bytes = 65536,
-                                         .settings.cleanup = PYR_CLEANUP_COMPACT_DELETE};
+                                         .fields = &fields};
     struct cluster_alter_request refused[4] = {good, good, good, good};
     refused[0].partition_count = 1;
-    refused[1].rules.unclean_election = true;
-    refused[2].rules.voter_count = 5;
-    refused[3].rules.voter_count = 8;
-    good.settings.policy = PARTITION_POLICY_BATCH;
+    refused[1].fields = &(struct wire_settings){.unclean_election = true};
+    refused[2].replication_factor = 5;
+    refused[3].replication_factor = 8;
     static const char *const messages[] = {
         "topic 'orders': it has 2 partitions, and the partition count cannot be reduced",
         "topic 'orders': changing unclean_election is not supported; create a new topic instead",
@@ -179,9 +183,9 @@ TEST(cluster_topic_alter, applies_supported_changes)
     CHECK(fixture_commit(fixture, &result));
 
     CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
-    CHECK_INT(topic.settings.segment_bytes, 8192);
-    CHECK_INT(topic.settings.policy, PARTITION_POLICY_BATCH);
-    CHECK_INT(topic.settings.interval_ms, SYNC_INTERVAL_MS_DEFAULT);
+    CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_SEGMENT_BYTES), 8192);
+    CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_SYNC), PARTITION_POLICY_BATCH);
+    CHECK_INT(topic_config_number(&topic, TOPIC_CONFIG_SYNC_INTERVAL_MS), SYNC_INTERVAL_MS_DEFAULT);
     CHECK(topic.version > good.version);
     CHECK_INT(cluster_topic_alter(&ctx, &good, &result, NULL), PYR_ERR_CONDITION);
     fixture_destroy(fixture);
@@ -213,7 +217,7 @@ TEST(cluster_topic_alter, adds_partitions)
         CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
         struct cluster_alter_request alteration = {.selector.topic = topic.id,
                                                    .partition_count = 5,
-                                                   .rules.voter_count = replicas};
+                                                   .replication_factor = replicas};
 
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
         CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
@@ -238,13 +242,14 @@ TEST(cluster_topic_alter, keeps_the_initial_quorums)
     struct fixture *fixture = fixture_create(1, 3, 0);
     struct cluster_topic topic;
     CHECK_INT(fixture_create_topic(fixture, "orders", 2, 0, &topic), PYR_OK);
-    struct cluster_alter_request alteration = {.selector.topic = topic.id, .rules.write_quorum = 3};
+    struct wire_settings fields = {0};
+    struct cluster_alter_request alteration = {.selector.topic = topic.id, .fields = &fields};
     struct controller_result result;
     struct pyr_error error = {0};
 
     for (int32_t write = 3; write >= 2; write--) {
         struct controller_ctx ctx = fixture_controller_ctx(fixture);
-        alteration.rules.write_quorum = write;
+        fields.write_quorum = (uint32_t)write;
         CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, NULL), PYR_OK);
         CHECK(fixture_commit(fixture, &result));
         CHECK(metadata_image_topic_by_name(fixture->meta, "orders", &topic));
@@ -254,7 +259,7 @@ TEST(cluster_topic_alter, keeps_the_initial_quorums)
     }
 
     struct controller_ctx ctx = fixture_controller_ctx(fixture);
-    alteration.rules.write_quorum = 4;
+    fields.write_quorum = 4;
     CHECK_INT(cluster_topic_alter(&ctx, &alteration, &result, &error), PYR_ERR_INVALID);
     fixture_destroy(fixture);
 }

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Creates and alters topics, for the public API, the CLI and the HTTP API. The functions are
+ * thread-safe, and block.
+ */
+#ifndef ADMIN_TOPICS_H
+#define ADMIN_TOPICS_H
+
+#include "client/client.h"
+#include "wire/topic_fields.h"
+
+/* A count of 0 selects the default for a new topic, and leaves an existing topic unchanged. */
+struct client_topic_change {
+    const char *name;
+    uint32_t partition_count;
+    uint32_t replication_factor; /* Changing it resets the quorums, unless `configs` names them. */
+    bool unclean_election;       /* Only for a new topic. */
+    const struct wire_config_change *configs;
+    uint32_t config_count;
+    /* Optional: all fields of a public struct or a backup. They replace `replication_factor` and
+     * `unclean_election`, and `configs` takes precedence over them. */
+    const struct wire_settings *fields;
+    uint64_t version; /* With `fields`: the version that the altered topic must have, or 0. */
+    bool may_exist;   /* Creating an existing topic succeeds, and changes nothing. */
+};
+
+/** Create a topic, and wait until it accepts appends. The errors are those of pyr_topic_create. */
+MUST_CHECK enum pyr_err client_topic_create(struct client *client,
+                                            const struct client_topic_change *change,
+                                            struct pyr_error *reterr);
+
+/** Alter a topic, and wait until new partitions accept appends. The errors are those of
+ * pyr_topic_alter. */
+MUST_CHECK enum pyr_err client_topic_alter(struct client *client,
+                                           const struct client_topic_change *change,
+                                           struct pyr_error *reterr);
+
+#endif /* ADMIN_TOPICS_H */

@@ -1,0 +1,404 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "metadata/topic_settings.h"
+
+#include <inttypes.h>
+
+#include "base/assert.h"
+#include "record/compress.h"
+#include "wire/topic_fields.h"
+
+/* -- Overrides -- */
+
+/* Return the position of the first override whose key is at least @key, or the end. */
+static size_t find_override(const struct topic_overrides *overrides, enum topic_config key)
+{
+    size_t at = 0;
+    while (at < overrides->bytes && (uint8_t)overrides->data[at] < key) {
+        at += strlen(overrides->data + at + 1) + 2;
+    }
+    return at;
+}
+
+const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key)
+{
+    const struct topic_overrides *overrides = &topic->overrides;
+    size_t at = find_override(overrides, key);
+    bool is_set = at < overrides->bytes && (uint8_t)overrides->data[at] == key;
+    return is_set ? overrides->data + at + 1 : NULL;
+}
+
+static void remove_override(struct cluster_topic *topic, enum topic_config key)
+{
+    struct topic_overrides *overrides = &topic->overrides;
+    size_t at = find_override(overrides, key);
+    size_t end = find_override(overrides, key + 1);
+
+    memmove(overrides->data + at, overrides->data + end, overrides->bytes - end);
+    overrides->bytes = (uint16_t)(overrides->bytes - (end - at));
+}
+
+static enum pyr_err put_override(struct cluster_topic *topic,
+                                 enum topic_config key,
+                                 const char *text,
+                                 struct pyr_error *reterr)
+{
+    struct topic_overrides *overrides = &topic->overrides;
+    size_t bytes = strlen(text) + 2;
+
+    remove_override(topic, key);
+    if (overrides->bytes + bytes > sizeof overrides->data) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the topic's configuration overrides take more than %zu bytes; delete "
+                       "overrides that equal the default",
+                       sizeof overrides->data);
+    }
+    size_t at = find_override(overrides, key);
+    memmove(overrides->data + at + bytes, overrides->data + at, overrides->bytes - at);
+    overrides->data[at] = (char)key;
+    memcpy(overrides->data + at + 1, text, bytes - 1);
+    overrides->bytes = (uint16_t)(overrides->bytes + bytes);
+    return PYR_OK;
+}
+
+/* -- Values -- */
+
+/* Return the number of the override of @key, or else that of the built-in default. */
+static int64_t parse_override(const struct cluster_topic *topic, enum topic_config key)
+{
+    const char *text = topic_config_override(topic, key);
+    const char *standard = topic_config_info(key)->standard;
+    int64_t number = topic->rules.write_quorum; /* The default of min.insync.replicas. */
+
+    /* An override can be invalid only if another version of Pyralog wrote it. */
+    if ((!text || topic_config_parse(key, text, &number, NULL) != PYR_OK) && standard) {
+        enum pyr_err err = topic_config_parse(key, standard, &number, NULL);
+        ASSERT(err == PYR_OK);
+    }
+    return number;
+}
+
+int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config key)
+{
+    if (key == TOPIC_CONFIG_WRITE_QUORUM) {
+        return topic->rules.write_quorum;
+    }
+    if (key == TOPIC_CONFIG_READ_QUORUM) {
+        return topic->rules.read_quorum;
+    }
+    if (key == TOPIC_CONFIG_UNCLEAN_ELECTION) {
+        return topic->rules.unclean_election;
+    }
+    int index = topic_number_index(key);
+    if (index < 0 ||
+        (topic->numbers[index] == 0 && topic_config_info(key)->zero == TOPIC_CONFIG_ZERO_DEFAULT)) {
+        return parse_override(topic, key);
+    }
+    return (int64_t)MIN(topic->numbers[index], (uint64_t)INT64_MAX);
+}
+
+/* Store @number as the value of @key, if the record of @topic has a place for it. */
+static void store_number(struct cluster_topic *topic, enum topic_config key, int64_t number)
+{
+    int index = topic_number_index(key);
+
+    if (key == TOPIC_CONFIG_WRITE_QUORUM) {
+        topic->rules.write_quorum = (int32_t)number;
+    } else if (key == TOPIC_CONFIG_READ_QUORUM) {
+        topic->rules.read_quorum = (int32_t)number;
+    } else if (index >= 0) {
+        topic->numbers[index] = (uint64_t)number;
+    }
+}
+
+struct topic_config_value topic_config_value(const struct cluster_topic *topic,
+                                             enum topic_config key)
+{
+    const struct topic_config_info *info = topic_config_info(key);
+    const char *text = topic_config_override(topic, key);
+
+    if (text || (info->unit == TOPIC_CONFIG_UNIT_TEXT && !info->choices)) {
+        return topic_config_text(bytes_of_text(text ? text : info->standard));
+    }
+    return topic_config_format(key, topic_config_number(topic, key));
+}
+
+int32_t topic_config_quorum_min(const struct cluster_topic *topic)
+{
+    bool is_set = topic_config_override(topic, TOPIC_CONFIG_MIN_IN_SYNC) != NULL;
+    int64_t least = is_set ? topic_config_number(topic, TOPIC_CONFIG_MIN_IN_SYNC) : 1;
+    return least < topic->rules.voter_count ? (int32_t)least : topic->rules.voter_count;
+}
+
+struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic)
+{
+    return (struct pyr_compaction){
+        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MIN_COMPACTION_LAG_MS),
+        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_MAX_COMPACTION_LAG_MS),
+        (uint64_t)topic_config_number(topic, TOPIC_CONFIG_DELETE_RETENTION_MS),
+        (uint32_t)topic_config_number(topic, TOPIC_CONFIG_DIRTY_RATIO)};
+}
+
+/* -- Defaults -- */
+
+void topic_set_replication_factor(struct cluster_topic *topic, int32_t count)
+{
+    topic->rules.voter_count = count;
+    topic->rules.write_quorum = topic->rules.read_quorum = count / 2 + 1;
+    remove_override(topic, TOPIC_CONFIG_WRITE_QUORUM);
+    remove_override(topic, TOPIC_CONFIG_READ_QUORUM);
+}
+
+struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults, uint32_t node_count)
+{
+    struct cluster_topic topic = {.partition_count = 1,
+                                  .rules = defaults->rules,
+                                  .state = CLUSTER_TOPIC_ACTIVE};
+
+    if (topic.rules.voter_count == 0) {
+        topic_set_replication_factor(&topic, MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT));
+    }
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        int64_t built_in = parse_override(&topic, key);
+        int64_t number = defaults->is_set[key] ? defaults->numbers[key] : built_in;
+        if (topic_number_index(key) >= 0) {
+            store_number(&topic, key, number);
+        } else if (number != built_in) {
+            enum pyr_err err =
+                put_override(&topic, key, topic_config_format(key, number).text, NULL);
+            ASSERT(err == PYR_OK);
+        }
+    }
+    return topic;
+}
+
+/* -- Changes -- */
+
+/* A struct topic_edit that is being applied. */
+struct editor {
+    struct cluster_topic *topic;
+    const struct topic_edit *edit;
+    struct cluster_topic before;
+    bool is_changed[TOPIC_CONFIG_COUNT];
+};
+
+static enum pyr_err apply_change(struct editor *editor,
+                                 enum topic_config key,
+                                 const struct wire_config_change *change,
+                                 struct pyr_error *reterr)
+{
+    struct cluster_topic *topic = editor->topic;
+    struct topic_config_value value = topic_config_value(topic, key);
+
+    editor->is_changed[key] = true;
+    if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
+        const char *inherited = topic_config_override(editor->edit->defaults, key);
+        remove_override(topic, key);
+        if (inherited) {
+            TRY(put_override(topic, key, inherited, reterr));
+        }
+        return PYR_OK;
+    }
+    if (topic_config_edit(key, change, &value, reterr) != PYR_OK) {
+        err_wrap(reterr, "invalid %s", topic_config_info(key)->name);
+        return PYR_ERR_INVALID;
+    }
+    return put_override(topic, key, value.text, reterr);
+}
+
+/* Set @key to @text, or reset it if @text is NULL. */
+static enum pyr_err apply_text(struct editor *editor,
+                               enum topic_config key,
+                               const char *text,
+                               struct pyr_error *reterr)
+{
+    const struct wire_config_change change = topic_config_pair(topic_config_info(key)->name, text);
+    return apply_change(editor, key, &change, reterr);
+}
+
+/* A native request has all fields, changed or not, so only those that differ become overrides. */
+static enum pyr_err apply_fields(struct editor *editor, struct pyr_error *reterr)
+{
+    const struct topic_edit *edit = editor->edit;
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        struct topic_config_value wanted;
+        if (!topic_field_decode(edit->fields, key, edit->is_creation, &wanted)) {
+            continue;
+        }
+        struct topic_config_value current =
+            key == TOPIC_CONFIG_TABLE_INDEXES
+                ? topic_config_value(editor->topic, key)
+                : topic_config_format(key, topic_config_number(editor->topic, key));
+        if (strcmp(wanted.text, current.text) != 0) {
+            TRY(apply_text(editor, key, wanted.text, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err apply_configs(struct editor *editor, struct pyr_error *reterr)
+{
+    const struct topic_config_changes *configs = &editor->edit->configs;
+
+    for (enum topic_config key = 0; configs->replaces_all && key < TOPIC_CONFIG_COUNT; key++) {
+        if (topic_config_override(editor->topic, key)) {
+            TRY(apply_text(editor, key, NULL, reterr));
+        }
+    }
+    for (uint32_t index = 0; index < configs->count; index++) {
+        const struct wire_config_change *change = &configs->items[index];
+        enum topic_config key = topic_config_find(change->name);
+        /* Kafka clients may delete an unknown setting, because MirrorMaker deletes every setting
+         * that has its default value in the source cluster. */
+        if (key < TOPIC_CONFIG_COUNT) {
+            TRY(apply_change(editor, key, change, reterr));
+        } else if (change->action != TOPIC_CONFIG_ACTION_DELETE || editor->edit->fields) {
+            return err_set(reterr, PYR_ERR_INVALID, "unknown topic configuration '%.80s'",
+                           topic_config_text(change->name).text);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Return the number of the override of @key, or else the current default. */
+static int64_t requested_number(const struct editor *editor, enum topic_config key)
+{
+    return topic_config_override(editor->topic, key)
+               ? parse_override(editor->topic, key)
+               : topic_config_number(editor->edit->defaults, key);
+}
+
+static bool applies_retention(const struct cluster_topic *topic)
+{
+    const char *policy = topic_config_override(topic, TOPIC_CONFIG_CLEANUP);
+    bool is_empty = policy && !policy[0];
+    return !is_empty && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_COMPACT;
+}
+
+/* As in Kafka, the retention limit @key stays set but is not applied while cleanup.policy lacks
+ * `delete`. A native client cannot set such a limit, and never activates one without naming it. */
+static enum pyr_err derive_retention(struct editor *editor,
+                                     enum topic_config key,
+                                     struct pyr_error *reterr)
+{
+    const struct wire_settings *fields = editor->edit->fields;
+    struct cluster_topic *topic = editor->topic;
+    int64_t limit = requested_number(editor, key);
+
+    if (!applies_retention(topic)) {
+        bool is_named = editor->is_changed[key] && topic_config_override(topic, key);
+        bool is_in_fields = fields && fields->cleanup_policy == PYR_CLEANUP_COMPACT &&
+                            topic_field_get(fields, key) == (uint64_t)limit;
+        if (fields && limit > 0 && (is_named || is_in_fields)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "cleanup policy 'compact' allows no retention limit; remove the limit "
+                           "or use 'compact,delete'");
+        }
+        store_number(topic, key, 0);
+    } else if (!applies_retention(&editor->before) && !editor->is_changed[key] && limit > 0) {
+        if (fields && !editor->edit->is_creation) {
+            return apply_text(editor, key, "-1", reterr);
+        }
+        store_number(topic, key, limit);
+    }
+    return PYR_OK;
+}
+
+/* Give the topic the default write quorum, unless pyralog.write.quorum is set. */
+static enum pyr_err derive_write_quorum(struct editor *editor, struct pyr_error *reterr)
+{
+    struct quorum_rules *rules = &editor->topic->rules;
+    int32_t least = topic_config_quorum_min(editor->topic);
+
+    if (!topic_config_override(editor->topic, TOPIC_CONFIG_WRITE_QUORUM)) {
+        int32_t usual = editor->edit->defaults->rules.write_quorum;
+        rules->write_quorum = MAX(usual, rules->voter_count / 2 + 1); /* TCF-2 */
+        return PYR_OK;
+    }
+    if (least <= rules->write_quorum) {
+        return PYR_OK;
+    }
+    /* A native client that lowers the write quorum asks for fewer acknowledgements. */
+    if (editor->edit->fields && !editor->is_changed[TOPIC_CONFIG_MIN_IN_SYNC] &&
+        rules->write_quorum < editor->before.rules.write_quorum) {
+        return apply_text(editor, TOPIC_CONFIG_MIN_IN_SYNC, NULL, reterr);
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "min.insync.replicas (%" PRId32 ") must not be greater than "
+                   "pyralog.write.quorum (%" PRId32 "); change or delete one of them",
+                   least, rules->write_quorum);
+}
+
+/* Update the numbers in the topic's record from its overrides (TCF-1). */
+static enum pyr_err derive_numbers(struct editor *editor, struct pyr_error *reterr)
+{
+    struct cluster_topic *topic = editor->topic;
+
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        store_number(topic, key,
+                     editor->is_changed[key] ? requested_number(editor, key)
+                                             : topic_config_number(topic, key));
+    }
+    /* An empty cleanup.policy works like `delete` without limits. */
+    if (topic_config_number(topic, TOPIC_CONFIG_CLEANUP) == 0) {
+        store_number(topic, TOPIC_CONFIG_CLEANUP, PYR_CLEANUP_DELETE);
+    }
+    TRY(derive_retention(editor, TOPIC_CONFIG_RETENTION_MS, reterr));
+    TRY(derive_retention(editor, TOPIC_CONFIG_RETENTION_BYTES, reterr));
+    if (editor->is_changed[TOPIC_CONFIG_MIN_IN_SYNC] ||
+        editor->is_changed[TOPIC_CONFIG_WRITE_QUORUM]) {
+        TRY(derive_write_quorum(editor, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Check the rules that the range of a single setting cannot express. */
+static enum pyr_err check_settings(const struct cluster_topic *topic,
+                                   const struct cluster_topic *before,
+                                   struct pyr_error *reterr)
+{
+    const struct pyr_compaction compaction = topic_config_compaction(topic);
+    enum batch_codec codec = (enum batch_codec)topic_config_number(topic, TOPIC_CONFIG_COMPRESSION);
+    bool is_table = topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0;
+
+    /* Each replica applies retention limits at its own time, so the tables would diverge. */
+    if (is_table && topic_config_number(topic, TOPIC_CONFIG_CLEANUP) != PYR_CLEANUP_COMPACT) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a table must have the cleanup policy 'compact' and no retention limit; "
+                       "to expire keys, write them with a TTL");
+    }
+    if (is_table && topic_config_number(before, TOPIC_CONFIG_TABLE) != 0 &&
+        topic_config_number(topic, TOPIC_CONFIG_TABLE_PARTITIONER) !=
+            topic_config_number(before, TOPIC_CONFIG_TABLE_PARTITIONER)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "the partitioner of a table cannot change, because its keys would no "
+                       "longer be found; export it and import it into a new table");
+    }
+    if (!compress_is_built_in(codec)) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "compression codec %d (%s) is not built into this node; use lz4 or gzip",
+                       (int)codec, batch_codec_name(codec));
+    }
+    TRY(quorum_rules_check(&topic->rules, reterr));
+    return compaction_settings_check(&compaction, reterr);
+}
+
+enum pyr_err topic_settings_change(struct cluster_topic *topic,
+                                   const struct topic_edit *edit,
+                                   struct pyr_error *reterr)
+{
+    struct editor editor = {.topic = topic, .edit = edit, .before = *topic};
+
+    if (edit->fields) {
+        TRY(apply_fields(&editor, reterr));
+    }
+    TRY(apply_configs(&editor, reterr));
+    /* A native client need not give the only cleanup policy that a new table can have. */
+    if (edit->is_creation && edit->fields && edit->fields->cleanup_policy == PYR_CLEANUP_DEFAULT &&
+        !editor.is_changed[TOPIC_CONFIG_CLEANUP] &&
+        topic_config_number(topic, TOPIC_CONFIG_TABLE) != 0) {
+        TRY(apply_text(&editor, TOPIC_CONFIG_CLEANUP, "compact", reterr));
+    }
+    TRY(derive_numbers(&editor, reterr));
+    return check_settings(topic, &editor.before, reterr);
+}

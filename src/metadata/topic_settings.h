@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The settings of a topic in the cluster metadata. wire/topic_config.h lists them.
+ *
+ * A topic's "overrides" are the settings that were set explicitly. They are kept as text, so that a
+ * client reads back what it wrote, even if Pyralog ignores or rounds the value. Every change is a
+ * change of overrides. The other settings keep the defaults that applied when the topic was created.
+ *
+ * The topic's record also holds the numbers of the older settings (`rules` and `numbers`). They
+ * preserve those defaults, and nodes of version 0.1.0 read them. A newer setting whose default is
+ * not the built-in one becomes an override instead.
+ *
+ * Invariants:
+ *   TCF-1  The numbers in a topic's record agree with its overrides.
+ *   TCF-2  Setting min.insync.replicas never makes the write quorum smaller than a majority.
+ *
+ * Threads: pure functions.
+ */
+#ifndef METADATA_TOPIC_SETTINGS_H
+#define METADATA_TOPIC_SETTINGS_H
+
+#include "metadata/records.h"
+
+/* The configured defaults for topics. A zeroed struct selects the built-in ones. */
+struct topic_defaults {
+    struct quorum_rules rules; /* Without a voter_count, the sizes follow that of the cluster. */
+    bool is_set[TOPIC_CONFIG_COUNT];
+    int64_t numbers[TOPIC_CONFIG_COUNT];
+};
+
+/** Return a nameless topic that has the @defaults, in a cluster of @node_count nodes. This is the
+ * only function that resolves defaults. */
+struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults,
+                                         uint32_t node_count);
+
+/** Give @topic @count replicas, and majority quorums. */
+void topic_set_replication_factor(struct cluster_topic *topic, int32_t count);
+
+/** Return the text that @key was set to on @topic, or NULL. The result points into @topic. */
+const char *topic_config_override(const struct cluster_topic *topic, enum topic_config key);
+
+/** Return the value of @key on @topic: its override, or else the default that the topic uses. */
+struct topic_config_value topic_config_value(const struct cluster_topic *topic,
+                                             enum topic_config key);
+
+/** Return the number that is in effect for @key on @topic; see wire/topic_config.h. */
+int64_t topic_config_number(const struct cluster_topic *topic, enum topic_config key);
+
+/** Return min.insync.replicas of @topic, capped at its replication factor; 1 if it is unset. */
+int32_t topic_config_quorum_min(const struct cluster_topic *topic);
+
+/** Return the compaction settings of @topic. */
+struct pyr_compaction topic_config_compaction(const struct cluster_topic *topic);
+
+/* An untrusted request to change the settings of a topic. */
+struct topic_edit {
+    const struct cluster_topic *defaults; /* A setting that is reset gets its value from here. */
+    const struct wire_settings *fields;   /* NULL unless the client is a native one. */
+    struct topic_config_changes configs;  /* These take precedence over `fields`. */
+    bool is_creation;
+};
+
+/** Apply @edit to @topic and validate the result. Fails with PYR_ERR_INVALID, or with
+ * PYR_ERR_UNSUPPORTED for a codec that is not built in; @topic is then partly changed. */
+MUST_CHECK enum pyr_err topic_settings_change(struct cluster_topic *topic,
+                                              const struct topic_edit *edit,
+                                              struct pyr_error *reterr);
+
+#endif /* METADATA_TOPIC_SETTINGS_H */

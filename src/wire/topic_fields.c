@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "wire/topic_fields.h"
+
+#define FIELD(field)                                                 \
+    .name = #field, .offset = offsetof(struct wire_settings, field), \
+    .bytes = sizeof((struct wire_settings){0}.field)
+
+static const struct field {
+    const char *name;
+    size_t offset;
+    size_t bytes;
+    uint64_t bias;    /* The field holds the setting's number plus this. */
+    bool is_optional; /* In TOPIC_ALTER, 0 leaves the setting unchanged. */
+} rows[TOPIC_CONFIG_COUNT] = {
+    [TOPIC_CONFIG_CLEANUP] = {FIELD(cleanup_policy), .is_optional = true},
+    [TOPIC_CONFIG_RETENTION_MS] = {FIELD(retention_ms)},
+    [TOPIC_CONFIG_RETENTION_BYTES] = {FIELD(retention_bytes)},
+    [TOPIC_CONFIG_SEGMENT_BYTES] = {FIELD(segment_bytes)},
+    [TOPIC_CONFIG_MIN_COMPACTION_LAG_MS] = {FIELD(min_compaction_lag_ms)},
+    [TOPIC_CONFIG_MAX_COMPACTION_LAG_MS] = {FIELD(max_compaction_lag_ms)},
+    [TOPIC_CONFIG_DELETE_RETENTION_MS] = {FIELD(tombstone_retention_ms)},
+    [TOPIC_CONFIG_DIRTY_RATIO] = {FIELD(dirty_percent)},
+    [TOPIC_CONFIG_COMPRESSION] = {FIELD(compression), .bias = 1, .is_optional = true},
+    [TOPIC_CONFIG_WRITE_QUORUM] = {FIELD(write_quorum), .is_optional = true},
+    [TOPIC_CONFIG_READ_QUORUM] = {FIELD(read_quorum), .is_optional = true},
+    [TOPIC_CONFIG_SYNC] = {FIELD(sync)},
+    [TOPIC_CONFIG_SYNC_INTERVAL_MS] = {FIELD(sync_interval_ms), .is_optional = true},
+    [TOPIC_CONFIG_TABLE] = {FIELD(table), .bias = 1},
+    [TOPIC_CONFIG_TABLE_PARTITIONER] = {FIELD(table_partitioner)},
+    [TOPIC_CONFIG_TABLE_MEMORY] = {FIELD(table_memory_bytes)},
+    [TOPIC_CONFIG_TABLE_INDEXES] = {FIELD(table_indexes)},
+};
+
+static bool is_retention(enum topic_config key)
+{
+    return key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES;
+}
+
+const char *topic_field_name(enum topic_config key)
+{
+    return rows[key].name;
+}
+
+uint64_t topic_field_get(const struct wire_settings *fields, enum topic_config key)
+{
+    const void *field = (const char *)fields + rows[key].offset;
+
+    if (rows[key].bytes == sizeof(uint8_t)) {
+        return *(const uint8_t *)field;
+    }
+    return rows[key].bytes == sizeof(uint32_t) ? *(const uint32_t *)field
+                                               : *(const uint64_t *)field;
+}
+
+void topic_field_put(struct wire_settings *fields, enum topic_config key, uint64_t encoded)
+{
+    void *field = (char *)fields + rows[key].offset;
+
+    if (rows[key].bytes == sizeof(uint8_t)) {
+        *(uint8_t *)field = (uint8_t)encoded;
+    } else if (rows[key].bytes == sizeof(uint32_t)) {
+        *(uint32_t *)field = (uint32_t)encoded;
+    } else {
+        *(uint64_t *)field = encoded;
+    }
+}
+
+void topic_field_encode(struct wire_settings *fields,
+                        enum topic_config key,
+                        int64_t number,
+                        struct bytes text)
+{
+    if (key == TOPIC_CONFIG_TABLE_INDEXES) {
+        fields->table_indexes = text;
+    } else {
+        topic_field_put(fields, key, (uint64_t)number + rows[key].bias);
+    }
+}
+
+static bool is_given(const struct wire_settings *fields, enum topic_config key, bool is_creation)
+{
+    if (topic_config_info(key)->group == TOPIC_CONFIG_GROUP_TABLE) {
+        return fields->table != WIRE_TABLE_UNCHANGED;
+    }
+    if (key == TOPIC_CONFIG_SYNC) {
+        return fields->sync != PYR_SYNC_DEFAULT;
+    }
+    return topic_field_get(fields, key) != 0 || !(is_creation || rows[key].is_optional);
+}
+
+bool topic_field_decode(const struct wire_settings *fields,
+                        enum topic_config key,
+                        bool is_creation,
+                        struct topic_config_value *ret_value)
+{
+    if (!rows[key].name || !is_given(fields, key, is_creation)) {
+        return false;
+    }
+    if (key == TOPIC_CONFIG_TABLE_INDEXES) {
+        *ret_value = topic_config_text(fields->table_indexes);
+        return true;
+    }
+    uint64_t number = topic_field_get(fields, key) - rows[key].bias;
+    if (number > INT64_MAX) { /* PYR_FOREVER */
+        number = is_retention(key) ? 0 : INT64_MAX;
+    }
+    *ret_value = topic_config_format(key, (int64_t)number);
+    return true;
+}
+
+enum pyr_err topic_fields_downgrade(struct wire_topic_create *create, struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; index < create->config_count; index++) {
+        const struct wire_config_change *change = &create->configs[index];
+        enum topic_config key = topic_config_find(change->name);
+        int64_t number = 0;
+        if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
+            continue;
+        }
+        if (key == TOPIC_CONFIG_COUNT || !rows[key].name) {
+            return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                           "a node of version 0.1.0 cannot create a topic with '%.80s'; create the "
+                           "topic first, and then alter it",
+                           topic_config_text(change->name).text);
+        }
+        TRY(topic_config_parse(key, topic_config_text(change->value).text, &number, reterr));
+        topic_field_encode(&create->settings, key, number, change->value);
+        if (is_retention(key) && number == 0) {
+            topic_field_put(&create->settings, key, PYR_FOREVER);
+        }
+    }
+    /* The node would ignore the other table fields without this one. */
+    if (create->settings.table == WIRE_TABLE_UNCHANGED) {
+        create->settings.table = WIRE_TABLE_OFF;
+    }
+    create->config_count = 0;
+    return PYR_OK;
+}
+
+struct topic_setting topic_setting_of(const struct wire_topic *topic, enum topic_config key)
+{
+    const struct topic_config_info *info = topic_config_info(key);
+    const struct wire_settings *fields = &topic->settings;
+    struct topic_setting setting = {.has_effect = info->group != TOPIC_CONFIG_GROUP_NO_EFFECT};
+
+    if (key == TOPIC_CONFIG_MIN_IN_SYNC) {
+        setting.value = topic_config_format(key, fields->write_quorum);
+    } else if (key == TOPIC_CONFIG_UNCLEAN_ELECTION) {
+        setting.value = topic_config_format(key, fields->unclean_election);
+    } else if (!topic_field_decode(fields, key, false, &setting.value) && info->standard) {
+        setting.value = topic_config_text(bytes_of_text(info->standard));
+    }
+    for (uint32_t index = 0; index < topic->config_count; index++) {
+        if (bytes_equal(topic->configs[index].name, bytes_of_text(info->name))) {
+            setting.value = topic_config_text(topic->configs[index].value);
+            setting.is_set = topic->configs[index].action == TOPIC_CONFIG_ACTION_SET;
+        }
+    }
+    /* A retention limit stays set, but is not applied, while cleanup.policy lacks `delete`. */
+    int64_t limit = 0;
+    if (is_retention(key) && topic_config_parse(key, setting.value.text, &limit, NULL) == PYR_OK) {
+        setting.has_effect = limit == 0 || topic_field_get(fields, key) != 0;
+    }
+    return setting;
+}
