@@ -240,6 +240,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_consumer_join(struct pyr_consumer *consu
                                                       const struct pyr_group_options *options,
                                                       struct pyr_error *reterr);
 
+/** Return whether a poll has applied the group's assignment, and none has revoked it since. The
+ * assignment is empty if the other members have all the partitions. */
+PYR_API bool pyr_consumer_has_assignment(const struct pyr_consumer *consumer);
+
 /** Leave the group, if any, so that other members take over immediately. Closing also leaves.
  * Records from the last poll are delivered again unless they were committed. */
 PYR_API void pyr_consumer_leave(struct pyr_consumer *consumer);

@@ -178,6 +178,36 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start(struct pyr_producer *prod
                                                        struct pyr_error *reterr);
 
 /**
+ * Append the @count @records like pyr_producer_start without a callback, but with less overhead.
+ * They are not atomic, and with PYR_PARTITION_ANY each gets its own partition. Thread-safe.
+ *
+ * If this call fails, the records before the failing one have been started.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
+                                                            int32_t partition,
+                                                            const struct pyr_record *records,
+                                                            size_t count,
+                                                            struct pyr_error *reterr);
+
+/* The result of one batch. A producer numbers the records that it accepts, starting at 1. */
+struct pyr_delivery {
+    struct pyr_receipt receipt;
+    struct pyr_error error;
+    uint64_t record_count;
+    uint64_t record_first; /* The number of the batch's first record. */
+    uint64_t record_last;  /* Records in between may have gone to other partitions. */
+};
+
+/** Called once for each batch, under the same rules as pyr_delivered. If it returns false, the
+ * producer sends nothing more to that partition: its other records fail with PYR_ERR_CLOSED. */
+typedef bool pyr_observer_fn(void *ctx, const struct pyr_delivery *delivery);
+
+/** Have @observer called with @ctx and the result of every batch. Call this before any append. */
+PYR_API void pyr_producer_observe(struct pyr_producer *producer,
+                                  pyr_observer_fn *observer,
+                                  void *ctx);
+
+/**
  * Send all open batches now, and wait for every append that was started before this call.
  *
  * Return the first error since the last flush among records that had no delivery callback, or

@@ -324,7 +324,7 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
     enum pyr_err err = store_check_fork(reader->log->store, reterr);
     if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
         reader->offset = view.offset + 1;
-        *ret_record = public_record_from_view(&view, reader->headers);
+        *ret_record = public_record_from_view(&view, reader->headers, RECORD_HEADERS_MAX);
         return PYR_OK;
     }
     uint64_t deadline_ns = timeout_ms == 0 ? 0 : store_deadline_ns(reader->log->store, timeout_ms);
@@ -335,7 +335,7 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
         err = run_fetch(reader, deadline_ns, reterr);
         if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
             reader->offset = view.offset + 1;
-            *ret_record = public_record_from_view(&view, reader->headers);
+            *ret_record = public_record_from_view(&view, reader->headers, RECORD_HEADERS_MAX);
             return PYR_OK;
         }
     }

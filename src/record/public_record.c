@@ -105,7 +105,8 @@ enum pyr_err public_record_add(struct builder *builder,
 }
 
 struct pyr_record public_record_from_view(const struct record_view *view,
-                                          struct pyr_header *headers)
+                                          struct pyr_header *headers,
+                                          size_t headers_max)
 {
     ASSERT(view->offset >= 0);
 
@@ -117,7 +118,7 @@ struct pyr_record public_record_from_view(const struct record_view *view,
                                 .value_bytes = view->value.count};
     struct bytes left = view->headers;
     struct record_header header;
-    while (view->header_count > 0 && record.header_count < RECORD_HEADERS_MAX &&
+    while (view->header_count > 0 && record.header_count < headers_max &&
            record_header_next(&left, &header)) {
         headers[record.header_count++] = (struct pyr_header){
             .key = (const char *)header.key.data,

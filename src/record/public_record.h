@@ -38,9 +38,10 @@ MUST_CHECK enum pyr_err public_record_add(struct builder *builder,
                                           int64_t now_ms,
                                           struct pyr_error *reterr);
 
-/** Convert @view to a struct pyr_record, without copying its data. At most RECORD_HEADERS_MAX
+/** Convert @view to a struct pyr_record, without copying its data. At most @headers_max
  * headers are stored in @headers, which must be large enough and must outlive the result. */
 struct pyr_record public_record_from_view(const struct record_view *view,
-                                          struct pyr_header *headers);
+                                          struct pyr_header *headers,
+                                          size_t headers_max);
 
 #endif /* RECORD_PUBLIC_RECORD_H */

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Options that users know from Kafka's tools, kcat and rpk, against a real node; and shell completion.
 
-Covers cli/common/completion.c.
+Covers cli/common/completion.c and cli/common/session.c.
 """
 import base64
 import json
@@ -62,6 +62,16 @@ class Options(NodeCase):
         self.ok("topic", "alter", "--partitions=8", self.topic)
         partitions = {json.loads(self.produce(b"x\n", "--json"))["partition"] for _ in range(12)}
         self.assertGreater(len(partitions), 1)  # Fails by chance once in 8 ** 11 runs.
+
+    def test_member_without_partitions(self):
+        """consume: without --follow, a group member that gets no partition exits"""
+        self.produce(b"x\n")
+        with subprocess.Popen(self.cluster.command("consume", "--follow", "-G", "spare", self.topic), stdout=subprocess.PIPE) as owner:
+            try:
+                self.assertEqual(owner.stdout.readline(), b"x\n")
+                self.assertEqual(self.consume("-G", "spare"), b"")
+            finally:
+                owner.terminate()
 
     def test_tombstone(self):
         """produce: an empty value is null with -Z, and only then"""

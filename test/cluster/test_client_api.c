@@ -15,6 +15,7 @@
 #include "client/api.h"
 #include "client/consumer/group_member.h"
 #include "client/consumer/internal.h"
+#include "client/producer/partition_producer.h"
 #include "lib/case.h"
 #include "record/partitioner.h"
 #include "server/dev_cluster.h"
@@ -917,5 +918,75 @@ TEST(group, commits_a_chosen_offset)
     CHECK_INT(read_to_end(reader.consumer), RECORDS - 7);
     CHECK_INT(pyr_consumer_commit_offset(reader.consumer, "orders", 1, 9, NULL), PYR_ERR_INVALID);
     pyr_consumer_close(reader.consumer);
+    fixture_close(&fixture);
+}
+
+static bool keep_delivery_and_stop(void *ctx, const struct pyr_delivery *delivery)
+{
+    struct pyr_delivery *by_partition = ctx;
+    by_partition[delivery->receipt.partition] = *delivery;
+    return false;
+}
+
+TEST(producer_observer, gets_each_batch_and_can_stop_a_partition)
+{
+    static const struct pyr_record records[3];
+    struct pyr_delivery seen[PARTITIONS] = {0};
+    struct pyr_producer_options options;
+    struct pyr_producer *producer = NULL;
+    struct fixture fixture;
+    fixture_open(&fixture, 1);
+    pyr_producer_options_init(&options);
+    options.linger_ms = 60000;
+    CHECK_INT(pyr_producer_open(fixture.client, "orders", &options, &producer, NULL), PYR_OK);
+    pyr_producer_observe(producer, keep_delivery_and_stop, seen);
+
+    for (int32_t call = 0; call < 3; call++) {
+        CHECK_INT(pyr_producer_start_many(producer, call % 2, records, 3, NULL), PYR_OK);
+    }
+    CHECK_INT(pyr_producer_flush(producer, NULL), PYR_OK);
+    CHECK(seen[0].record_first == 1 && seen[0].record_last == 9 && seen[0].record_count == 6);
+    CHECK(seen[1].record_first == 4 && seen[1].record_last == 6 && seen[1].receipt.offset_end == 3);
+
+    CHECK_INT(pyr_producer_append(producer, 0, records, NULL, NULL), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_producer_append(producer, 2, records, NULL, NULL), PYR_OK);
+    pyr_producer_close(producer);
+    fixture_close(&fixture);
+}
+
+TEST(consumer_headers, returns_more_than_a_native_producer_can_write)
+{
+    struct record_header headers[3 * RECORD_HEADERS_MAX / 2];
+    const struct record record = {.timestamp = 1,
+                                  .headers = headers,
+                                  .header_count = COUNT_OF(headers)};
+    struct client_topic *topic = NULL;
+    struct client_producer *producer = NULL;
+    struct pyr_consumer *consumer = NULL;
+    struct client_batch written;
+    struct pyr_batch batch;
+    struct fixture fixture;
+    fixture_open(&fixture, 1);
+    struct client *client = fixture.client->client;
+    for (size_t index = 0; index < COUNT_OF(headers); index++) {
+        headers[index] = (struct record_header){.key = bytes_of_text("name")};
+    }
+    CHECK_INT(client_topic_open(client, "orders", 0, &topic, NULL), PYR_OK);
+    const struct client_producer_options options = {.partition =
+                                                        client_topic_partition(client, topic, 0)};
+    CHECK_INT(client_producer_open(client, &options, &producer, NULL), PYR_OK);
+    CHECK_INT(client_batch_begin(client, 1 << 16, &written, NULL), PYR_OK);
+    CHECK_INT(builder_add(&written.builder, &record, NULL), PYR_OK);
+    CHECK_INT(client_produce(producer, &written, NULL, NULL), PYR_OK);
+
+    CHECK_INT(pyr_consumer_open(fixture.client, NULL, &consumer, NULL), PYR_OK);
+    CHECK_INT(pyr_consumer_assign(consumer, "orders", 0, 0, NULL), PYR_OK);
+    do {
+        CHECK_INT(pyr_consumer_poll(consumer, -1, &batch, NULL), PYR_OK);
+    } while (batch.record_count == 0);
+    CHECK(batch.records[0].header_count == COUNT_OF(headers));
+    pyr_consumer_close(consumer);
+    client_producer_close(producer);
+    client_topic_close(client, topic);
     fixture_close(&fixture);
 }

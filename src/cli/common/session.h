@@ -3,7 +3,7 @@
  * The driver that runs every pyralog command. It parses the arguments, calls the command's `run`
  * function, closes the connection, prints the error and chooses the exit status.
  *
- * A `run` function checks its arguments, calls cli_connect if it needs a cluster, and does its work.
+ * A command checks its arguments, calls cli_connect if it needs a cluster, and does its work.
  *
  * Threads: the main thread only.
  */

@@ -4,6 +4,10 @@
  *
  * Without --follow, partitions are read one after another, each up to its end at the time it is
  * opened. With --follow, all are fetched concurrently. Order is preserved only within a partition.
+ *
+ * With --group, offsets are committed about once a second and when partitions are revoked, always
+ * after the output has been flushed. Delivery is therefore at least once. On a signal the member
+ * leaves the group, so that the others rebalance immediately.
  */
 #include "cli/data/consume.h"
 
@@ -17,11 +21,27 @@
 #include "cli/commands.h"
 #include "io/io.h"
 
-#define PAUSE_MS 10 /* How long to sleep when no partition has records. */
-
 enum {
-    TURN_RECORDS = 1000, /* Records to print from one partition before moving to the next. */
+    IDLE_MS = 50, /* While no records arrive, check this often for signals and new partitions. */
     NUMBER_BYTES = 16,
+};
+
+struct consume {
+    struct cli_session *session;
+    const struct consume_options *options;
+    const char *name; /* The topic's name. */
+    struct client_topic *topic;
+    struct pyr_consumer *consumer;
+    int64_t left; /* Records left to print. */
+    uint32_t partition_count;
+    uint32_t unfinished; /* Assigned partitions that have not been read to their end. */
+    bool is_selected[WIRE_PARTITIONS_MAX];
+    int64_t ends[WIRE_PARTITIONS_MAX]; /* The offset to stop at in each partition. */
+
+    /* With --group. */
+    struct signals signals;
+    uint64_t commit_ns;     /* The time of the next commit. */
+    struct pyr_error error; /* The first error in a rebalance callback. */
 };
 
 /* -- Start position -- */
@@ -73,186 +93,199 @@ enum pyr_err consume_resolve_offset(struct cli_session *session,
                               reterr);
 }
 
-/* Find the start offset for --last. */
-static enum pyr_err last_find(struct consume_state *consumption,
-                              struct client_partition *partition,
-                              int64_t *ret_offset,
-                              struct pyr_error *reterr)
+/* Resolve @position in partition @number. */
+static enum pyr_err find_offset(const struct consume *consume,
+                                uint32_t number,
+                                const char *position,
+                                int64_t *ret_offset,
+                                struct pyr_error *reterr)
 {
-    struct client *client = consumption->session->client;
-    int64_t start = 0;
-    int64_t end = 0;
-    TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &start, reterr));
-    TRY(client_find_offset(client, partition, consumption->session->end, 0, &end, reterr));
-    bool has_more = end - start > consumption->options.last;
-    *ret_offset = has_more ? end - consumption->options.last : start;
-    return PYR_OK;
+    struct client_partition *partition =
+        client_topic_partition(consume->session->client, consume->topic, number);
+    return consume_resolve_offset(consume->session, partition, "--from", position, ret_offset,
+                                  reterr);
 }
 
-enum pyr_err source_open(struct consume_state *consume_state,
-                         struct client_partition *partition,
-                         uint32_t number,
-                         const struct client_assignment *share,
-                         struct source *source,
-                         struct pyr_error *reterr)
+/* Ignore PYR_ERR_CONDITION from a commit. It means a rebalance, which the next poll handles. */
+static enum pyr_err ignore_rebalance(enum pyr_err err)
 {
-    struct client *client = consume_state->session->client;
-    int64_t offset = share ? share->offset : -1;
-    struct client_reader_options options = {.partition = partition,
-                                            .offset = offset,
-                                            .epoch = share ? share->epoch : 0,
-                                            .level =
-                                                (enum client_level)consume_state->options.level};
-    enum pyr_err err = PYR_OK;
-    *source = (struct source){.number = number, .partition = partition};
-    if (offset < 0 && consume_state->options.last > 0) {
-        err = last_find(consume_state, partition, &options.offset, reterr);
-    } else if (offset < 0) {
-        const char *from = consume_state->options.from ? consume_state->options.from : "start";
-        err = consume_resolve_offset(consume_state->session, partition, "--from", from,
-                                     &options.offset, reterr);
+    return err == PYR_ERR_CONDITION ? PYR_OK : err;
+}
+
+/* Start reading partition @number. The consumer is already at @offset, unless that is negative; in
+ * that case the options say where to start. */
+static enum pyr_err start_partition(struct consume *consume,
+                                    uint32_t number,
+                                    int64_t offset,
+                                    struct pyr_error *reterr)
+{
+    const struct consume_options *options = consume->options;
+    bool needs_seek = offset < 0;
+    int64_t end = INT64_MAX;
+    if (needs_seek) {
+        TRY(find_offset(consume, number, options->from ? options->from : "start", &offset, reterr));
     }
-    source->offset = err == PYR_OK ? options.offset : -1;
-    if (err == PYR_OK && !consume_state->options.is_following) {
-        err = client_find_offset(client, partition, consume_state->session->end, 0,
-                                 &options.offset_end, reterr);
-        if (err == PYR_OK && options.offset_end <= options.offset) {
-            source->is_done = true;
-            return options.offset_end == options.offset
-                       ? PYR_OK
-                       : err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                                 "--from: partition %" PRIu32 " ends at offset %" PRId64, number,
-                                 options.offset_end);
-        }
+    if (!options->is_following || options->last > 0) {
+        TRY(find_offset(consume, number, "end", &end, reterr));
     }
-    source->offset_end = options.offset_end;
-    return err == PYR_OK ? client_reader_open(client, &options, &source->reader, reterr) : err;
+    if (options->last > 0) {
+        offset = MAX(offset, end - options->last);
+    }
+    if (offset > end) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "--from: partition %" PRIu32 " ends at offset %" PRId64, number, end);
+    }
+    if (needs_seek) {
+        TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, offset, reterr));
+    }
+    if (needs_seek && options->group) {
+        /* Otherwise, with --from=end, a member that takes over after a crash would skip records. */
+        TRY(ignore_rebalance(
+            pyr_consumer_commit_offset(consume->consumer, consume->name, number, offset, reterr)));
+    }
+    consume->ends[number] = options->is_following ? INT64_MAX : end;
+    if (offset < consume->ends[number]) {
+        consume->unfinished++;
+    } else {
+        pyr_consumer_pause(consume->consumer, consume->name, (int32_t)number);
+    }
+    return PYR_OK;
 }
 
 /* -- Reading -- */
 
-/* Skip to the log start offset after records were deleted, and report the gap. */
-static enum pyr_err source_skip(struct consume_state *consumption,
-                                struct source *source,
-                                struct pyr_error *reterr)
+static enum pyr_err flush_output(struct pyr_error *reterr)
 {
-    struct client *client = consumption->session->client;
-    int64_t offset = client_reader_offset(source->reader);
-    int64_t start = 0;
-    struct pyr_error error;
-    ASSERT(offset >= 0);
-    enum pyr_err err =
-        client_find_offset(client, source->partition, CLIENT_POSITION_START, 0, &start, &error);
-    if (err != PYR_OK || start <= offset) {
-        return PYR_ERR_OUT_OF_RANGE; /* Keep the error message from the failed read. */
-    }
-    gap_print(consumption, source->number, offset, start);
-    const struct client_reader_options options = {
-        .partition = source->partition,
-        .offset = start,
-        .offset_end = source->offset_end,
-        .level = (enum client_level)consumption->options.level};
-    client_reader_close(source->reader);
-    source->reader = NULL;
-    source->is_done = source->offset_end > 0 && start >= source->offset_end;
-    return source->is_done ? PYR_ERR_NOT_FOUND
-                           : client_reader_open(client, &options, &source->reader, reterr);
-}
-
-enum pyr_err source_print(struct consume_state *consume_state,
-                          struct source *source,
-                          uint32_t timeout_ms,
-                          struct pyr_error *reterr)
-{
-    struct record_view record;
-    enum pyr_err err = source->is_done ? PYR_ERR_NOT_FOUND : PYR_OK;
-    for (int turn = 0; err == PYR_OK && turn < TURN_RECORDS && consume_state->left != 0; turn++) {
-        err = client_reader_next(source->reader, turn == 0 ? timeout_ms : 0, &record, reterr);
-        if (err == PYR_ERR_OUT_OF_RANGE) {
-            err = source_skip(consume_state, source, reterr);
-            continue;
-        }
-        if (err != PYR_OK) {
-            source->is_done = err == PYR_ERR_NOT_FOUND;
-            return turn > 0 && err == PYR_ERR_TIMEOUT ? PYR_OK : err;
-        }
-        record_print(consume_state, source->number, &record);
-        consume_state->left -= consume_state->left > 0;
-    }
-    return err;
-}
-
-/* Print @source up to its end. */
-static enum pyr_err source_drain(struct consume_state *consumption,
-                                 struct source *source,
-                                 struct pyr_error *reterr)
-{
-    enum pyr_err err = PYR_OK;
-    ASSERT(!consumption->options.is_following);
-    while (err == PYR_OK && consumption->left != 0) {
-        err = source_print(consumption, source, consumption->session->timeout_ms, reterr);
-    }
-    return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
-}
-
-enum pyr_err consume_flush_and_wait(struct pyr_error *reterr)
-{
-    const struct timespec pause = {.tv_nsec = PAUSE_MS * NS_PER_MS};
-    if (fflush(stdout) != 0) {
+    if (fflush(stdout) != 0 || ferror(stdout)) {
         return err_set(reterr, PYR_ERR_IO, "cannot write to standard output");
     }
-    (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
     return PYR_OK;
 }
 
-/* When consuming all partitions, start reading newly added ones from offset 0. */
-static enum pyr_err sources_grow(struct consume_state *consumption, struct pyr_error *reterr)
-{
-    struct client *client = consumption->session->client;
-    uint32_t count = client_topic_partitions(client, consumption->topic);
-    if (consumption->options.partitions.count > 0 || count <= consumption->source_count) {
-        return PYR_OK;
-    }
-    consumption->sources = realloc(consumption->sources, count * sizeof *consumption->sources);
-    while (consumption->source_count < count) {
-        uint32_t number = consumption->source_count++;
-        struct source *source = &consumption->sources[number];
-        *source = (struct source){.number = number};
-        TRY(source_open(consumption, client_topic_partition(client, consumption->topic, number),
-                        number, &(struct client_assignment){.offset = 0}, source, reterr));
-    }
-    return PYR_OK;
-}
-
-/* Print records from all sources as they arrive, until --count is reached. */
-static enum pyr_err sources_follow(struct consume_state *consumption, struct pyr_error *reterr)
+/* Stop reading the partition of @batch before @offset, and commit exactly that offset. */
+static enum pyr_err finish_partition(struct consume *consume,
+                                     const struct pyr_batch *batch,
+                                     int64_t offset,
+                                     struct pyr_error *reterr)
 {
     enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && consumption->left != 0) {
-        bool has_any = false;
-        for (uint32_t index = 0; index < consumption->source_count && err == PYR_OK; index++) {
-            err = source_print(consumption, &consumption->sources[index], 0, reterr);
-            has_any |= err == PYR_OK;
-            err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
-        }
-        if (err == PYR_OK && !has_any) {
-            err = consume_flush_and_wait(reterr);
-        }
-        if (err == PYR_OK) {
-            err = sources_grow(consumption, reterr);
-        }
+    if (consume->options->group) {
+        TRY(flush_output(reterr));
+        err = pyr_consumer_commit_offset(consume->consumer, consume->name, batch->partition, offset,
+                                         reterr);
     }
-    return err;
+    pyr_consumer_unassign(consume->consumer, consume->name, (int32_t)batch->partition);
+    consume->unfinished--;
+    return ignore_rebalance(err);
 }
 
-/* -- Partition selection -- */
+static enum pyr_err print_batch(struct consume *consume,
+                                const struct pyr_batch *batch,
+                                struct pyr_error *reterr)
+{
+    int64_t end = consume->ends[batch->partition];
+    if (batch->gap == PYR_GAP_LOST) {
+        /* The consumer has rewound. Keep the group from committing that position. */
+        pyr_consumer_unassign(consume->consumer, consume->name, (int32_t)batch->partition);
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "%s-%" PRIu32 ": the offset to read is out of range: the log ends, or was "
+                                     "truncated, at offset %" PRId64 "%s",
+                       consume->name, batch->partition, batch->gap_first,
+                       consume->options->group ? "; choose another with 'pyralog group reset'"
+                                               : "");
+    }
+    if (batch->gap == PYR_GAP_DELETED) {
+        gap_print(consume->session, batch);
+    }
+    for (size_t index = 0; index < batch->record_count; index++) {
+        const struct pyr_record *record = &batch->records[index];
+        if (consume->left == 0 || record->offset >= end) {
+            return finish_partition(consume, batch, record->offset, reterr);
+        }
+        record_print(consume->session, batch, record);
+        consume->left--;
+    }
+    if (batch->offset_next >= end) {
+        return finish_partition(consume, batch, batch->offset_next, reterr);
+    }
+    return PYR_OK;
+}
 
-/* Mark the partitions listed in @text, such as "0,2", in @is_wanted. */
-static enum pyr_err parse_partition_list(const struct consume_state *consumption,
-                                         const char *text,
-                                         bool *is_wanted,
-                                         uint32_t count,
-                                         struct pyr_error *reterr)
+/* Print the next batch, if one arrives soon. The output is flushed before waiting. */
+static enum pyr_err print_next(struct consume *consume, struct pyr_error *reterr)
+{
+    struct pyr_batch batch;
+    enum pyr_err err = pyr_consumer_poll(consume->consumer, 0, &batch, reterr);
+    if (err == PYR_ERR_TIMEOUT) {
+        TRY(flush_output(reterr));
+        err = pyr_consumer_poll(consume->consumer, IDLE_MS, &batch, reterr);
+    }
+    if (err != PYR_OK) {
+        return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
+    }
+    return print_batch(consume, &batch, reterr);
+}
+
+/* -- In a group -- */
+
+static enum pyr_err commit_printed(struct consume *consume, struct pyr_error *reterr)
+{
+    TRY(flush_output(reterr));
+    TRY(ignore_rebalance(pyr_consumer_commit(consume->consumer, reterr)));
+    consume->commit_ns = io_now_mono_ns(consume->session->io) + NS_PER_S;
+    return PYR_OK;
+}
+
+static void on_assigned(void *ctx, const char *topic, uint32_t partition, int64_t offset)
+{
+    struct consume *consume = ctx;
+    if (consume->error.code == PYR_OK) {
+        consume->error.code = start_partition(consume, partition, offset, &consume->error);
+    }
+    if (consume->error.code != PYR_OK) {
+        pyr_consumer_pause(consume->consumer, topic, PYR_PARTITION_ALL);
+    }
+}
+
+static void on_revoked(void *ctx, bool is_lost)
+{
+    struct consume *consume = ctx;
+    consume->unfinished = 0;
+    if (!is_lost && consume->error.code == PYR_OK) {
+        consume->error.code = commit_printed(consume, &consume->error);
+    }
+}
+
+static enum pyr_err consume_group(struct consume *consume, struct pyr_error *reterr)
+{
+    const struct pyr_group_options options = {.topics = &consume->name,
+                                              .topic_count = 1,
+                                              .on_assigned = on_assigned,
+                                              .on_revoked = on_revoked,
+                                              .ctx = consume};
+    bool is_done = false;
+    TRY(signals_open(&consume->signals, reterr));
+    TRY(pyr_consumer_join(consume->consumer, consume->options->group, &options, reterr));
+    while (!is_done && consume->left > 0 && consume->error.code == PYR_OK &&
+           signals_wait(&consume->signals, 0) != SIGNALS_STOP) {
+        TRY(print_next(consume, reterr));
+        if (io_now_mono_ns(consume->session->io) >= consume->commit_ns) {
+            TRY(commit_printed(consume, reterr));
+        }
+        is_done = !consume->options->is_following && consume->unfinished == 0 &&
+                  pyr_consumer_has_assignment(consume->consumer);
+    }
+    pyr_consumer_leave(consume->consumer); /* Calls on_revoked for the last commit. */
+    *reterr = consume->error;
+    return reterr->code;
+}
+
+/* -- Without a group -- */
+
+/* Mark the partitions listed in @text, such as "0,2", as selected. */
+static enum pyr_err select_listed(struct consume *consume,
+                                  const char *text,
+                                  struct pyr_error *reterr)
 {
     static const struct parse_range numbers = {0, WIRE_PARTITIONS_MAX - 1};
     while (*text) {
@@ -265,67 +298,55 @@ static enum pyr_err parse_partition_list(const struct consume_state *consumption
             err_wrap(reterr, "--partition");
             return err;
         }
-        if (number >= (int64_t)count) {
+        if (number >= consume->partition_count) {
             return err_set(reterr, PYR_ERR_INVALID,
-                           "--partition: topic '%s' has partitions 0 to %" PRIu32,
-                           consumption->topic_name, count - 1);
+                           "--partition: topic '%s' has partitions 0 to %" PRIu32, consume->name,
+                           consume->partition_count - 1);
         }
-        is_wanted[number] = true;
+        consume->is_selected[number] = true;
         text += bytes + (text[bytes] == ',' ? 1 : 0);
     }
     return PYR_OK;
 }
 
-static enum pyr_err select_partitions(const struct consume_state *consumption,
-                                      bool *is_wanted,
-                                      uint32_t count,
-                                      struct pyr_error *reterr)
+/* Print records as they arrive. Without --partition, also read new partitions from their start. */
+static enum pyr_err follow(struct consume *consume, struct pyr_error *reterr)
 {
-    const struct args_list *texts = &consumption->options.partitions;
-    memset(is_wanted, texts->count == 0, count);
-    for (size_t index = 0; index < texts->count; index++) {
-        TRY(parse_partition_list(consumption, texts->texts[index], is_wanted, count, reterr));
+    while (consume->left > 0) {
+        TRY(print_next(consume, reterr));
+        while (consume->options->partitions.count == 0 &&
+               consume->partition_count <
+                   client_topic_partitions(consume->session->client, consume->topic)) {
+            uint32_t number = consume->partition_count++;
+            TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, 0, reterr));
+            TRY(start_partition(consume, number, 0, reterr));
+        }
     }
     return PYR_OK;
 }
 
-static enum pyr_err partitions_consume(struct consume_state *consumption,
-                                       const bool *is_wanted,
-                                       uint32_t count,
-                                       struct pyr_error *reterr)
+static enum pyr_err consume_partitions(struct consume *consume, struct pyr_error *reterr)
 {
-    struct client *client = consumption->session->client;
-    enum pyr_err err = PYR_OK;
-    for (uint32_t number = 0; number < count && err == PYR_OK && consumption->left != 0; number++) {
-        if (!is_wanted[number]) {
-            continue;
+    const struct args_list *lists = &consume->options->partitions;
+    bool is_following = consume->options->is_following;
+    consume->partition_count = client_topic_partitions(consume->session->client, consume->topic);
+    for (size_t index = 0; index < lists->count; index++) {
+        TRY(select_listed(consume, lists->texts[index], reterr));
+    }
+    for (uint32_t number = 0; number < consume->partition_count && consume->left > 0; number++) {
+        if (lists->count == 0 || consume->is_selected[number]) {
+            TRY(start_partition(consume, number, -1, reterr));
         }
-        struct source *source = &consumption->sources[consumption->source_count++];
-        err = source_open(consumption, client_topic_partition(client, consumption->topic, number),
-                          number, NULL, source, reterr);
-        if (err == PYR_OK && !consumption->options.is_following) {
-            err = source_drain(consumption, source, reterr);
+        while (!is_following && consume->unfinished > 0 && consume->left > 0) {
+            struct pyr_batch batch;
+            TRY(pyr_consumer_poll(consume->consumer, consume->session->timeout_ms, &batch, reterr));
+            TRY(print_batch(consume, &batch, reterr));
         }
     }
-    return err == PYR_OK && consumption->options.is_following ? sources_follow(consumption, reterr)
-                                                              : err;
-}
-
-static enum pyr_err topic_consume(struct consume_state *consumption, struct pyr_error *reterr)
-{
-    struct client *client = consumption->session->client;
-    TRY(connect_open_topic(consumption->session, consumption->topic_name, &consumption->topic,
-                           reterr));
-    uint32_t count = client_topic_partitions(client, consumption->topic);
-    bool *is_wanted = calloc(count, sizeof *is_wanted);
-    consumption->sources = calloc(count, sizeof *consumption->sources);
-    ASSERT(is_wanted != NULL);
-    enum pyr_err err = select_partitions(consumption, is_wanted, count, reterr);
-    if (err == PYR_OK) {
-        err = partitions_consume(consumption, is_wanted, count, reterr);
+    if (is_following) {
+        return follow(consume, reterr);
     }
-    free(is_wanted);
-    return err;
+    return PYR_OK;
 }
 
 /* -- The command -- */
@@ -350,36 +371,40 @@ static enum pyr_err options_check(struct consume_options *options, struct pyr_er
     return options->format ? format_check(options->format, reterr) : PYR_OK;
 }
 
-static void consumption_close(struct consume_state *consumption)
+static enum pyr_err consume_topic(struct consume *consume, struct pyr_error *reterr)
 {
-    for (uint32_t index = 0; index < consumption->source_count; index++) {
-        client_reader_close(consumption->sources[index].reader);
+    struct pyr_consumer_options options;
+    pyr_consumer_options_init(&options);
+    options.level = (enum pyr_level)consume->options->level;
+    if (options.level == PYR_LEVEL_LOCAL) {
+        consume->session->end = CLIENT_POSITION_END_LOCAL;
     }
-    free(consumption->sources);
-    client_topic_close(consumption->session->client, consumption->topic);
-    if (consumption->options.group) {
-        signals_close(&consumption->signals);
+    TRY(connect_open_topic(consume->session, consume->name, &consume->topic, reterr));
+    TRY(pyr_consumer_open(consume->session->api, &options, &consume->consumer, reterr));
+    if (consume->options->group) {
+        return consume_group(consume, reterr);
     }
+    return consume_partitions(consume, reterr);
 }
 
 static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct consume_options *options = session->options;
     TRY(options_check(options, reterr));
-    struct consume_state consumption = {.options = *options,
-                                        .session = session,
-                                        .topic_name = session->args.operands[0],
-                                        .left = options->count > 0 ? options->count : -1};
-    if (options->group) {
-        TRY(signals_open(&consumption.signals, reterr));
-    }
     TRY(cli_connect(session, reterr));
-    if ((enum client_level)options->level == CLIENT_LEVEL_LOCAL) {
-        session->end = CLIENT_POSITION_END_LOCAL;
-    }
-    enum pyr_err err =
-        options->group ? group_consume(&consumption, reterr) : topic_consume(&consumption, reterr);
-    consumption_close(&consumption);
+    struct consume *consume = calloc(1, sizeof *consume);
+    ASSERT(consume);
+    consume->session = session;
+    consume->options = options;
+    consume->name = session->args.operands[0];
+    consume->left = options->count > 0 ? options->count : INT64_MAX;
+    consume->signals = (struct signals){.signals = -1, .wake = -1};
+
+    enum pyr_err err = consume_topic(consume, reterr);
+    pyr_consumer_close(consume->consumer);
+    client_topic_close(session->client, consume->topic);
+    signals_close(&consume->signals);
+    free(consume);
     return err;
 }
 

@@ -7,15 +7,15 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "cli/common/json.h"
+#include "base/json.h"
 #include "cli/data/consume.h"
 
 #define FORMAT_DIRECTIVES "skSKtpoTh%"
 
-static void put_bytes(struct bytes bytes)
+static void put_bytes(const void *data, size_t count)
 {
-    if (bytes.count > 0) {
-        (void)fwrite(bytes.data, 1, bytes.count, stdout);
+    if (count > 0) {
+        (void)fwrite_unlocked(data, 1, count, stdout);
     }
 }
 
@@ -42,49 +42,45 @@ enum pyr_err format_check(const char *format, struct pyr_error *reterr)
     return PYR_OK;
 }
 
-static void put_headers(const struct record_view *record)
+static void put_headers(const struct pyr_record *record)
 {
-    struct bytes headers = record->headers;
-    struct record_header header;
-    bool is_first = true;
-    while (record_header_next(&headers, &header)) {
-        (void)fputs(is_first ? "" : ",", stdout);
-        put_bytes(header.key);
+    for (size_t index = 0; index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        (void)fputs(index > 0 ? "," : "", stdout);
+        put_bytes(header->key, header->key_bytes);
         (void)putchar('=');
-        put_bytes(header.value);
-        is_first = false;
+        put_bytes(header->value, header->value_bytes);
     }
 }
 
-static void put_field(const struct consume_state *consumption,
-                      uint32_t number,
-                      const struct record_view *record,
+static void put_field(const struct pyr_batch *batch,
+                      const struct pyr_record *record,
                       char directive)
 {
     switch (directive) {
     case 's':
-        put_bytes(record->value);
+        put_bytes(record->value, record->value_bytes);
         return;
     case 'k':
-        put_bytes(record->key);
+        put_bytes(record->key, record->key_bytes);
         return;
     case 'S':
-        (void)printf("%zd", record_is_null(record->value) ? -1 : (ssize_t)record->value.count);
+        (void)printf("%zd", record->value ? (ssize_t)record->value_bytes : -1);
         return;
     case 'K':
-        (void)printf("%zd", record_is_null(record->key) ? -1 : (ssize_t)record->key.count);
+        (void)printf("%zd", record->key ? (ssize_t)record->key_bytes : -1);
         return;
     case 't':
-        (void)fputs(consumption->topic_name, stdout);
+        (void)fputs(batch->topic, stdout);
         return;
     case 'p':
-        (void)printf("%" PRIu32, number);
+        (void)printf("%" PRIu32, batch->partition);
         return;
     case 'o':
         (void)printf("%" PRId64, record->offset);
         return;
     case 'T':
-        (void)printf("%" PRId64, record->timestamp);
+        (void)printf("%" PRId64, record->timestamp_ms);
         return;
     case 'h':
         put_headers(record);
@@ -96,14 +92,14 @@ static void put_field(const struct consume_state *consumption,
     }
 }
 
-static void put_formatted(const struct consume_state *consumption,
-                          uint32_t number,
-                          const struct record_view *record)
+static void put_formatted(const char *format,
+                          const struct pyr_batch *batch,
+                          const struct pyr_record *record)
 {
-    for (const char *at = consumption->options.format; *at; at++) {
+    for (const char *at = format; *at; at++) {
         if (*at == '%') {
             at++;
-            put_field(consumption, number, record, *at);
+            put_field(batch, record, *at);
         } else if (*at != '\\') {
             (void)putchar(*at);
         } else {
@@ -116,69 +112,66 @@ static void put_formatted(const struct consume_state *consumption,
 
 /* -- JSON -- */
 
-static void put_json(const struct consume_state *consumption,
-                     uint32_t number,
-                     const struct record_view *record)
+static void put_json(const struct pyr_batch *batch, const struct pyr_record *record)
 {
-    struct bytes headers = record->headers;
-    struct record_header header;
-    bool is_first = true;
-    (void)printf("{");
-    json_field(false, "topic", consumption->topic_name);
-    (void)printf(",\"partition\":%" PRIu32 ",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64,
-                 number, record->offset, record->timestamp);
-    json_bytes_field(stdout, true, "key", record->key);
-    json_bytes_field(stdout, true, "value", record->value);
-    while (record_header_next(&headers, &header)) {
-        (void)printf(is_first ? ",\"headers\":[{" : ",{");
-        json_bytes_field(stdout, false, "key", header.key);
-        json_bytes_field(stdout, true, "value", header.value);
-        (void)printf("}");
-        is_first = false;
+    struct json json = json_start(stdout);
+    json_put_text(&json, "topic", batch->topic);
+    json_put_uint(&json, "partition", batch->partition);
+    json_put_int(&json, "offset", record->offset);
+    json_put_int(&json, "timestamp_ms", record->timestamp_ms);
+    json_put_bytes(&json, "key", (struct bytes){record->key, record->key_bytes});
+    json_put_bytes(&json, "value", (struct bytes){record->value, record->value_bytes});
+    if (record->header_count > 0) {
+        json_begin_array(&json, "headers");
     }
-    (void)printf(is_first ? "}\n" : "]}\n");
+    for (size_t index = 0; index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        json_begin_object(&json, NULL);
+        json_put_bytes(&json, "key",
+                       (struct bytes){(const uint8_t *)header->key, header->key_bytes});
+        json_put_bytes(&json, "value", (struct bytes){header->value, header->value_bytes});
+        json_end(&json);
+    }
+    json_finish(&json);
 }
 
 /* -- Entry points -- */
 
-void record_print(const struct consume_state *consume_state,
-                  uint32_t number,
-                  const struct record_view *record)
+void record_print(const struct cli_session *session,
+                  const struct pyr_batch *batch,
+                  const struct pyr_record *record)
 {
-    const struct consume_options *options = &consume_state->options;
-    if (consume_state->session->is_json) {
-        put_json(consume_state, number, record);
+    const struct consume_options *options = session->options;
+    if (session->is_json) {
+        put_json(batch, record);
         return;
     }
     if (options->format) {
-        put_formatted(consume_state, number, record);
+        put_formatted(options->format, batch, record);
         return;
     }
-    if (options->key_delimiter.count > 0 && !record_is_null(record->key)) {
-        put_bytes(record->key);
-        put_bytes((struct bytes){options->key_delimiter.data, options->key_delimiter.count});
+    if (options->key_delimiter.count > 0 && record->key) {
+        put_bytes(record->key, record->key_bytes);
+        put_bytes(options->key_delimiter.data, options->key_delimiter.count);
     }
-    put_bytes(record->value);
-    put_bytes((struct bytes){options->delimiter.data, options->delimiter.count});
+    put_bytes(record->value, record->value_bytes);
+    put_bytes(options->delimiter.data, options->delimiter.count);
 }
 
-void gap_print(const struct consume_state *consume_state,
-               uint32_t number,
-               int64_t offset,
-               int64_t offset_end)
+void gap_print(const struct cli_session *session, const struct pyr_batch *batch)
 {
-    ASSERT(offset < offset_end);
-    if (consume_state->session->is_json) {
-        (void)printf("{");
-        json_field(false, "topic", consume_state->topic_name);
-        (void)printf(",\"partition\":%" PRIu32 ",\"deleted_offset\":%" PRId64
-                     ",\"deleted_offset_end\":%" PRId64 "}\n",
-                     number, offset, offset_end);
+    if (session->is_json) {
+        struct json json = json_start(stdout);
+        json_put_text(&json, "topic", batch->topic);
+        json_put_uint(&json, "partition", batch->partition);
+        json_put_int(&json, "deleted_offset", batch->gap_first);
+        json_put_int(&json, "deleted_offset_end", batch->offset_next);
+        json_finish(&json);
         return;
     }
     (void)fflush(stdout);
     (void)fprintf(stderr,
                   "pyralog: consume: %s-%" PRIu32 ": offsets %" PRId64 " to %" PRId64
                   " were deleted before they could be read\n",
-                  consume_state->topic_name, number, offset, offset_end - 1);
+                  batch->topic, batch->partition, batch->gap_first, batch->offset_next - 1);
 }

@@ -29,7 +29,6 @@ enum {
     WATCH_WAIT_MS = 100, /* `kv watch` checks for Ctrl-C this often. */
     /* Batches are small because a node reads a whole batch from disk to get one evicted value. */
     IMPORT_BATCH_BYTES = 16 * 1024,
-    IMPORT_READ_BYTES = 1024 * 1024,
 };
 
 /* JSON escapes a byte with up to six characters. */
@@ -397,7 +396,6 @@ struct import {
     struct pyr_producer *producer;
     struct input input;
     struct formatted ttl; /* The value of the TTL header; empty for none. */
-    uint64_t lines;
     uint64_t records;
 };
 
@@ -450,7 +448,6 @@ static enum pyr_err import_line(struct import *import, struct bytes line, struct
 {
     cJSON *object = NULL;
 
-    import->lines++;
     line.count -= line.count > 0 && line.data[line.count - 1] == '\r';
     reterr->code = line.count > 0 ? body_parse_text("the line", line, &object, reterr) : PYR_OK;
     if (object) {
@@ -458,48 +455,35 @@ static enum pyr_err import_line(struct import *import, struct bytes line, struct
         cJSON_Delete(object);
     }
     if (reterr->code != PYR_OK) {
-        err_wrap(reterr, "stopped at line %" PRIu64, import->lines);
+        err_wrap(reterr, "stopped at line %" PRIu64, import->input.lines);
     }
     return reterr->code;
 }
 
-/* Import all lines. @buffer has space for the longest line and one more read. */
-static enum pyr_err import_lines(struct import *import, uint8_t *buffer, struct pyr_error *reterr)
+/* Produce a record for each line of the input. */
+static enum pyr_err import_lines(struct import *import, struct pyr_error *reterr)
 {
-    size_t held = 0;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && !input_is_over(&import->input)) {
-        size_t file = import->input.file;
-        size_t count = 0;
-        err = input_read(&import->input, (struct bytes_mut){buffer + held, IMPORT_READ_BYTES},
-                         &count, reterr);
-        if (import->input.file != file && held > 0) { /* The last line has no newline. */
-            buffer[held + count++] = '\n';
+    struct input *input = &import->input;
+    TRY(input_open(input, reterr));
+    while (!input_is_over(input)) {
+        TRY(input_read(input, reterr));
+        for (struct bytes line; input_next(input, &line);) {
+            TRY(import_line(import, line, reterr));
         }
-        uint8_t *line = buffer;
-        uint8_t *last = buffer + held + count;
-        for (uint8_t *end = memchr(buffer + held, '\n', count); end && err == PYR_OK;
-             end = memchr(line, '\n', (size_t)(last - line))) {
-            err = import_line(import, (struct bytes){line, (size_t)(end - line)}, reterr);
-            line = end + 1;
-        }
-        held = (size_t)(last - line);
-        memmove(buffer, line, held);
-        if (err == PYR_OK && held > IMPORT_LINE_BYTES_MAX) {
-            err = err_set(reterr, PYR_ERR_TOO_LARGE, "line %" PRIu64 " is longer than %s",
-                          import->lines + 1, format_bytes(IMPORT_LINE_BYTES_MAX).text);
-        }
-        input_show_progress(&import->input, import->lines);
     }
-    if (err == PYR_OK && import->input.file < import->input.file_count) {
-        return err_set(reterr, PYR_ERR_CLOSED, "interrupted after line %" PRIu64, import->lines);
+    if (input->file < input->file_count || input->rest.count > 0) {
+        return err_set(reterr, PYR_ERR_CLOSED, "interrupted after line %" PRIu64, input->lines);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    struct import import = {.options = &cli->options};
+    struct import import = {.options = &cli->options,
+                            .input = {.session = cli->session,
+                                      .delimiter = bytes_of_text("\n"),
+                                      .line_bytes_max = IMPORT_LINE_BYTES_MAX}};
+    struct pyr_error lost;
     struct pyr_producer_options options;
     pyr_producer_options_init(&options);
     options.batch_bytes = IMPORT_BATCH_BYTES;
@@ -507,21 +491,12 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
         (void)snprintf(import.ttl.text, sizeof import.ttl.text, "%" PRId64,
                        cli->options.ttl_ns / (int64_t)NS_PER_MS);
     }
-    TRY(input_open(cli->client->io, &cli->session->interrupt, cli->operands, cli->operand_count,
-                   &import.input, reterr));
-    uint8_t *buffer = malloc(IMPORT_LINE_BYTES_MAX + IMPORT_READ_BYTES);
-    enum pyr_err err =
-        buffer ? pyr_producer_open(cli->client, cli->name, &options, &import.producer, reterr)
-               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the input buffer");
-    if (buffer && err == PYR_OK) {
-        struct pyr_error lost;
-        err = import_lines(&import, buffer, reterr);
-        if (pyr_producer_flush(import.producer, &lost) != PYR_OK) {
-            err = err_set(reterr, lost.code, "some lines were not imported: %s", lost.message);
-        }
-        pyr_producer_close(import.producer);
+    TRY(pyr_producer_open(cli->client, cli->name, &options, &import.producer, reterr));
+    enum pyr_err err = import_lines(&import, reterr);
+    if (pyr_producer_flush(import.producer, &lost) != PYR_OK) {
+        err = err_set(reterr, lost.code, "some lines were not imported: %s", lost.message);
     }
-    free(buffer);
+    pyr_producer_close(import.producer);
     input_close(&import.input);
     if (err == PYR_OK && cli->session->is_json) {
         json_put_uint(cli_json(cli->session), "records", import.records);

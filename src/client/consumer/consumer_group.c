@@ -23,8 +23,9 @@ struct membership {
     struct client_group *group;
     struct pyr_group_options options; /* A shallow copy; its string pointers must not be used. */
     uint32_t added; /* Number of assigned partitions that the consumer has started reading. */
-    bool is_assignment_pending;  /* The application has not been notified of the new assignment. */
-    uint64_t commit_ns;          /* Time of the next auto-commit. */
+    bool is_assignment_pending; /* The application has not been notified of the new assignment. */
+    bool has_assignment; /* The application has been notified, and nothing was revoked since. */
+    uint64_t commit_ns;  /* Time of the next auto-commit. */
     struct client_commit commit; /* The background commit, while `is_committing`. */
     atomic_bool is_committing;
     atomic_bool has_failed; /* A commit failed, so the committed offsets are unknown. */
@@ -268,6 +269,7 @@ static void on_revoked(void *ctx,
     sources_remove(consumer, NULL, PYR_PARTITION_ALL, true);
     membership->added = 0;
     membership->is_assignment_pending = false;
+    membership->has_assignment = false;
 }
 
 /* Start consuming the assigned partitions, and notify the application. */
@@ -288,6 +290,7 @@ static enum pyr_err assignment_apply(struct pyr_consumer *consumer, struct pyr_e
         membership->added++;
     }
     membership->is_assignment_pending = false;
+    membership->has_assignment = true;
     for (uint32_t index = 0; index < count && membership->options.on_assigned; index++) {
         membership->options.on_assigned(membership->options.ctx, assignments[index].topic,
                                         assignments[index].number, assignments[index].offset);
@@ -365,6 +368,11 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
     }
     consumer->membership = membership;
     return PYR_OK;
+}
+
+bool pyr_consumer_has_assignment(const struct pyr_consumer *consumer)
+{
+    return consumer->membership && consumer->membership->has_assignment;
 }
 
 void consumer_group_close(struct pyr_consumer *consumer)

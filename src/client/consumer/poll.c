@@ -15,6 +15,10 @@
 #include "io/io.h"
 #include "record/public_record.h"
 
+/* A Kafka producer may exceed RECORD_HEADERS_MAX. A poll returns up to this many headers of one
+ * record, and adds no further record once it has this many in total. */
+enum { POLL_HEADERS_MAX = 32768 };
+
 /* -- Wakeups -- */
 
 void consumer_notify(void *ctx)
@@ -66,16 +70,13 @@ void pyr_consumer_wake(struct pyr_consumer *consumer)
 
 /* -- Polling -- */
 
-/* Ensure space for one more record's headers after the @used entries. */
+/* Ensure space for @count headers. */
 static enum pyr_err headers_reserve(struct pyr_consumer *consumer,
-                                    size_t used,
+                                    size_t count,
                                     struct pyr_error *reterr)
 {
-    size_t capacity =
-        consumer->header_capacity > 0 ? 2 * consumer->header_capacity : RECORD_HEADERS_MAX;
-    ASSERT(used <= consumer->header_capacity);
-
-    if (consumer->header_capacity - used >= RECORD_HEADERS_MAX) {
+    size_t capacity = 2 * count;
+    if (consumer->header_capacity >= count) {
         return PYR_OK;
     }
     struct pyr_header *headers = realloc(consumer->headers, capacity * sizeof *headers);
@@ -97,10 +98,15 @@ static size_t records_collect(struct pyr_consumer *consumer,
     size_t used = 0;
     do {
         struct pyr_record *record = &consumer->records[count++];
-        *record = public_record_from_view(view, consumer->headers + used);
+        size_t wanted = MIN((size_t)view->header_count, POLL_HEADERS_MAX);
+        if (wanted > RECORD_HEADERS_MAX &&
+            headers_reserve(consumer, used + wanted, NULL) != PYR_OK) {
+            wanted = RECORD_HEADERS_MAX;
+        }
+        *record = public_record_from_view(view, consumer->headers + used, wanted);
         used += record->header_count;
-    } while (count < consumer->options.records_max &&
-             headers_reserve(consumer, used, NULL) == PYR_OK &&
+    } while (count < consumer->options.records_max && used < POLL_HEADERS_MAX &&
+             headers_reserve(consumer, used + RECORD_HEADERS_MAX, NULL) == PYR_OK &&
              client_reader_more(source->reader, view));
     /* Set the header pointers last, because growing the header array may have moved it. */
     const struct pyr_header *headers = consumer->headers;
@@ -251,7 +257,7 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
 static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error *reterr)
 {
     TRY(api_check_fork(consumer->client, reterr));
-    TRY(headers_reserve(consumer, 0, reterr));
+    TRY(headers_reserve(consumer, RECORD_HEADERS_MAX, reterr));
     if (!consumer->records) {
         consumer->records = calloc(consumer->options.records_max, sizeof *consumer->records);
     }

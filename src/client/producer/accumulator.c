@@ -40,26 +40,36 @@ static uint64_t now_ns_of(const struct pyr_producer *producer)
 
 /* -- Completion -- */
 
-/* Run the delivery callbacks of @pending. Call without the lock. */
-static void batch_run_callbacks(struct producer_batch *pending)
+/* Prefix the error of @pending, if any, with the partition's name, and run the batch's callbacks.
+ * Call without the lock. */
+static void batch_report(struct producer_batch *pending)
 {
-    struct pyr_producer *producer = pending->partition_queue->producer;
+    struct partition_queue *queue = pending->partition_queue;
+    struct pyr_producer *producer = queue->producer;
     const struct client_receipt *whole = &pending->append.receipt;
+    struct pyr_receipt receipt = {.offset = whole->offset,
+                                  .offset_end = whole->offset_end,
+                                  .epoch = whole->epoch,
+                                  .replicas_in_memory = whole->replicas_in_memory,
+                                  .replicas_durable = whole->replicas_durable,
+                                  .partition = queue->number};
+    const struct pyr_delivery delivery = {receipt, pending->append.error,
+                                          (uint64_t)pending->batch.builder.record_count,
+                                          pending->record_first, pending->record_last};
     struct callback_thread self = {0};
-    if (pending->listener_count == 0) {
-        return;
+    ASSERT(!pending->batch.frame);
+
+    if (pending->append.error.code != PYR_OK) {
+        err_wrap(&pending->append.error, "%s-%" PRIu32, producer->name, queue->number);
     }
     api_callback_enter(producer->client, &self);
+    if (producer->observer && !producer->observer(producer->observer_ctx, &delivery)) {
+        atomic_store(&queue->is_stopped, true);
+    }
     for (uint32_t index = 0; index < pending->listener_count; index++) {
         const struct listener *listener = &pending->listeners[index];
-        bool is_known = whole->offset >= 0;
-        const struct pyr_receipt receipt = {
-            .offset = is_known ? whole->offset + listener->first : -1,
-            .offset_end = is_known ? whole->offset + listener->end : -1,
-            .epoch = whole->epoch,
-            .replicas_in_memory = whole->replicas_in_memory,
-            .replicas_durable = whole->replicas_durable,
-            .partition = pending->partition_queue->number};
+        receipt.offset = whole->offset >= 0 ? whole->offset + listener->first : -1;
+        receipt.offset_end = whole->offset >= 0 ? whole->offset + listener->end : -1;
         ASSERT(listener->end > listener->first);
         listener->delivered(listener->ctx, &receipt, &pending->append.error); /* PRO-1 */
     }
@@ -87,20 +97,6 @@ static void batch_free(struct producer_batch *pending)
     (void)pthread_cond_broadcast(&producer->ended);
 }
 
-/* Prefix the error of @pending, if any, with the partition's name, and run the batch's callbacks.
- * Call without the lock. */
-static void batch_report(struct producer_batch *pending)
-{
-    struct pyr_producer *producer = pending->partition_queue->producer;
-    ASSERT(!pending->batch.frame);
-
-    if (pending->append.error.code != PYR_OK) {
-        err_wrap(&pending->append.error, "%s-%" PRIu32, producer->name,
-                 pending->partition_queue->number);
-    }
-    batch_run_callbacks(pending);
-}
-
 /* -- Sending -- */
 
 /* Compress and send @pending. Called without the lock, by the queue's sending thread. */
@@ -120,7 +116,11 @@ static void batch_send(struct producer_batch *pending)
     if (queue->workspace.data) {
         client_batch_compress(client, &batch, &queue->adaptive, queue->workspace);
     }
-    if (append->deadline_ns <= now_ns_of(producer)) {
+    if (atomic_load(&queue->is_stopped)) {
+        client_batch_drop(&batch);
+        err = err_set(&append->error, PYR_ERR_CLOSED,
+                      "the producer has stopped appending to this partition");
+    } else if (append->deadline_ns <= now_ns_of(producer)) {
         client_batch_drop(&batch);
         err = err_set(&append->error, PYR_ERR_BUSY, "timed out in the send queue");
     } else {
@@ -402,6 +402,7 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     }
     pending->partition_queue = queue;
     pending->number = ++producer->batches_created;
+    pending->record_first = producer->records_accepted + 1;
     pending->bytes = capacity;
     pending->append.done = batch_on_done;
     pending->append.ctx = pending;
@@ -424,18 +425,19 @@ static enum pyr_err batch_add_records(struct producer_batch *pending,
                                       const struct append_args *args,
                                       struct pyr_error *reterr)
 {
-    const struct pyr_producer *producer = pending->partition_queue->producer;
+    struct pyr_producer *producer = pending->partition_queue->producer;
     uint32_t first = (uint32_t)pending->batch.builder.record_count;
-    int64_t now_ms = io_now_wall_ms(producer->client->io);
-    enum pyr_err err = args->listener.delivered ? listeners_grow(pending, reterr) : PYR_OK;
     ASSERT(!pending->is_closed);
 
-    for (size_t index = 0; index < args->count && err == PYR_OK; index++) {
-        err = public_record_add(&pending->batch.builder, &args->records[index], now_ms, reterr);
+    if (args->listener.delivered) {
+        TRY(listeners_grow(pending, reterr));
     }
-    if (err != PYR_OK) {
-        return err;
+    for (size_t index = 0; index < args->count; index++) {
+        TRY(public_record_add(&pending->batch.builder, &args->records[index], args->now_ms,
+                              reterr));
     }
+    producer->records_accepted += args->count;
+    pending->record_last = producer->records_accepted;
     pending->has_unreported = pending->has_unreported || !args->listener.delivered;
     if (args->listener.delivered) {
         struct listener *listener = &pending->listeners[pending->listener_count++];
@@ -455,10 +457,9 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
                                       struct pyr_error *reterr)
 {
     struct producer_batch *pending = queue->last;
-    enum pyr_err err = PYR_ERR_TOO_LARGE;
 
     if (pending && !pending->is_closed && !args->needs_own_batch) {
-        err = batch_add_records(pending, args, reterr);
+        enum pyr_err err = batch_add_records(pending, args, reterr);
         if (err != PYR_ERR_TOO_LARGE) {
             return err;
         }
@@ -466,10 +467,7 @@ static enum pyr_err queue_add_records(struct partition_queue *queue,
     if (pending) {
         pending->is_closed = true;
     }
-    err = batch_create(queue, args, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(batch_create(queue, args, reterr));
     pending = queue->last;
     ASSERT(pending);
     TRY(batch_add_records(pending, args, reterr));
@@ -485,12 +483,17 @@ enum pyr_err accumulator_append(struct pyr_producer *producer,
                                 struct pyr_error *reterr)
 {
     uint32_t number = choose_partition(producer, append_args);
-    enum pyr_err err = producer->queues[number] ? PYR_OK : queue_create(producer, number, reterr);
     ASSERT(number < producer->queue_count);
 
-    if (err == PYR_OK) {
-        err = queue_add_records(producer->queues[number], append_args, reterr);
-        queue_send_ready(producer->queues[number]);
+    if (!producer->queues[number]) {
+        TRY(queue_create(producer, number, reterr));
+    }
+    struct partition_queue *queue = producer->queues[number];
+    enum pyr_err err = queue_add_records(queue, append_args, reterr);
+    /* Leave a lingering batch to the timer, which saves reading the clock for each record. */
+    if (append_args->is_blocking || producer->options.linger_ms == 0 ||
+        (queue->first && queue->first->is_closed)) {
+        queue_send_ready(queue);
     }
     return err;
 }

@@ -43,9 +43,11 @@ struct producer_batch {
     struct client_append append;
     struct client_batch batch;
     struct partition_queue *partition_queue;
-    uint64_t number; /* Creation order within the producer. */
-    uint64_t due_ns; /* When its linger time expires. */
-    uint64_t bytes;  /* Buffer capacity. */
+    uint64_t number;       /* Creation order within the producer. */
+    uint64_t due_ns;       /* When its linger time expires. */
+    uint64_t bytes;        /* Buffer capacity. */
+    uint64_t record_first; /* See struct pyr_delivery. */
+    uint64_t record_last;
     int64_t expected_end;
     bool is_closed; /* Accepts no more records. */
     /* The batch has records without a delivery callback, so a producer flush must report its
@@ -67,6 +69,7 @@ struct partition_queue {
     uint32_t number;
     uint32_t in_flight;           /* Batches in flight. */
     bool is_sending;              /* A thread is sending from this queue. */
+    atomic_bool is_stopped;       /* The observer has returned false. */
     struct producer_batch *first; /* Unsent batches; the last may still be open. */
     struct producer_batch *last;
     struct adaptive adaptive; /* Tracks whether compression is worthwhile. */
@@ -78,6 +81,8 @@ struct pyr_producer {
     struct client_topic *topic;
     char *name; /* Topic name. */
     struct pyr_producer_options options;
+    pyr_observer_fn *observer;
+    void *observer_ctx;
     struct client_producer_id number;
     atomic_uint partition_count; /* Last known partition count of the topic. */
 
@@ -87,9 +92,10 @@ struct pyr_producer {
     uint32_t queue_count;            /* Array size: the highest partition count seen. */
     uint32_t next_partition;         /* Partition for the next record without a key. */
     uint32_t senders;                /* Threads that are currently sending. */
-    uint64_t batches_created;        /* Batches created so far. */
-    uint64_t bytes;                  /* Total capacity of all pending batches. */
-    struct producer_batch *first;    /* Oldest pending batch. */
+    uint64_t records_accepted;
+    uint64_t batches_created;     /* Batches created so far. */
+    uint64_t bytes;               /* Total capacity of all pending batches. */
+    struct producer_batch *first; /* Oldest pending batch. */
     struct producer_batch *last;
     struct producer_batch *failed; /* Unsent batches that await their error callbacks. */
     /* First error since the last flush among records without a callback. */
@@ -110,6 +116,7 @@ struct append_args {
     bool is_blocking;     /* The caller blocks, so do not linger. */
     struct listener listener;
     uint64_t deadline_ns;
+    int64_t now_ms; /* The timestamp for records that have none. */
 };
 
 /** Lock @producer. */

@@ -141,6 +141,12 @@ uint32_t pyr_producer_partitions(const struct pyr_producer *producer)
     return producer->partition_count;
 }
 
+void pyr_producer_observe(struct pyr_producer *producer, pyr_observer_fn *observer, void *ctx)
+{
+    producer->observer = observer;
+    producer->observer_ctx = ctx;
+}
+
 /* -- Appending -- */
 
 /* Return whether partition @number exists, updating the partition count if needed. */
@@ -154,7 +160,22 @@ static bool has_partition(struct pyr_producer *producer, int32_t number)
     return number >= 0 && (uint32_t)number < producer->partition_count;
 }
 
-/* Validate @given, run the custom partitioner if there is one, and set the deadline. */
+/* Do the work that all records of one call share: check the caller, and read the clocks. */
+static enum pyr_err append_begin(struct pyr_producer *producer,
+                                 struct append_args *given,
+                                 struct pyr_error *reterr)
+{
+    TRY(api_check_fork(producer->client, reterr));
+    if (given->is_blocking && api_is_in_callback(producer->client)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "cannot make a blocking append from a delivery callback");
+    }
+    given->now_ms = io_now_wall_ms(producer->client->io);
+    given->deadline_ns = client_deadline_ns(producer->client->client, producer->options.timeout_ms);
+    return PYR_OK;
+}
+
+/* Validate @given, and run the custom partitioner if there is one. */
 static enum pyr_err append_prepare(struct pyr_producer *producer,
                                    struct append_args *given,
                                    struct pyr_error *reterr)
@@ -162,7 +183,6 @@ static enum pyr_err append_prepare(struct pyr_producer *producer,
     const struct pyr_producer_options *options = &producer->options;
     const struct public_record_limit limit = {.bytes_max = BATCH_BYTES_MAX,
                                               .reason = "the 16 MiB batch limit"};
-    TRY(api_check_fork(producer->client, reterr));
     TRY(public_record_check(given->records, given->count, &limit, &given->bytes, reterr));
     if (given->partition == PYR_PARTITION_ANY && options->partition_of) {
         given->partition = (int32_t)options->partition_of(options->partition_ctx, given->records,
@@ -173,9 +193,6 @@ static enum pyr_err append_prepare(struct pyr_producer *producer,
                        "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, producer->name,
                        producer->partition_count - 1, given->partition);
     }
-    given->deadline_ns = options->timeout_ms > 0
-                             ? api_deadline_ns(producer->client, options->timeout_ms)
-                             : client_deadline_ns(producer->client->client, 0);
     return PYR_OK;
 }
 
@@ -186,21 +203,19 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
 {
     TRY(append_prepare(producer, given, reterr));
     producer_lock(producer);
-    bool is_in_callback = api_is_in_callback(producer->client);
-    enum pyr_err err = PYR_OK;
-    if (is_in_callback && given->is_blocking) {
-        err = err_set(reterr, PYR_ERR_INVALID,
-                      "cannot make a blocking append from a delivery callback");
-    } else {
+    enum pyr_err err = accumulator_append(producer, given, reterr);
+    while (err == PYR_ERR_BUSY && !api_is_in_callback(producer->client)) {
+        uint64_t now_ns = io_now_mono_ns(producer->client->io);
+        if (now_ns >= given->deadline_ns) {
+            break;
+        }
+        /* A closed batch will free its memory anyway. Flushing meanwhile would send every new batch
+ * with a single record. */
+        if (producer->first && !producer->first->is_closed) {
+            accumulator_flush(producer);
+        }
+        producer_wait(producer, MIN(now_ns + PRODUCER_SPACE_NS, given->deadline_ns));
         err = accumulator_append(producer, given, reterr);
-    }
-    uint64_t now_ns = io_now_mono_ns(producer->client->io);
-    while (err == PYR_ERR_BUSY && !is_in_callback && now_ns < given->deadline_ns) {
-        uint64_t retry_ns = now_ns + PRODUCER_SPACE_NS;
-        accumulator_flush(producer);
-        producer_wait(producer, MIN(retry_ns, given->deadline_ns));
-        err = accumulator_append(producer, given, reterr);
-        now_ns = io_now_mono_ns(producer->client->io);
     }
     producer_unlock(producer);
     ASSERT(err != PYR_ERR_TOO_LARGE);
@@ -229,10 +244,11 @@ static enum pyr_err append_and_wait(struct pyr_producer *producer,
                                     struct pyr_error *reterr)
 {
     struct waiter waiter = {.error.code = PYR_OK};
+    given->is_blocking = true;
+    TRY(append_begin(producer, given, reterr));
     int failure = sem_init(&waiter.wake, 0, 0);
     ASSERT(failure == 0);
 
-    given->is_blocking = true;
     given->listener = (struct listener){.delivered = waiter_wake, .ctx = &waiter};
     enum pyr_err err = append_enqueue(producer, given, reterr);
     if (err == PYR_OK) {
@@ -296,7 +312,25 @@ enum pyr_err pyr_producer_start(struct pyr_producer *producer,
                                 .expected_end = PYR_END_ANY,
                                 .listener = {.delivered = delivered, .ctx = ctx}};
 
+    TRY(append_begin(producer, &given, reterr));
     return append_enqueue(producer, &given, reterr);
+}
+
+enum pyr_err pyr_producer_start_many(struct pyr_producer *producer,
+                                     int32_t partition,
+                                     const struct pyr_record *records,
+                                     size_t count,
+                                     struct pyr_error *reterr)
+{
+    struct append_args given = {.count = 1, .expected_end = PYR_END_ANY};
+
+    TRY(append_begin(producer, &given, reterr));
+    for (size_t index = 0; index < count; index++) {
+        given.records = &records[index];
+        given.partition = partition;
+        TRY(append_enqueue(producer, &given, reterr));
+    }
+    return PYR_OK;
 }
 
 enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error *reterr)
