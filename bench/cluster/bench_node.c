@@ -371,14 +371,15 @@ static double load_run(const struct bench_options *options,
 {
     static struct run run;
     int64_t offset_last = run.offset_last;
-    run = (struct run){.is_reading = load.is_reading,
-                       .offset_last = offset_last,
-                       .prng = prng_of(1, 1),
-                       .batch = batch_of(load.records),
-                       .is_synced = strcmp(setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early,
-                       .pace_ns = load.pace_ns,
-                       .latency = latency,
-                       .counted_from_ns = UINT64_MAX};
+    memset(&run, 0, sizeof run); /* A compound literal of this size would overflow the stack. */
+    run.is_reading = load.is_reading;
+    run.offset_last = offset_last;
+    run.prng = prng_of(1, 1);
+    run.batch = batch_of(load.records);
+    run.is_synced = strcmp(setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early;
+    run.pace_ns = load.pace_ns;
+    run.latency = latency;
+    run.counted_from_ns = UINT64_MAX;
     for (uint32_t index = 0; index < load.clients; index++) {
         client_open(&run, index);
         choose_partition(&run.clients[index], index);
