@@ -84,3 +84,45 @@ pid_t program_start(const char *const *words, int *ret_fd)
     *ret_fd = ends[0];
     return child;
 }
+
+void check_contains(const char *text, const char *part)
+{
+    if (!text || !strstr(text, part)) {
+        CHECK_TEXT(text ? text : "", part);
+    }
+}
+
+void check_end(struct program *program, int status, const char *message)
+{
+    if (program->status != status) {
+        print_message("# stdout: %s\n# stderr: %s\n", program->out, program->err);
+    }
+    CHECK_INT(program->status, status);
+    if (message[0] == '\0') {
+        CHECK_TEXT(program->err, "");
+    } else if (!strstr(program->err, message)) {
+        CHECK_TEXT(program->err, message);
+    }
+    free(program);
+}
+
+char *file_read(const char *path)
+{
+    FILE *file = fopen(path, "r");
+    if (!file) {
+        return NULL;
+    }
+    char *text = calloc(1, PROGRAM_TEXT_BYTES);
+    CHECK(text != NULL);
+    CHECK(fread(text, 1, PROGRAM_TEXT_BYTES - 1, file) < PROGRAM_TEXT_BYTES);
+    (void)fclose(file);
+    return text;
+}
+
+void file_write(const char *path, const char *text)
+{
+    FILE *file = fopen(path, "w");
+    CHECK(file != NULL);
+    CHECK(fputs(text, file) >= 0);
+    CHECK_INT(fclose(file), 0);
+}

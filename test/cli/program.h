@@ -31,4 +31,17 @@ int program_wait(pid_t child);
 
 #define PROGRAM(...) program_run((const char *const[]){__VA_ARGS__, NULL})
 
+/** Check that @text, which may be NULL, contains @part. */
+void check_contains(const char *text, const char *part);
+
+/** Check that @program exited with @status, and free it. Its stderr must contain @message, or be
+ * empty if @message is. */
+void check_end(struct program *program, int status, const char *message);
+
+/** Return the text of the file @path, which the caller must free, or NULL if it does not exist. */
+char *file_read(const char *path);
+
+/** Replace the file @path with @text. */
+void file_write(const char *path, const char *text);
+
 #endif /* CLI_PROGRAM_H */

@@ -152,9 +152,7 @@ static void set_stdin(const char *text)
 static void check_prints(struct program *program, const char *part)
 {
     CHECK_TEXT(program->err, "");
-    if (!strstr(program->out, part)) {
-        CHECK_TEXT(program->out, part);
-    }
+    check_contains(program->out, part);
     CHECK_INT(program->status, 0);
     free(program);
 }

@@ -86,9 +86,7 @@ static void check_compared(int status, const char *part)
 {
     struct program *program = PROGRAM("pyralog", "log", "verify", "one", "two");
     CHECK_TEXT(program->err, "");
-    if (!strstr(program->out, part)) {
-        CHECK_TEXT(program->out, part);
-    }
+    check_contains(program->out, part);
     CHECK_INT(program->status, status);
     free(program);
 }

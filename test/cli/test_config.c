@@ -22,13 +22,6 @@ static const char *shipped(const char *name, char path[4096])
     return path;
 }
 
-static void check_has(const char *text, const char *part)
-{
-    if (!strstr(text, part)) {
-        CHECK_TEXT(text, part);
-    }
-}
-
 TEST(config_check, accepts_every_shipped_file)
 {
     for (size_t index = 0; index < sizeof shipped_names / sizeof *shipped_names; index++) {
@@ -36,12 +29,12 @@ TEST(config_check, accepts_every_shipped_file)
         struct program *program =
             PROGRAM("pyralog", "config", "check", shipped(shipped_names[index], path));
         if (strstr(program->out, " on 1 of 3 replicas")) {
-            check_has(program->err, "pyralog: warning: write_quorum (1) + read_quorum (1)");
+            check_contains(program->err, "pyralog: warning: write_quorum (1) + read_quorum (1)");
         } else {
             CHECK_TEXT(program->err, "");
         }
         CHECK_INT(program->status, 0);
-        check_has(program->out, "configuration is valid: node ");
+        check_contains(program->out, "configuration is valid: node ");
         free(program);
     }
 }
@@ -58,7 +51,7 @@ TEST(example_configs, describe_their_sync_policy)
         CHECK(file != NULL && fread(text, 1, sizeof text - 1, file) > 0);
         (void)fclose(file);
         if (!strstr(program->out, "topics.defaults.sync = \"always\"")) {
-            check_has(text, "can be lost");
+            check_contains(text, "can be lost");
             CHECK(!strstr(text, "stable storage"));
         }
         free(program);
@@ -93,7 +86,7 @@ static void check_reported_keys(const char *json, const char *const *keys)
     char *rest = program->err;
     for (; *keys; keys++) {
         CHECK(rest != NULL);
-        check_has(strsep(&rest, "\n"), *keys);
+        check_contains(strsep(&rest, "\n"), *keys);
     }
     CHECK_TEXT(rest, "");
     free(program);
@@ -126,9 +119,9 @@ TEST(config_print, shows_the_source_of_each_value)
     struct program *program =
         PROGRAM("pyralog", "config", "print", "--set=log.format=json", shipped("node2.json", path));
     CHECK_INT(program->status, 0);
-    check_has(program->out, "log.format = \"json\"  (--set)\n");
-    check_has(program->out, "network.client_address = \"127.0.0.1:9202\"  (default)\n");
-    check_has(program->out, "node2.json:5:24)\n");
+    check_contains(program->out, "log.format = \"json\"  (--set)\n");
+    check_contains(program->out, "network.client_address = \"127.0.0.1:9202\"  (default)\n");
+    check_contains(program->out, "node2.json:5:24)\n");
     free(program);
 }
 

@@ -35,28 +35,6 @@ static void temporary_restore(char *kept)
     free(kept);
 }
 
-/* Check the exit @status, and that stderr contains @message (or is empty, for ""). */
-static void check_end(struct program *program, int status, const char *message)
-{
-    if (program->status != status) {
-        print_message("# stdout: %s\n# stderr: %s\n", program->out, program->err);
-    }
-    CHECK_INT(program->status, status);
-    if (message[0] == '\0') {
-        CHECK_TEXT(program->err, "");
-    } else if (!strstr(program->err, message)) {
-        CHECK_TEXT(program->err, message);
-    }
-    free(program);
-}
-
-static void check_contains(const char *text, const char *part)
-{
-    if (!strstr(text, part)) {
-        CHECK_TEXT(text, part);
-    }
-}
-
 /* -- Loading -- */
 
 TEST(load, appends_verifies_and_reads)

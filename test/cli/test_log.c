@@ -25,27 +25,6 @@ enum { WAL_FLUSHES = 8192 };
 
 /* -- Helpers -- */
 
-static void check_end(struct program *program, int status, const char *message)
-{
-    if (program->status != status) {
-        print_message("# stdout: %s\n# stderr: %s\n", program->out, program->err);
-    }
-    CHECK_INT(program->status, status);
-    if (message[0] == '\0') {
-        CHECK_TEXT(program->err, "");
-    } else if (!strstr(program->err, message)) {
-        CHECK_TEXT(program->err, message);
-    }
-    free(program);
-}
-
-static void check_contains(const char *text, const char *part)
-{
-    if (!text || !strstr(text, part)) {
-        CHECK_TEXT(text ? text : "", part);
-    }
-}
-
 /* Create a store with two logs of 600 records each, in several segments. */
 static void store_make(void)
 {
@@ -489,22 +468,28 @@ TEST(log_repair, reports_loss_and_truncates_only_with_yes)
 
 /* -- Golden files -- */
 
-/* Read @path, relative to the project root; NULL if it does not exist. The caller must free the
- * result. */
-static char *root_read(const char *path, char *full, size_t full_bytes)
+static void source_path(const char *path, char *full, size_t full_bytes)
 {
     const char *root = getenv("PYRALOG_SOURCE");
     CHECK(root != NULL);
     (void)snprintf(full, full_bytes, "%s/%s", root, path);
-    FILE *file = fopen(full, "r");
-    if (!file) {
-        return NULL;
+}
+
+/* Replace the options that all cluster commands share with the name of their own golden file, if
+ * @help has exactly that text. Edit that file by hand. */
+static void abbreviate_connection_options(char *help)
+{
+    static const char mark[] = "  [connection-options.txt]\n";
+    char full[1024];
+    source_path("test/cli/golden/connection-options.txt", full, sizeof full);
+    char *options = file_read(full);
+    char *found = options ? strstr(help, options) : NULL;
+    if (found) {
+        const char *rest = found + strlen(options);
+        memmove(found + sizeof mark - 1, rest, strlen(rest) + 1);
+        memcpy(found, mark, sizeof mark - 1);
     }
-    char *text = calloc(1, PROGRAM_TEXT_BYTES);
-    CHECK(text != NULL);
-    CHECK(fread(text, 1, PROGRAM_TEXT_BYTES - 1, file) > 0);
-    (void)fclose(file);
-    return text;
+    free(options);
 }
 
 /* Compare the output of @program with the golden file @path. PYRALOG_RECORD=1 rewrites the file. */
@@ -512,13 +497,12 @@ static void check_golden(struct program *program, const char *path)
 {
     char full[4096];
     CHECK_INT(program->status, 0);
-    char *kept = root_read(path, full, sizeof full);
+    abbreviate_connection_options(program->out);
+    source_path(path, full, sizeof full);
+    char *kept = file_read(full);
     const char *record = getenv("PYRALOG_RECORD");
     if (record && strcmp(record, "1") == 0) {
-        FILE *file = fopen(full, "w");
-        CHECK(file != NULL);
-        CHECK(fputs(program->out, file) >= 0);
-        CHECK_INT(fclose(file), 0);
+        file_write(full, program->out);
     } else {
         CHECK(kept != NULL);
         CHECK_TEXT(program->out, kept);

@@ -113,9 +113,7 @@ static void check_refused(const char *assignment, const char *message, int statu
                 "--set=network.client_address=127.0.0.1:0",
                 "--set=network.peer_address=127.0.0.1:0", "--set=network.http_address=127.0.0.1:0",
                 "--set=network.kafka_address=127.0.0.1:0", "--set=log.file=node.log", assignment);
-    if (!strstr(program->err, message)) {
-        CHECK_TEXT(program->err, message);
-    }
+    check_contains(program->err, message);
     CHECK_INT(program->status, status);
     free(program);
 }
@@ -298,9 +296,7 @@ static void status_await(const struct nodes *nodes, int index, const char *part)
         }
         (void)close(handle);
     }
-    if (!strstr(page, part)) {
-        CHECK_TEXT(page, part);
-    }
+    check_contains(page, part);
     free(page);
 }
 

@@ -23,27 +23,6 @@ enum { WORDS_MAX = 128 };
 
 /* -- Helpers -- */
 
-static void check_end(struct program *program, int status, const char *message)
-{
-    if (program->status != status) {
-        print_message("# stdout: %s\n# stderr: %s\n", program->out, program->err);
-    }
-    CHECK_INT(program->status, status);
-    if (message[0] == '\0') {
-        CHECK_TEXT(program->err, "");
-    } else if (!strstr(program->err, message)) {
-        CHECK_TEXT(program->err, message);
-    }
-    free(program);
-}
-
-static void check_contains(const char *text, const char *part)
-{
-    if (!text || !strstr(text, part)) {
-        CHECK_TEXT(text ? text : "", part);
-    }
-}
-
 /* Check that the last line of @text is @line. */
 static void check_last(const char *text, const char *line)
 {
@@ -69,28 +48,6 @@ static const char *value_after(const char *text,
     at += strlen(begin);
     (void)snprintf(buffer, buffer_bytes, "%.*s", (int)strcspn(at, "\n"), at);
     return buffer;
-}
-
-static void file_write(const char *path, const char *text)
-{
-    FILE *file = fopen(path, "w");
-    CHECK(file != NULL);
-    CHECK(fputs(text, file) >= 0);
-    CHECK_INT(fclose(file), 0);
-}
-
-/* Read the file at @path; NULL if it does not exist. The caller must free the result. */
-static char *file_read(const char *path)
-{
-    FILE *file = fopen(path, "r");
-    if (!file) {
-        return NULL;
-    }
-    char *text = calloc(1, PROGRAM_TEXT_BYTES);
-    CHECK(text != NULL);
-    CHECK(fread(text, 1, PROGRAM_TEXT_BYTES - 1, file) < PROGRAM_TEXT_BYTES);
-    (void)fclose(file);
-    return text;
 }
 
 /* -- Arguments -- */

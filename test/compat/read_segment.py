@@ -9,19 +9,11 @@ import os
 import re
 import struct
 import sys
+from pathlib import Path
 
-CRC_TABLE = []
-for number in range(256):
-    for _ in range(8):
-        number = number >> 1 ^ (0x82F63B78 if number & 1 else 0)
-    CRC_TABLE.append(number)
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc = CRC_TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
-    return crc ^ 0xFFFFFFFF
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
+import segments  # noqa: E402
 
 
 def fail(text):
@@ -29,31 +21,16 @@ def fail(text):
     sys.exit(1)
 
 
-def read(path):
-    with open(path, "rb") as file:
-        return file.read()
-
-
 def batches_of(path):
     """Yield (position, first offset, last offset, epoch, max timestamp) of each batch."""
-    data = read(path)
     position = 0
-    while position < len(data):
-        base, length, epoch, magic, crc = struct.unpack_from(">qiibI", data, position)
-        if magic == 0 and base == 0 and length == 0:
-            break  # Preallocated space.
-        if magic != 2:
-            fail(f"{path}: magic {magic} at {position}")
-        end = position + 12 + length
-        if crc32c(data[position + 21:end]) != crc:
-            fail(f"{path}: checksum at {position}")
-        _, delta, _, timestamp = struct.unpack_from(">hiqq", data, position + 21)
-        yield position, base, base + delta, epoch, timestamp
-        position = end
+    for batch in segments.batches_of(Path(path), {}, is_last=False):
+        yield position, batch.base, batch.end - 1, batch.epoch, segments.HEADER.unpack_from(batch.data)[8]
+        position += len(batch.data)
 
 
 def check_index(path, base, batches):
-    data = read(path)
+    data = Path(path).read_bytes()
     if len(data) % 8:
         fail(f"{path}: {len(data)} bytes")
     last = {position: end for position, _, end, _, _ in batches}
@@ -68,7 +45,7 @@ def check_index(path, base, batches):
 
 
 def check_times(path, base, batches):
-    data = read(path)
+    data = Path(path).read_bytes()
     if len(data) % 12:
         fail(f"{path}: {len(data)} bytes")
     before = -1
@@ -81,7 +58,7 @@ def check_times(path, base, batches):
 
 
 def check_epochs(path, epochs):
-    lines = read(path).decode().split("\n")
+    lines = Path(path).read_bytes().decode().split("\n")
     rows = [tuple(map(int, line.split(" "))) for line in lines[2:-1]]
     if lines[0] != "0" or int(lines[1]) != len(rows) or lines[-1] != "":
         fail(f"{path}: malformed")

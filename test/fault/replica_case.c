@@ -413,3 +413,19 @@ void trio_check_equal(void)
     }
     free(first);
 }
+
+void trio_append_many(int leader, uint64_t first, uint64_t count)
+{
+    struct replica_proposal proposal;
+    for (uint64_t value = first; value < first + count; value++) {
+        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
+        trio_tick();
+    }
+}
+
+void trio_run(int ticks)
+{
+    for (int tick = 0; tick < ticks; tick++) {
+        trio_tick();
+    }
+}

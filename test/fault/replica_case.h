@@ -121,4 +121,10 @@ uint8_t *trio_read(int number, size_t *ret_count);
 /** Check that the committed logs of all live replicas are byte-identical. */
 void trio_check_equal(void);
 
+/** Append the @count values from @first on at @leader, with one tick after each. */
+void trio_append_many(int leader, uint64_t first, uint64_t count);
+
+/** Run @ticks ticks. */
+void trio_run(int ticks);
+
 #endif /* FAULT_REPLICA_CASE_H */

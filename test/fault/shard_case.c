@@ -9,15 +9,20 @@
 
 #include "base/endian.h"
 #include "base/limits.h"
+#include "base/time_units.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "partition/cleanup/cleanup.h"
+#include "partition/cleanup/trash.h"
 #include "partition/reshard.h"
 #include "partition/shard/internal.h"
 #include "record/builder.h"
+#include "record/control.h"
 #include "record/iterator.h"
 #include "segment/read.h"
 
 enum {
+    BUSY_TURNS_MAX = 1000,
     VALUE_BYTES_MAX = 600,
     VALUE_BYTES_MAX_SMALL = 48,
     SMALL_FACTOR = 16,      /* Divides the segment size if is_small is set. */
@@ -518,4 +523,133 @@ bool shard_case_check(struct shard_fixture *fixture, size_t index, bool allows_c
 {
     int64_t start = fixture->logs[index]->offset_start;
     return shard_case_check_from(fixture, index, start, allows_corrupt);
+}
+
+void shard_case_destroy(struct shard_fixture *fixture)
+{
+    shard_case_end(fixture);
+    sim_disk_destroy(fixture->disk);
+}
+
+void shard_case_run(struct shard_fixture *fixture, int turns)
+{
+    for (int turn = 0; turn < turns; turn++) {
+        shard_case_tick(fixture);
+    }
+}
+
+void shard_case_fill(struct shard_fixture *fixture, size_t index, int batches)
+{
+    for (int batch = 0; batch < batches; batch++) {
+        CHECK_INT(shard_case_append(fixture, index, 10), PYR_OK);
+        shard_case_tick(fixture);
+    }
+    CHECK_INT(shard_case_settle(fixture), PYR_OK);
+}
+
+int shard_case_idle(struct shard_fixture *fixture, uint64_t seconds)
+{
+    uint64_t end_ns = io_now_mono_ns(fixture->io) + seconds * NS_PER_S;
+    for (int steps = 0;; steps++) {
+        io_loop_wait(fixture->loop, end_ns);
+        if (io_now_mono_ns(fixture->io) >= end_ns) {
+            return steps;
+        }
+        (void)io_loop_dispatch(fixture->loop);
+        shard_step(fixture->shard);
+        CHECK(fixture->shard->cleaner.running <= COMPACTIONS_MAX);
+    }
+}
+
+enum pyr_err shard_case_delete(struct shard_fixture *fixture, const char *name)
+{
+    enum pyr_err err = PYR_ERR_BUSY;
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < BUSY_TURNS_MAX; turn++) {
+        err = shard_partition_delete(fixture->shard, name, &fixture->error);
+        shard_case_tick(fixture);
+    }
+    return err;
+}
+
+enum pyr_err shard_case_restore(struct shard_fixture *fixture,
+                                const char *name,
+                                const struct log_id *id)
+{
+    enum pyr_err err = PYR_ERR_BUSY;
+    for (int turn = 0; err == PYR_ERR_BUSY && turn < BUSY_TURNS_MAX; turn++) {
+        err = shard_partition_restore(fixture->shard, name, id, &fixture->error);
+        shard_case_tick(fixture);
+    }
+    return err;
+}
+
+void shard_case_save_acked(const struct shard_fixture *fixture, int64_t *acked)
+{
+    for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
+        acked[index] = shard_case_acked(fixture, index);
+    }
+}
+
+enum sim_crash shard_case_crash_of(uint64_t seed)
+{
+    static const enum sim_crash first[] = {SIM_CRASH_NONE, SIM_CRASH_ALL, SIM_CRASH_DATA,
+                                           SIM_CRASH_NAMES};
+
+    return seed < sizeof first / sizeof *first ? first[seed] : SIM_CRASH_RANDOM;
+}
+
+bool shard_case_check_acked(struct shard_fixture *fixture, const int64_t *acked)
+{
+    for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
+        if (fixture->logs[index]->offset_committed < acked[index]) {
+            (void)err_set(&fixture->error, PYR_ERR_CORRUPT,
+                          "log %zu: %" PRId64 " was acknowledged, and the log ends at %" PRId64
+                          "; %" PRIu64 " batches replayed; cut: %s",
+                          index, acked[index], fixture->logs[index]->offset_committed,
+                          fixture->report.batches, fixture->report.truncate_reason);
+            return false;
+        }
+        if (!shard_case_check(fixture, index, false)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+struct partition *shard_case_open_replica(struct shard_fixture *fixture)
+{
+    const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
+                                              .is_cached = true,
+                                              .is_replicated = true,
+                                              .id = {.value = {7, 7}},
+                                              .segment_bytes = 16 << 10};
+    struct partition *replica = NULL;
+    assert_int_equal(
+        shard_partition_open(fixture->shard, "replica-0", &options, &replica, &fixture->error),
+        PYR_OK);
+    return replica;
+}
+
+void shard_case_follow_clock(struct partition *replica, int32_t epoch, int64_t clock_ms)
+{
+    uint8_t data[CONTROL_BATCH_BYTES_MAX];
+    const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = clock_ms};
+    struct bytes_mut batch = control_build((struct bytes_mut){data, sizeof data}, &control, 0);
+    size_t taken = 0;
+    batch_set_offset_and_epoch(batch, replica->offset_end, epoch);
+    assert_int_equal(partition_promise(replica, epoch, NULL), PYR_OK);
+    assert_int_equal(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
+                                               &taken, NULL),
+                     PYR_OK);
+    assert_int_equal(taken, batch.count);
+}
+
+void shard_case_open_logs(struct shard_fixture *fixture,
+                          struct sim_disk *disk,
+                          uint64_t seed,
+                          uint32_t mask)
+{
+    shard_case_init(fixture, disk, seed);
+    fixture->mask = mask;
+    CHECK_INT(shard_case_open(fixture), PYR_OK);
 }

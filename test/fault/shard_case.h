@@ -100,7 +100,7 @@ MUST_CHECK enum pyr_err shard_case_settle(struct shard_fixture *fixture);
 /**
  * Verify every record of log @index from its start offset to its high watermark.
  *
- * Returns false and sets life->error at the first wrong record or read error. With @allows_corrupt,
+ * Returns false and sets fixture->error at the first wrong record or read error. With @allows_corrupt,
  * PYR_ERR_CORRUPT ends the check successfully instead.
  */
 bool shard_case_check(struct shard_fixture *fixture, size_t index, bool allows_corrupt);
@@ -110,5 +110,46 @@ bool shard_case_check_from(struct shard_fixture *fixture,
                            size_t index,
                            int64_t offset,
                            bool allows_corrupt);
+
+/** Close the shards like shard_case_end, and destroy their disk. */
+void shard_case_destroy(struct shard_fixture *fixture);
+
+/** Run @turns event loop iterations. */
+void shard_case_run(struct shard_fixture *fixture, int turns);
+
+/** Append @batches batches of ten records to log @index, and wait until they are durable. */
+void shard_case_fill(struct shard_fixture *fixture, size_t index, int batches);
+
+/** Run the shard for @seconds, stepping only when the event loop wakes. Return the step count. */
+int shard_case_idle(struct shard_fixture *fixture, uint64_t seconds);
+
+/** Delete the log @name, retrying while the shard is busy. */
+enum pyr_err shard_case_delete(struct shard_fixture *fixture, const char *name);
+
+/** Restore the log @name, retrying while the shard is busy. @id may be NULL. */
+enum pyr_err shard_case_restore(struct shard_fixture *fixture,
+                                const char *name,
+                                const struct log_id *id);
+
+/** Store shard_case_acked of each log in @acked. */
+void shard_case_save_acked(const struct shard_fixture *fixture, int64_t *acked);
+
+/** Return the kind of crash for @seed: first each extreme, and then random ones. */
+enum sim_crash shard_case_crash_of(uint64_t seed);
+
+/** Verify every log like shard_case_check, and that it reaches its offset in @acked. */
+bool shard_case_check_acked(struct shard_fixture *fixture, const int64_t *acked);
+
+/** Open or create the replicated log "replica-0". */
+struct partition *shard_case_open_replica(struct shard_fixture *fixture);
+
+/** Append a clock batch from the leader of @epoch to the follower @replica. */
+void shard_case_follow_clock(struct partition *replica, int32_t epoch, int64_t clock_ms);
+
+/** Open the shard and only the logs in @mask, and check that this succeeds. */
+void shard_case_open_logs(struct shard_fixture *fixture,
+                          struct sim_disk *disk,
+                          uint64_t seed,
+                          uint32_t mask);
 
 #endif /* FAULT_SHARD_CASE_H */

@@ -542,6 +542,5 @@ TEST(crash_log, restores_replicas_beyond_cache_limit)
     CHECK(fixture.shard->cache.bytes > CACHE);
     CHECK(fixture.shard->cache.bytes_max >= fixture.shard->cache.bytes + CACHE / 2);
     CHECK_INT(clock_append_record(logs_find_by_name(fixture.shard, names[0]), NULL), PYR_OK);
-    shard_case_end(&fixture);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&fixture);
 }

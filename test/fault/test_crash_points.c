@@ -63,9 +63,7 @@ static void run_workload(struct shard_fixture *fixture, struct ledger *ledger, u
             sim_advance(fixture->sim, RETENTION_CHECK_NS);
         }
     }
-    for (int turn = 0; turn < 30; turn++) {
-        shard_case_tick(fixture);
-    }
+    shard_case_run(fixture, 30);
     assert_int_equal(shard_case_settle(fixture), PYR_OK);
     ledger_mark(ledger, fixture);
 }
@@ -96,25 +94,6 @@ static void workload_record(struct sim_disk *disk, struct ledger *ledger)
     CHECK(compacted > 0);
 }
 
-/* Verify all logs, and that they reach the @acked offsets. */
-static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
-{
-    for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        if (fixture->logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&fixture->error, PYR_ERR_CORRUPT,
-                          "log %zu: %" PRId64 " was acknowledged, and the log ends at %" PRId64
-                          "; %" PRIu64 " batches replayed; cut: %s",
-                          index, acked[index], fixture->logs[index]->offset_committed,
-                          fixture->report.batches, fixture->report.truncate_reason);
-            return false;
-        }
-        if (!shard_case_check(fixture, index, false)) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Recover from @image, verify it against @acked, and append to it. */
 static bool check_image(struct sim_disk *image,
                         const int64_t *acked,
@@ -123,7 +102,7 @@ static bool check_image(struct sim_disk *image,
 {
     static struct shard_fixture fixture;
     bool is_good = shard_case_begin(&fixture, image, seed) == PYR_OK;
-    is_good = is_good && check_logs(&fixture, acked);
+    is_good = is_good && shard_case_check_acked(&fixture, acked);
     for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
         fixture.salt = 2;
         is_good = shard_case_append(&fixture, index, 3) == PYR_OK;
@@ -139,16 +118,6 @@ static bool check_image(struct sim_disk *image,
         shard_case_crash(&fixture);
     }
     return is_good;
-}
-
-/* Choose which unsynced writes survive: none, all, data only, names only, and then random
- * subsets. */
-static enum sim_crash crash_of(uint64_t seed)
-{
-    static const enum sim_crash first[] = {SIM_CRASH_NONE, SIM_CRASH_ALL, SIM_CRASH_DATA,
-                                           SIM_CRASH_NAMES};
-
-    return seed < sizeof first / sizeof *first ? first[seed] : SIM_CRASH_RANDOM;
 }
 
 static uint64_t images_wanted(void)
@@ -201,7 +170,8 @@ TEST(crash, at_every_point_loses_nothing_acknowledged)
         size_t event = (size_t)(number % events);
         uint64_t seed = number / events;
         uint64_t mark = 0;
-        struct sim_disk *image = sim_record_image(disk, event, crash_of(seed), seed, &mark);
+        struct sim_disk *image =
+            sim_record_image(disk, event, shard_case_crash_of(seed), seed, &mark);
         struct pyr_error error;
         bool is_good = check_image(image, ledger.acked[mark], 1 + number, &error);
         if (!is_good) {
@@ -226,13 +196,14 @@ static void check_second_run(const struct sim_disk *disk,
     for (uint64_t at = 0; at < AGAIN_IMAGES_OF_ONE; at++) {
         size_t event = (size_t)((at * 7919 + number * 31) % events);
         uint64_t mark = 0;
-        struct sim_disk *image = sim_record_image(disk, event, crash_of(at % 12), at, &mark);
+        struct sim_disk *image =
+            sim_record_image(disk, event, shard_case_crash_of(at % 12), at, &mark);
         bool is_good = shard_case_begin(&fixture, image, number + at) == PYR_OK;
         fixture.salt = 2;
         for (size_t index = 0; is_good && index < SHARD_CASE_LOGS; index++) {
             fixture.ends[index] = ends[index];
         }
-        is_good = is_good && check_logs(&fixture, ledger->acked[mark]);
+        is_good = is_good && shard_case_check_acked(&fixture, ledger->acked[mark]);
         if (!is_good) {
             (void)printf("# second run after image %" PRIu64 ":\n", number);
             image_report(disk, at, event, &fixture.error);

@@ -265,9 +265,7 @@ static struct victim victim_make(struct victim victim, int batches, bool is_clos
             shard_case_tick(&fixture);
         }
         assert_int_equal(shard_case_settle(&fixture), PYR_OK);
-        for (int turn = 0; turn < 30; turn++) {
-            shard_case_tick(&fixture);
-        }
+        shard_case_run(&fixture, 30);
         if (index == KEYED) {
             let_compact(&fixture);
         }

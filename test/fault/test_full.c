@@ -27,13 +27,6 @@ struct tally {
     uint64_t fitted;
 };
 
-static void record_acked(const struct shard_fixture *fixture, int64_t *acked)
-{
-    for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        acked[index] = shard_case_acked(fixture, index);
-    }
-}
-
 static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
 {
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
@@ -95,11 +88,11 @@ static bool run(uint64_t blocks, bool is_late, struct tally *tally)
         tally->full += err == PYR_ERR_DISK_FULL;
         tally->fitted += err == PYR_OK;
         is_good = err == PYR_OK || err == PYR_ERR_DISK_FULL;
-        record_acked(&fixture, acked);
+        shard_case_save_acked(&fixture, acked);
         is_good = is_good && check_logs(&fixture, acked);
         sim_disk_set_space(disk, UINT64_MAX);
         is_good = is_good && resumes(&fixture) && check_logs(&fixture, acked);
-        record_acked(&fixture, acked);
+        shard_case_save_acked(&fixture, acked);
     }
     if (!is_good) {
         (void)printf("# space for %" PRIu64 " blocks %s opening: error %d: %s\n", blocks,
@@ -156,11 +149,10 @@ TEST(full, checkpoint_enospc_rejects_appends)
     }
 
     assert_int_equal(err, PYR_ERR_DISK_FULL);
-    record_acked(&fixture, acked);
+    shard_case_save_acked(&fixture, acked);
     CHECK(check_logs(&fixture, acked));
     sim_faults_clear(fixture.sim);
     CHECK(resumes(&fixture));
     CHECK(check_logs(&fixture, acked));
-    shard_case_end(&fixture);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&fixture);
 }

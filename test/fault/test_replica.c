@@ -232,9 +232,7 @@ TEST(replica, quarantines_tail_after_unclean_election)
 
     trio.nodes[old].is_isolated = true;
     assert_int_equal(trio_append(old, 2, &lost), PYR_OK);
-    for (int turn = 0; turn < 100; turn++) {
-        trio_tick();
-    }
+    trio_run(100);
     CHECK_INT(replica_commit_status(trio.nodes[old].replica, &lost), COMMIT_STATUS_ACKNOWLEDGED);
     CHECK(trio.nodes[old].log->offset_committed <= lost.offset);
     int new = trio_await_leader();
@@ -571,9 +569,7 @@ TEST(replica, votes_while_cache_is_full)
     trio_stop(third, false);
     trio.cache_bytes = 64 << 10;
     trio_start(small);
-    for (int turn = 0; turn < 50; turn++) {
-        trio_tick();
-    }
+    trio_run(50);
     for (uint64_t value = 0; value < 16; value++) {
         assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
     }
@@ -642,9 +638,7 @@ TEST(replica, reads_behind_a_barrier)
     uint64_t since_ns = io_now_mono_ns(trio.nodes[leader].fixture.io);
 
     CHECK(!replica_barrier_holds(trio.nodes[leader].replica, since_ns + 1));
-    for (int turn = 0; turn < 50; turn++) {
-        trio_tick();
-    }
+    trio_run(50);
     CHECK(replica_barrier_holds(trio.nodes[leader].replica, since_ns + 1));
 
     trio.nodes[leader].is_isolated = true;
@@ -703,16 +697,12 @@ TEST(replica, polls_heartbeats_before_voting)
 
     for (int time = 0; time < 20; time++) {
         trio.nodes[away].is_isolated = true;
-        for (int turn = 0; turn < 400 + 7 * time; turn++) {
-            trio_tick();
-        }
+        trio_run(400 + 7 * time);
         CHECK(replica_consensus(trio.nodes[away].replica)->role == CONSENSUS_CANDIDATE);
         trio.nodes[away].is_isolated = false;
         trio.nodes[away].drops_heartbeats =
             true; /* It requests votes but receives no heartbeats. */
-        for (int turn = 0; turn < 600; turn++) {
-            trio_tick();
-        }
+        trio_run(600);
         trio.nodes[away].drops_heartbeats = false;
     }
 
@@ -733,9 +723,7 @@ TEST(replica, polls_heartbeats_before_voting_while_cache_is_full)
     trio_stop(small->number, false);
     trio.cache_bytes = 64 << 10;
     trio_start(small->number);
-    for (int turn = 0; turn < 50; turn++) {
-        trio_tick();
-    }
+    trio_run(50);
     sim_disk_set_space(small->disk, 0); /* The cache cannot drain. */
     for (uint64_t turn = 0; turn < 2000 && !replica_has_deferred(small->replica); turn++) {
         CHECK(turn % 10 != 0 || trio_append(leader, turn, &proposal) == PYR_OK);
@@ -850,9 +838,7 @@ TEST(replica, rejects_incompatible_open_options)
     trio_await_sync();
     trio_stop(0, false);
     struct shard_fixture *fixture = &trio.nodes[0].fixture;
-    shard_case_init(fixture, trio.nodes[0].disk, 5);
-    fixture->mask = 0;
-    assert_int_equal(shard_case_open(fixture), PYR_OK);
+    shard_case_open_logs(fixture, trio.nodes[0].disk, 5, 0);
     struct partition *log = NULL;
     struct partition_options options = {.is_cached = true};
 

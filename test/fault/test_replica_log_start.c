@@ -26,11 +26,7 @@ static int begin(uint64_t records)
     trio_await_sync();
     struct replica_response response;
     assert_int_equal(replica_raise_token(node_of(leader)->replica, TOKEN, &response, NULL), PYR_OK);
-    struct replica_proposal proposal;
-    for (uint64_t value = 0; value < records; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
+    trio_append_many(leader, 0, records);
     trio_await_sync();
     return leader;
 }
@@ -156,11 +152,7 @@ static int leave_behind(int leader)
 {
     int away = (leader + 1) % REPLICAS;
     trio_stop(away, true);
-    struct replica_proposal proposal;
-    for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
+    trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
     delete_before(leader, node_of(leader)->log->offset_committed - 20);
     segments_wait();
@@ -207,9 +199,7 @@ TEST(replica_log_start, reset_waits_for_disk_space)
     }
     CHECK(replica_counts(node_of(away)->replica)->deferrals > 0);
     CHECK_INT(replica_counts(node_of(away)->replica)->resets, 0);
-    for (int round = 0; round < 100; round++) {
-        trio_tick();
-    }
+    trio_run(100);
     sim_disk_set_space(node_of(away)->disk, UINT64_MAX);
     trio_await_sync();
 
@@ -281,11 +271,7 @@ TEST(replica_log_start, waits_for_the_slowest_by_retention)
     struct test_replica *node = node_of(leader);
     int away = (leader + 1) % REPLICAS;
     trio_stop(away, true);
-    struct replica_proposal proposal;
-    for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
+    trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
     int64_t wanted = node->log->offset_committed / 4 * 3;
 
@@ -358,11 +344,7 @@ TEST(replica_log_start, recovers_config_from_peer)
 {
     int leader = begin(0);
     change_config(leader);
-    struct replica_proposal proposal;
-    for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
+    trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
     int64_t end = node_of(leader)->log->offset_end;
     int one = leave_behind(leader);

@@ -15,15 +15,6 @@
 
 enum { RECORDS = 150, SEGMENT_BYTES = 8192, LONG_TICKS = 8000, DIGEST_START = 40 };
 
-static void append(int leader, uint64_t first, uint64_t count)
-{
-    struct replica_proposal proposal;
-    for (uint64_t value = first; value < first + count; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
-}
-
 /* Write a checkpoint on replica @number that records the current end of its segments. */
 static void checkpoint(int number)
 {
@@ -44,7 +35,7 @@ static void checkpoint(int number)
 static int begin(void)
 {
     int leader = trio_init_small(SEGMENT_BYTES);
-    append(leader, 0, RECORDS);
+    trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
     return leader;
 }
@@ -136,7 +127,7 @@ TEST(replica_lost_tail, blocks_election_that_would_lose_records)
     int behind = (leader + 2) % REPLICAS;
     trio.nodes[behind].is_isolated = true;
     /* Leaves two batches in the newest segment; the checkpoint has a copy of only one. */
-    append(leader, RECORDS, 11);
+    trio_append_many(leader, RECORDS, 11);
     struct replica_proposal proposal;
     assert_int_equal(trio_append(leader, RECORDS + 11, &proposal), PYR_OK);
     while (trio.nodes[one].log->offset_committed < proposal.offset_end) {

@@ -15,15 +15,6 @@ enum {
     LATE_TICKS = 300,  /* Enough for the other replicas to campaign if they were allowed to. */
 };
 
-static void append(int leader, uint64_t first, uint64_t count)
-{
-    struct replica_proposal proposal;
-    for (uint64_t value = first; value < first + count; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
-}
-
 static struct sim_disk *snapshot_disk(int number)
 {
     return sim_disk_crash(trio.nodes[number].disk, SIM_CRASH_NONE, 0);
@@ -42,9 +33,7 @@ static void power_cut(int number, struct sim_disk *disk, int last)
             trio_start(node);
         }
     }
-    for (int turn = 0; turn < LATE_TICKS; turn++) {
-        trio_tick();
-    }
+    trio_run(LATE_TICKS);
     trio_start(last);
 }
 
@@ -54,20 +43,16 @@ TEST(replica_peer_acks, detects_rollback_after_power_loss)
     trio_init(2, 0);
     int leader = trio_await_leader();
     int one = (leader + 1) % REPLICAS;
-    append(leader, 0, 10);
+    trio_append_many(leader, 0, 10);
     trio_await_sync();
     struct sim_disk *before = snapshot_disk(one);
-    append(leader, 10, 10);
+    trio_append_many(leader, 10, 10);
     trio_await_sync();
-    for (int turn = 0; turn < HINT_TICKS; turn++) {
-        trio_tick();
-    }
+    trio_run(HINT_TICKS);
 
     power_cut(one, before, leader);
     (void)trio_await_leader();
-    for (int turn = 0; turn < HINT_TICKS; turn++) {
-        trio_tick();
-    }
+    trio_run(HINT_TICKS);
 
     struct pyr_error error = {0};
     CHECK_INT(replica_health(trio.nodes[one].replica, &error), PYR_ERR_CORRUPT);
@@ -84,7 +69,7 @@ TEST(replica_peer_acks, waits_for_longest_log_without_hints)
     int leader = trio_await_leader();
     int one = (leader + 1) % REPLICAS;
     int behind = (leader + 2) % REPLICAS;
-    append(leader, 0, 10);
+    trio_append_many(leader, 0, 10);
     trio_await_sync();
     struct sim_disk *before = snapshot_disk(one);
     trio.nodes[behind].is_isolated = true;
@@ -138,7 +123,7 @@ TEST(replica_peer_acks, removed_leader_detects_rollback)
         trio_init(2, 0);
         int leader = trio_await_leader();
         int one = (leader + 1) % REPLICAS;
-        append(leader, 0, 10);
+        trio_append_many(leader, 0, 10);
         trio_await_sync();
         remove_leader(leader, one, (leader + 2) % REPLICAS);
         struct replica_config config = {0};
@@ -161,9 +146,7 @@ TEST(replica_peer_acks, removed_leader_detects_rollback)
             trio_tick();
         }
         trio_start(one);
-        for (int turn = 0; turn < LATE_TICKS; turn++) {
-            trio_tick();
-        }
+        trio_run(LATE_TICKS);
 
         struct pyr_error error = {0};
         CHECK_INT(replica_health(trio.nodes[one].replica, &error), PYR_ERR_CORRUPT);

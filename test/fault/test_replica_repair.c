@@ -16,11 +16,7 @@ enum { RECORDS = 150, SEGMENT_BYTES = 8192, DAMAGE = 5000, READ_BYTES = 64 << 10
 static int begin_with(uint64_t segment_bytes)
 {
     int leader = trio_init_small(segment_bytes);
-    struct replica_proposal proposal;
-    for (uint64_t value = 0; value < RECORDS; value++) {
-        assert_int_equal(trio_append(leader, value, &proposal), PYR_OK);
-        trio_tick();
-    }
+    trio_append_many(leader, 0, RECORDS);
     trio_await_sync();
     return leader;
 }
@@ -309,9 +305,7 @@ TEST(replica_repair, retries_until_a_peer_is_intact)
     }
     int64_t offset = damage_find(one);
     partition_report_damage(trio.nodes[one].log, offset);
-    for (int round = 0; round < GROUP_TICKS_MAX / 4; round++) {
-        trio_tick();
-    }
+    trio_run(GROUP_TICKS_MAX / 4);
     CHECK_INT(replica_counts(trio.nodes[one].replica)->repairs, 0);
     CHECK_INT(damage_find(one), offset);
 

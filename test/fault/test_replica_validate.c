@@ -399,9 +399,7 @@ TEST(replica_validate, gives_receipts)
     CHECK(receipt.copies >= 2);
     CHECK_INT(receipt.replicas_durable, receipt.copies);
     trio_await_sync();
-    for (int turn = 0; turn < 50; turn++) {
-        trio_tick();
-    }
+    trio_run(50);
 
     CHECK_INT(replica_receipt(replica, &response.proposal, &receipt, NULL), PYR_OK);
     CHECK_INT(receipt.copies, REPLICAS);
@@ -548,9 +546,7 @@ TEST(replica_validate, snapshot_excludes_uncommitted_state)
     for (int32_t sequence = 4; sequence < 14; sequence++) {
         CHECK_INT(ask(leader, make_request(7, sequence, 1)).result, REPLICA_APPENDED);
     }
-    for (int turn = 0; turn < 30; turn++) {
-        trio_tick();
-    }
+    trio_run(30);
     CHECK(replica_counts(trio.nodes[leader].replica)->snapshots_saved > saves);
     int new = trio_await_leader();
     struct replica_response other = ask(new, make_request(9, 0, 5));

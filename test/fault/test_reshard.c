@@ -60,13 +60,6 @@ static void ledger_mark(struct ledger *ledger,
     sim_record_mark(disk, ledger->count++);
 }
 
-static void record_acked(const struct shard_fixture *fixture, int64_t *acked)
-{
-    for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        acked[index] = shard_case_acked(fixture, index);
-    }
-}
-
 /* Append to all logs in turn; @ledger may be NULL. */
 static void run_workload(struct shard_fixture *fixture, uint64_t rounds, struct ledger *ledger)
 {
@@ -78,7 +71,7 @@ static void run_workload(struct shard_fixture *fixture, uint64_t rounds, struct 
                          PYR_OK);
         shard_case_tick(fixture);
         if (ledger) {
-            record_acked(fixture, acked);
+            shard_case_save_acked(fixture, acked);
             ledger_mark(ledger, fixture->disk, acked, shards, shards);
         }
     }
@@ -107,7 +100,7 @@ static struct sim_disk *base_make(int64_t *acked)
     shard_case_end(&fixture);
     assert_int_equal(open_with_shards(&fixture, disk, 0, 4), PYR_OK);
     run_workload(&fixture, BASE_ROUNDS, NULL);
-    record_acked(&fixture, acked);
+    shard_case_save_acked(&fixture, acked);
     shard_case_crash(&fixture);
     return disk;
 }
@@ -121,15 +114,15 @@ static void changes_record(struct sim_disk *disk, int64_t *acked, struct ledger 
     ledger_mark(ledger, disk, acked, 1, 3);
     assert_int_equal(open_with_shards(&fixture, disk, 3, 5), PYR_OK);
     CHECK_INT(fixture.dir.shards, 3);
-    record_acked(&fixture, acked);
+    shard_case_save_acked(&fixture, acked);
     ledger_mark(ledger, disk, acked, 3, 3);
     run_workload(&fixture, ROUNDS, ledger);
-    record_acked(&fixture, acked);
+    shard_case_save_acked(&fixture, acked);
     shard_case_crash(&fixture);
     ledger_mark(ledger, disk, acked, 3, 2);
     assert_int_equal(open_with_shards(&fixture, disk, 2, 6), PYR_OK);
     CHECK_INT(fixture.dir.shards, 2);
-    record_acked(&fixture, acked);
+    shard_case_save_acked(&fixture, acked);
     ledger_mark(ledger, disk, acked, 2, 2);
     run_workload(&fixture, ROUNDS, ledger);
     shard_case_end(&fixture);
@@ -159,18 +152,8 @@ static bool check_wals(struct shard_fixture *fixture)
 /* Verify all logs, and that they reach the @acked offsets. */
 static bool check_logs(struct shard_fixture *fixture, const int64_t *acked)
 {
-    for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
-        if (fixture->logs[index]->offset_committed < acked[index]) {
-            (void)err_set(&fixture->error, PYR_ERR_CORRUPT,
-                          "log %zu: %" PRId64 " was acknowledged, and it ends at %" PRId64, index,
-                          acked[index], fixture->logs[index]->offset_committed);
-            return false;
-        }
-        if (!shard_case_check(fixture, index, false)) {
-            return false;
-        }
-    }
-    return fixture->report.quarantined == 0 && check_wals(fixture);
+    return shard_case_check_acked(fixture, acked) && fixture->report.quarantined == 0 &&
+           check_wals(fixture);
 }
 
 /* Append to each log, and read that back. */
@@ -211,14 +194,6 @@ static bool check_image(struct sim_disk *image,
     return is_good;
 }
 
-static enum sim_crash crash_of(uint64_t seed)
-{
-    static const enum sim_crash first[] = {SIM_CRASH_NONE, SIM_CRASH_ALL, SIM_CRASH_DATA,
-                                           SIM_CRASH_NAMES};
-
-    return seed < sizeof first / sizeof *first ? first[seed] : SIM_CRASH_RANDOM;
-}
-
 /* RSH-1: after a power loss at any point, the directory opens with either count, can be resharded
  * again, and has every acknowledged record. */
 TEST(reshard, crash_at_every_point_loses_nothing)
@@ -236,7 +211,8 @@ TEST(reshard, crash_at_every_point_loses_nothing)
         size_t event = (size_t)(number % events);
         uint64_t seed = (event + number / events * VARIANT_STEP) % CRASH_VARIANTS;
         uint64_t mark = 0;
-        struct sim_disk *image = sim_record_image(disk, event, crash_of(seed), seed, &mark);
+        struct sim_disk *image =
+            sim_record_image(disk, event, shard_case_crash_of(seed), seed, &mark);
         uint32_t wanted = (uint32_t)(number % 7 % 4); /* 0 (unchanged), 1, 2 or 3. */
         struct pyr_error error;
         bool is_good = check_image(image, &ledger.entries[mark], wanted, 1 + number, &error);
@@ -276,7 +252,7 @@ static bool check_reopened(struct trial *trial, struct sim_disk *disk)
     struct expected expected = {.shards_before = 1, .shards_after = 3};
     bool is_good = open_with_shards(&fixture, disk, 0, 9) == PYR_OK;
     is_good = is_good && check_logs(&fixture, trial->acked) && append_and_check(&fixture);
-    record_acked(&fixture, expected.acked);
+    shard_case_save_acked(&fixture, expected.acked);
     expected.shards_before = expected.shards_after = fixture.dir.shards;
     int64_t ends[SHARD_CASE_LOGS];
     memcpy(ends, fixture.ends, sizeof ends);

@@ -29,6 +29,8 @@ import sys
 import time
 from pathlib import Path
 
+from segments import crc32c
+
 PAGE = Path(__file__).resolve().parent.parent.parent / "docs" / "reference" / "formats" / "wire.md"
 HEADER, SENDER, HAS_SENDER = struct.Struct("<IBBHIIQI"), struct.Struct("<16s16siQQ"), 1
 NUMBERS = {"u8": "<B", "u32": "<I", "u64": "<Q", "i32": "<i", "i64": "<q", "error": "<I", "node": "<i"}
@@ -83,22 +85,6 @@ TABLES = Tables()
 
 
 # -- Frames --
-
-def crc_entry(value):
-    for _ in range(8):
-        value = (value >> 1) ^ (0x82F63B78 if value & 1 else 0)
-    return value
-
-
-CRC_TABLE = [crc_entry(value) for value in range(256)]
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc = (crc >> 8) ^ CRC_TABLE[(crc ^ byte) & 0xFF]
-    return crc ^ 0xFFFFFFFF
-
 
 def put_fields(body, values, version):
     """Encode the dict @values. Missing fields are zero or empty."""

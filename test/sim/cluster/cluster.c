@@ -706,9 +706,14 @@ struct cluster_sim *cluster_sim_bootstrap(int32_t nodes, uint64_t seed)
                                       .link_ns = NS_PER_S / 5000,
                                       .shards = {1, 2, 3},
                                       .is_verbose = getenv("PYRALOG_SIM_VERBOSE") != NULL});
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, nodes);
     cluster_sim_run(cluster, 10 * NS_PER_S);
     return cluster;
+}
+
+void cluster_sim_start_nodes(struct cluster_sim *cluster, int32_t count)
+{
+    for (int32_t number = 0; number < count; number++) {
+        cluster_sim_start(cluster, number);
+    }
 }

@@ -242,4 +242,7 @@ struct broker_shard *cluster_sim_broker(struct cluster_sim *cluster,
                                         int32_t number,
                                         uint32_t index);
 
+/** Start the first @count nodes. */
+void cluster_sim_start_nodes(struct cluster_sim *cluster, int32_t count);
+
 #endif /* SIM_CLUSTER_CLUSTER_H */

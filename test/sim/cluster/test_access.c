@@ -196,9 +196,7 @@ static void world_open(void)
                                                                      .shards = {2, 1, 3},
                                                                      .metadata_segment_bytes = 4096,
                                                                      .access = &world.access});
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(world.cluster, number);
-    }
+    cluster_sim_start_nodes(world.cluster, NODES);
     cluster_sim_run(world.cluster, 10 * NS_PER_S);
     create_topic(ASK_TOPIC);
     create_topic("__offsets");

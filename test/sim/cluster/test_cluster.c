@@ -58,9 +58,7 @@ TEST(cluster_sim, elects_quickly_once_a_quorum_is_back)
                                                              .timeout_ns = 250 * MS});
         struct log_id log;
         int32_t leader = -1;
-        for (int32_t number = 0; number < nodes; number++) {
-            cluster_sim_start(cluster, number);
-        }
+        cluster_sim_start_nodes(cluster, nodes);
         CHECK_INT(ask_create(cluster, nodes, TOPIC, 1), PYR_OK);
         cluster_sim_run(cluster, 2 * S);
         CHECK(ask_partition(cluster, 0, TOPIC, &log, &leader));
@@ -125,9 +123,7 @@ TEST(cluster_sim, sends_heartbeats_only_between_shards_that_can_share_a_log)
     struct wire_message create = {
         .kind = WIRE_TOPIC_CREATE,
         .as.topic_create = {.name = ask_text(TOPIC), .partition_count = 12, .timeout_ms = 5000}};
-    for (int32_t number = 0; number < 3; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, 3);
     CHECK_INT(ask_topic_change(cluster, 3, &create), PYR_OK);
     cluster_sim_run(cluster, 20 * S);
     uint64_t before = cluster_sim_costs(cluster).heartbeats;
@@ -268,9 +264,7 @@ TEST(cluster_sim, waits_quietly_for_the_bootstrap_proposer)
     for (uint64_t turn = 0; turn < 30; turn++) {
         struct cluster_sim *cluster = cluster_sim_create(
             &(struct cluster_sim_options){.nodes = nodes, .seed = turn, .link_ns = MS});
-        for (int32_t number = 0; number < nodes; number++) {
-            cluster_sim_start(cluster, number);
-        }
+        cluster_sim_start_nodes(cluster, nodes);
         cluster_sim_run(cluster, 500 * MS + turn * MS / 5); /* The proposal is made after 500 ms. */
         cluster_sim_crash(cluster, 0);
         cluster_sim_run(cluster, 3 * S);
@@ -826,9 +820,7 @@ TEST(cluster_sim, two_full_leaders_do_not_deadlock)
                                                          .on_response = response_ignore});
     struct log_id logs[LOGS];
     int32_t leaders[LOGS];
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, NODES);
     cluster_sim_run(cluster, 10 * S);
     for (int index = 0; index < LOGS; index++) {
         CHECK_INT(ask_create(cluster, NODES, names[index], (uint8_t)(index + 1)), PYR_OK);

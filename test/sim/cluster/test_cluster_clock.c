@@ -59,9 +59,7 @@ static struct cluster_sim *restart_after(int32_t nodes, const int *days)
         cluster_sim_crash(cluster, number);
         cluster_sim_step_clock(cluster, number, days[number] * DAY_MS);
     }
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, nodes);
     return cluster;
 }
 

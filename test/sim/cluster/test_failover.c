@@ -41,9 +41,7 @@ static void start(struct fixture *fixture, uint64_t seed)
         .silence_grace_ns = (SILENCE_TIMEOUT_MS_DEFAULT - ELECTION_TIMEOUT_MS_DEFAULT) * NS_PER_MS,
         .on_log = on_log,
         .ctx = fixture});
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(fixture->cluster, number);
-    }
+    cluster_sim_start_nodes(fixture->cluster, NODES);
     for (int32_t index = 1; index <= TOPICS; index++) {
         const char name[] = {(char)('a' + index), '\0'};
         CHECK_INT(

@@ -52,9 +52,7 @@ static void start(struct fixture *fixture)
                                                                         .disk_bytes = DISK_BYTES,
                                                                         .on_log = on_log,
                                                                         .ctx = fixture});
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(fixture->cluster, number);
-    }
+    cluster_sim_start_nodes(fixture->cluster, NODES);
     run(fixture, 10);
     CHECK_INT(ask_create(fixture->cluster, NODES, ASK_TOPIC, 1), PYR_OK);
     run(fixture, 5);

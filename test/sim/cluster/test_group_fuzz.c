@@ -171,9 +171,7 @@ static void run_seed(uint64_t seed)
                                                          .link_ns = MS / 5,
                                                          .on_response = on_response,
                                                          .ctx = &non_member});
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, NODES);
     cluster_sim_run(cluster, 10 * S);
     readers_begin(&readers, cluster, NODES, "orders-app");
     non_member.log = readers.log;

@@ -186,9 +186,7 @@ static struct cluster_sim *cluster_with_group(struct readers *readers, uint64_t 
                                                          .seed = seed,
                                                          .link_ns = MS / 5,
                                                          .on_response = ignore_response});
-    for (int32_t number = 0; number < 3; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, 3);
     cluster_sim_run(cluster, 10 * S);
     readers_begin(readers, cluster, 3, "orders-app");
     settle(readers, 1);
@@ -355,9 +353,7 @@ TEST(groups, survive_compaction)
         CHECK(groups_log(&readers, number)->cleaned.end > 400);
         cluster_sim_crash(cluster, number);
     }
-    for (int32_t number = 0; number < 3; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, 3);
     cluster_sim_run(cluster, 5 * S);
 
     for (uint32_t partition = 0; partition < READER_PARTITIONS; partition++) {

@@ -402,9 +402,7 @@ static void run_seed(struct fuzzer *fuzzer, uint64_t seed)
                                       .on_log = on_log,
                                       .on_exit = on_node_exit,
                                       .ctx = fuzzer});
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(fuzzer->cluster, number);
-    }
+    cluster_sim_start_nodes(fuzzer->cluster, NODES);
     for (int index = 0; index < CLIENTS; index++) {
         struct client *client = &fuzzer->clients[index];
         *client = (struct client){

@@ -48,9 +48,7 @@ static void restart_all(struct fixture *fixture)
     for (int32_t number = 0; number < NODES; number++) {
         cluster_sim_crash(fixture->cluster, number);
     }
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(fixture->cluster, number);
-    }
+    cluster_sim_start_nodes(fixture->cluster, NODES);
     cluster_sim_run(fixture->cluster, 10 * NS_PER_S);
     CHECK(ask_partition(fixture->cluster, 0, ASK_TOPIC, &fixture->log, &fixture->leader));
 }

@@ -40,9 +40,7 @@ static struct large large_start(int32_t nodes, uint64_t seed)
         options.shards[number] = 1 + (uint32_t)number % 3;
     }
     struct large large = {.cluster = cluster_sim_create(&options), .nodes = nodes};
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_start(large.cluster, number);
-    }
+    cluster_sim_start_nodes(large.cluster, nodes);
     cluster_sim_run(large.cluster, 3 * NS_PER_S);
     return large;
 }

@@ -79,9 +79,7 @@ TEST(waits, end_when_the_leader_is_cut_off)
                                                              .timeout_ns = 250 * MS,
                                                              .on_response = on_response,
                                                              .ctx = &counters});
-        for (int32_t number = 0; number < 3; number++) {
-            cluster_sim_start(cluster, number);
-        }
+        cluster_sim_start_nodes(cluster, 3);
         CHECK_INT(ask_create(cluster, 3, ASK_TOPIC, 1), PYR_OK);
         cluster_sim_run(cluster, 2 * S);
         CHECK(ask_partition(cluster, 0, ASK_TOPIC, &log, &leader));

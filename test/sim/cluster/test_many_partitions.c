@@ -74,9 +74,7 @@ static struct cluster_sim *start_cluster(void)
                                                       .partition_count = PARTITIONS,
                                                       .timeout_ms = 5000}};
     struct cluster_sim *cluster = cluster_sim_create(&options);
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, NODES);
     CHECK_INT(ask_topic_change(cluster, NODES, &create), PYR_OK);
     settle(cluster, 15 * NS_PER_S);
     return cluster;

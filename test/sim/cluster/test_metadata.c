@@ -232,9 +232,7 @@ static struct cluster_sim *cluster_with_topic(int32_t nodes, uint64_t seed)
                                                          .link_ns = MS / 5,
                                                          .grace_ns = 2 * S,
                                                          .shards = {1, 2, 3}});
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, nodes);
     cluster_sim_run(cluster, 10 * S);
     CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 1), PYR_OK);
     cluster_sim_run(cluster, S);

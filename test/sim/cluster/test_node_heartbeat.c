@@ -27,9 +27,7 @@ static struct cluster_sim *start_cluster(uint8_t version)
                                                       .partition_count = PARTITIONS,
                                                       .timeout_ms = 5000}};
     cluster_sim_set_version(cluster, NODES - 1, version);
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, NODES);
     CHECK_INT(ask_topic_change(cluster, NODES, &create), PYR_OK);
     cluster_sim_run(cluster, 10 * NS_PER_S);
     return cluster;

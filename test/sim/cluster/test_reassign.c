@@ -482,9 +482,7 @@ TEST(cluster_sim, refuses_writes_on_a_backup_of_a_single_node)
     cluster_sim_crash(cluster, 0);
     struct sim_disk *backup = sim_disk_copy(cluster_sim_disk(cluster, 0));
     cluster_sim_configure(cluster, nodes);
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, nodes);
     cluster_sim_run(cluster, 20 * S);
     CHECK_INT(move(cluster, nodes, &other, 0), PYR_OK);
     await_move(cluster, nodes, 0);
@@ -590,9 +588,7 @@ TEST(cluster_sim, replaces_a_node_that_stays_down)
                                                          .seed = 37,
                                                          .link_ns = 200000,
                                                          .replace_after_ns = 60 * S});
-    for (int32_t number = 0; number < nodes; number++) {
-        cluster_sim_start(cluster, number);
-    }
+    cluster_sim_start_nodes(cluster, nodes);
     cluster_sim_run(cluster, 10 * S);
     CHECK_INT(ask_create(cluster, nodes, ASK_TOPIC, 1), PYR_OK);
     cluster_sim_run(cluster, 5 * S);

@@ -78,9 +78,7 @@ static void world_begin(struct world *world, struct wire_settings settings)
                                                 .on_log = on_log,
                                                 .ctx = world};
     *world = (struct world){.cluster = cluster_sim_create(&options), .settings = settings};
-    for (int32_t number = 0; number < NODES; number++) {
-        cluster_sim_start(world->cluster, number);
-    }
+    cluster_sim_start_nodes(world->cluster, NODES);
     run_ms(world, 10000);
     create(world, ASK_TOPIC, settings);
     settle(world, 0);

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The replica simulator: the library, a program for running seeds by hand, and its test.
+# The replica simulator: the library and its test. pyralog-sim runs seeds by hand.
 replica_sim_lib = static_library('replica_sim',
   'sim.c',
   'clients.c',
@@ -28,7 +28,6 @@ replica_sim_lib = static_library('replica_sim',
   dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])
 replica_sim_dep = declare_dependency(link_with: replica_sim_lib,
   dependencies: [kv_dep, peer_codec_dep, partition_dep, replication_dep, sim_dep])
-executable('replica_sim', 'main.c', dependencies: replica_sim_dep)
 if dep_cmocka.found()
   test('replica_sim', executable('test_replica_sim', 'test_sim.c', dependencies: [replica_sim_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)

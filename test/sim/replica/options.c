@@ -5,8 +5,8 @@
  * Each seed enables a random subset of the faults, so that each is tested alone and in combination.
  * Crashes and leader isolation are always enabled.
  */
-#include <inttypes.h>
 
+#include "base/time_units.h"
 #include "sim/replica/internal.h"
 
 /* N and W. Small clusters are listed more often because they run faster. */
@@ -273,29 +273,6 @@ const char *world_count_name(enum world_count count)
 #undef X
             [WORLD_COUNT_END] = "none"};
     return names[count];
-}
-
-void world_options_print(const struct world_options *options, FILE *out)
-{
-    const struct {
-        const char *name;
-        uint64_t value;
-    } rows[] = {
-        {"seed", options->seed},
-
-#define WORLD_NUMBER(group, type, name, kind, least, most, text) {#name, (uint64_t)options->name},
-#include "base/time_units.h"
-#include "sim/replica/options.def"
-#undef WORLD_NUMBER
-    };
-
-    for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
-        (void)fprintf(out, "%s %" PRIu64 "\n", rows[index].name, rows[index].value);
-    }
-    for (int fault = 0; fault < WORLD_FAULT_END; fault++) {
-        (void)fprintf(out, "weight %s %u\n", world_fault_name((enum world_fault)fault),
-                      options->weights[fault]);
-    }
 }
 
 bool world_result_is_counted(const struct world_result *result)

@@ -191,9 +191,6 @@ struct world_result {
 /** Fill @ret_options with the options that @seed determines. */
 void world_options_draw(uint64_t seed, struct world_options *ret_options);
 
-/** Print @options to @out, one per line. */
-void world_options_print(const struct world_options *options, FILE *out);
-
 /** Return the name of @fault. */
 const char *world_fault_name(enum world_fault fault);
 

@@ -37,7 +37,7 @@ static bool run_seed(uint64_t seed)
     return run(&options);
 }
 
-/* To see the history of a failing seed, run `replica_sim SEED -h`. */
+/* To see the history of a failing seed, run `pyralog-sim --simulator=replica --seed=SEED`. */
 TEST(world, keeps_guarantees_under_random_faults)
 {
     uint64_t seeds = case_scale(SEEDS);

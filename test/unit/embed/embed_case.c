@@ -11,6 +11,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "embed/kv_txn.h"
+#include "partition/shard/internal.h"
+
 enum { PATHS = 8, PATH_BYTES = 512, TEXT_BYTES = 64, THREADS_MAX = 16 };
 
 void embed_check(enum pyr_err actual,
@@ -216,4 +219,55 @@ void embed_append_concurrently(struct pyr_log **logs, int count, int threads, in
         CHECK_INT(pthread_join(writers[index].thread, NULL), 0);
         CHECK_INT(writers[index].err, PYR_OK);
     }
+}
+
+struct pyr_log *embed_open_numbered(const char *dir, int64_t count)
+{
+    struct pyr_log_options options;
+    pyr_log_options_init(&options);
+    options.segment_max_size = 64 << 10;
+    struct pyr_log *log = embed_open(dir, &options);
+    embed_append_numbered(log, 0, count);
+    return log;
+}
+
+void embed_append_large(struct pyr_log *log, int count)
+{
+    char *data = malloc(10000);
+    CHECK(data != NULL);
+    memset(data, 'y', 10000);
+    for (int index = 0; index < count; index++) {
+        struct pyr_record record = {.timestamp_ms = 1000000 + INT64_C(1000) * index,
+                                    .value = data,
+                                    .value_bytes = 10000};
+        struct pyr_error error;
+        CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
+    }
+    free(data);
+}
+
+int64_t embed_next_offset(struct pyr_reader *reader)
+{
+    struct pyr_record record;
+    struct pyr_error error;
+    CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
+    return record.offset;
+}
+
+struct pyr_reader *embed_reader(struct pyr_log *log, int64_t offset)
+{
+    struct pyr_error error;
+    struct pyr_reader *reader = NULL;
+    CHECK_OK(pyr_reader_open(log, offset, &reader, &error), error);
+    return reader;
+}
+
+void embed_trigger_cleanup(struct pyr_kv *kv)
+{
+    struct shard *shard = kv->log->partition->shard;
+    store_lock(kv->log->store);
+    shard->check_due_ns = 0;
+    shard_checkpoint_request(shard);
+    shard_kick(shard);
+    store_unlock(kv->log->store);
 }

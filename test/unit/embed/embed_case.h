@@ -85,4 +85,19 @@ FILE *embed_child(void (*body)(void *ctx), void *ctx, pid_t *ret_child);
 /** Wait for @child and return its status as waitpid does. */
 int embed_reap(pid_t child);
 
+/** Return a log in @dir with @count numbered records, in segments of 64 KiB. */
+struct pyr_log *embed_open_numbered(const char *dir, int64_t count);
+
+/** Append @count records of 10 kB, with timestamps 1000 ms apart starting at 1,000,000. */
+void embed_append_large(struct pyr_log *log, int count);
+
+/** Read the next record of @reader, and return its offset. */
+int64_t embed_next_offset(struct pyr_reader *reader);
+
+/** Open a reader of @log at @offset. The caller must close it with pyr_reader_close. */
+struct pyr_reader *embed_reader(struct pyr_log *log, int64_t offset);
+
+/** Make the shard of @kv write a checkpoint and look for work for the cleaner at once. */
+void embed_trigger_cleanup(struct pyr_kv *kv);
+
 #endif /* EMBED_EMBED_CASE_H */

@@ -44,8 +44,7 @@ TEST(append, distinguishes_null_from_empty)
     for (size_t index = 0; index < 4; index++) {
         CHECK_OK(pyr_log_append(log, &records[index], NULL, &error), error);
     }
-    struct pyr_reader *reader = NULL;
-    CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
 
     for (size_t index = 0; index < 4; index++) {
         struct pyr_record record;
@@ -145,8 +144,7 @@ TEST(append, accepts_records_of_every_length)
     }
 
     for (int start = 0; start < 2; start++) {
-        struct pyr_reader *reader = NULL;
-        CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
+        struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
         for (size_t index = 0; index < count; index++) {
             struct pyr_record record;
             CHECK_OK(pyr_reader_next(reader, 0, &record, &error), error);

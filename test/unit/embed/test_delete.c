@@ -9,60 +9,17 @@
 
 #include "embed_case.h"
 
-/* Return a log with @count numbered records, in segments of 64 KiB. */
-static struct pyr_log *open_log_with_records(const char *dir, int64_t count)
-{
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
-    options.segment_max_size = 64 << 10;
-    struct pyr_log *log = embed_open(dir, &options);
-    embed_append_numbered(log, 0, count);
-    return log;
-}
-
-/* Append @count records of 10 kB, with timestamps 1000 ms apart starting at 1,000,000. */
-static void append_large(struct pyr_log *log, int count)
-{
-    char *data = malloc(10000);
-    CHECK(data != NULL);
-    memset(data, 'y', 10000);
-    for (int index = 0; index < count; index++) {
-        struct pyr_record record = {.timestamp_ms = 1000000 + INT64_C(1000) * index,
-                                    .value = data,
-                                    .value_bytes = 10000};
-        struct pyr_error error;
-        CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
-    }
-    free(data);
-}
-
-static int64_t next_offset(struct pyr_reader *reader)
-{
-    struct pyr_record record;
-    struct pyr_error error;
-    CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
-    return record.offset;
-}
-
-static struct pyr_reader *reader_at(struct pyr_log *log, int64_t offset)
-{
-    struct pyr_error error;
-    struct pyr_reader *reader = NULL;
-    CHECK_OK(pyr_reader_open(log, offset, &reader, &error), error);
-    return reader;
-}
-
 /* -- Deleting -- */
 
 TEST(delete_before, moves_the_start_and_frees_segments)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = open_log_with_records(dir, 0);
-    append_large(log, 100);
+    struct pyr_log *log = embed_open_numbered(dir, 0);
+    embed_append_large(log, 100);
     struct pyr_error error;
     CHECK_OK(pyr_log_sync(log, &error), error);
     pyr_log_close(log);
-    log = open_log_with_records(dir, 0);
+    log = embed_open_numbered(dir, 0);
     struct pyr_log_stat before;
     pyr_log_stat(log, &before);
 
@@ -82,13 +39,13 @@ TEST(delete_before, moves_the_start_and_frees_segments)
         CHECK(stat.bytes < before.bytes);
         struct pyr_reader *reader = NULL;
         CHECK_ERR(pyr_reader_open(log, 56, &reader, &error), PYR_ERR_OUT_OF_RANGE, error);
-        reader = reader_at(log, PYR_READ_FIRST);
+        reader = embed_reader(log, PYR_READ_FIRST);
         for (int64_t offset = 57; offset < 100; offset++) {
-            CHECK_INT(next_offset(reader), offset);
+            CHECK_INT(embed_next_offset(reader), offset);
         }
         pyr_reader_close(reader);
         pyr_log_close(log);
-        log = open_log_with_records(dir, 0);
+        log = embed_open_numbered(dir, 0);
     }
 
     pyr_log_close(log);
@@ -97,9 +54,9 @@ TEST(delete_before, moves_the_start_and_frees_segments)
 /* The reader must get an error rather than silently skip ahead. */
 TEST(delete_before, fails_a_reader_of_deleted_records)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 0);
-    append_large(log, 50);
-    struct pyr_reader *reader = reader_at(log, 5);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 0);
+    embed_append_large(log, 50);
+    struct pyr_reader *reader = embed_reader(log, 5);
     struct pyr_error error;
 
     CHECK_OK(pyr_log_delete_before(log, 40, &error), error);
@@ -107,7 +64,7 @@ TEST(delete_before, fails_a_reader_of_deleted_records)
     struct pyr_record record;
     CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_OUT_OF_RANGE, error);
     CHECK_OK(pyr_reader_seek(reader, PYR_READ_FIRST, &error), error);
-    CHECK_INT(next_offset(reader), 40);
+    CHECK_INT(embed_next_offset(reader), 40);
     pyr_reader_close(reader);
     pyr_log_close(log);
 }
@@ -116,7 +73,7 @@ TEST(delete_before, fails_a_reader_of_deleted_records)
 TEST(delete_before, may_empty_the_log)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = open_log_with_records(dir, 10);
+    struct pyr_log *log = embed_open_numbered(dir, 10);
     struct pyr_error error;
 
     CHECK_OK(pyr_log_delete_before(log, 10, &error), error);
@@ -125,7 +82,7 @@ TEST(delete_before, may_empty_the_log)
     CHECK_OK(pyr_log_delete_before(log, 3, &error), error);
 
     pyr_log_close(log);
-    log = open_log_with_records(dir, 0);
+    log = embed_open_numbered(dir, 0);
     struct pyr_log_stat stat;
     pyr_log_stat(log, &stat);
     CHECK_INT(stat.offset_first, 10);
@@ -140,8 +97,8 @@ TEST(delete_before, may_empty_the_log)
 TEST(find_time, finds_the_first_record_at_or_after)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = open_log_with_records(dir, 0);
-    append_large(log, 60);
+    struct pyr_log *log = embed_open_numbered(dir, 0);
+    embed_append_large(log, 60);
     struct pyr_error error;
     const int64_t rows[][2] = {{0, 0},        {1000000, 0},  {1000001, 1},  {1001000, 1},
                                {1030500, 31}, {1059000, 59}, {1059001, 60}, {INT64_MAX, 60}};
@@ -154,7 +111,7 @@ TEST(find_time, finds_the_first_record_at_or_after)
             CHECK(position.segment <= position.offset);
         }
         pyr_log_close(log);
-        log = open_log_with_records(dir, 0);
+        log = embed_open_numbered(dir, 0);
     }
 
     pyr_log_close(log);
@@ -193,8 +150,7 @@ TEST(delete_log, fails_open_handles_and_can_be_restored)
     struct pyr_log *log = open_orders(store);
     struct pyr_error error;
     embed_append_numbered(log, 0, 3000);
-    struct pyr_reader *reader = NULL;
-    CHECK_OK(pyr_reader_open(log, PYR_READ_END, &reader, &error), error);
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_END);
     struct waiting waiting = {.reader = reader};
     pthread_t thread;
     CHECK_INT(pthread_create(&thread, NULL, wait_at_end, &waiting), 0);

@@ -895,18 +895,6 @@ TEST(kv, opens_from_a_snapshot)
 
 /* -- Tombstones -- */
 
-/* Trigger the log's periodic cleanup now, instead of within a second. */
-static void trigger_cleanup(struct fixture *fixture)
-{
-    struct pyr_store *store = fixture->kv->log->store;
-    struct shard *shard = fixture->kv->log->partition->shard;
-    store_lock(store);
-    shard->check_due_ns = 0;
-    shard_checkpoint_request(shard);
-    shard_kick(shard);
-    store_unlock(store);
-}
-
 /* Write new keys starting at @number, and then delete all but every hundredth. */
 static void write_and_delete_keys(struct fixture *fixture, int number)
 {
@@ -960,7 +948,7 @@ TEST(kv, purges_tombstones_after_a_snapshot)
             number += 500;
             CHECK_OK(pyr_kv_snapshot(fixture.kv, &fixture.error), fixture.error);
         }
-        trigger_cleanup(&fixture);
+        embed_trigger_cleanup(fixture.kv);
         (void)usleep(10000);
         store_lock(fixture.kv->log->store);
         purged_to = partition->cleaned.purged_to;

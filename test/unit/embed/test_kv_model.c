@@ -48,7 +48,7 @@ struct op {
 };
 
 /* Return the next key of @list after @key in the range of @op, or -1. */
-static int list_next(const struct entry_list *list, const struct op *op, int key)
+static int next_listed_key(const struct entry_list *list, const struct op *op, int key)
 {
     int step = op->is_backward ? -1 : 1;
     for (int at = key + step; at >= op->first && at < op->end; at += step) {
@@ -71,13 +71,13 @@ static int list_begin(const struct op *op)
 static int list_scan(struct entry_list *list, const struct op *op, int64_t seen[SEEN_MAX])
 {
     int count = 0;
-    int key = list_next(list, op, list_begin(op));
+    int key = next_listed_key(list, op, list_begin(op));
     while (key >= 0 && count < op->limit) {
         seen[count++] = list->value[key];
         if (op->written >= 0 && count == 1) {
             list->value[op->written] = op->value;
         }
-        key = list_next(list, op, key);
+        key = next_listed_key(list, op, key);
     }
     return count;
 }

@@ -302,17 +302,6 @@ TEST(kv_txn, commits_events_atomically_with_changes)
     close_fixture(&fixture);
 }
 
-/* Trigger the log's periodic cleanup now, instead of within a second. */
-static void trigger_cleanup(struct pyr_kv *kv)
-{
-    struct shard *shard = kv->log->partition->shard;
-    store_lock(kv->log->store);
-    shard->check_due_ns = 0;
-    shard_checkpoint_request(shard);
-    shard_kick(shard);
-    store_unlock(kv->log->store);
-}
-
 /* Later events and all keys must be kept. */
 TEST(kv_txn, compacts_away_released_events)
 {
@@ -338,14 +327,14 @@ TEST(kv_txn, compacts_away_released_events)
         }
         CHECK_OK(pyr_kv_write(fixture.kv, events, EVENTS, &receipt, &fixture.error), fixture.error);
         CHECK_OK(pyr_kv_events_done(fixture.kv, receipt.offset, &fixture.error), fixture.error);
-        trigger_cleanup(fixture.kv);
+        embed_trigger_cleanup(fixture.kv);
         (void)usleep(2000);
     }
     CHECK_ERR(pyr_kv_events_done(fixture.kv, receipt.offset_end + 1, &fixture.error),
               PYR_ERR_OUT_OF_RANGE, fixture.error);
     int attempts = 0;
     do { /* Wait for the last compactions. */
-        trigger_cleanup(fixture.kv);
+        embed_trigger_cleanup(fixture.kv);
         (void)usleep(50000);
         pyr_log_stat(pyr_kv_log(fixture.kv), &stat);
         CHECK(attempts++ < 1200);

@@ -12,61 +12,18 @@
 
 #include "embed_case.h"
 
-/* Return a log with @count numbered records, in segments of 64 KiB. */
-static struct pyr_log *open_log_with_records(const char *dir, int64_t count)
-{
-    struct pyr_log_options options;
-    pyr_log_options_init(&options);
-    options.segment_max_size = 64 << 10;
-    struct pyr_log *log = embed_open(dir, &options);
-    embed_append_numbered(log, 0, count);
-    return log;
-}
-
-/* Append @count records of 10 kB, with timestamps 1000 ms apart starting at 1,000,000. */
-static void append_large(struct pyr_log *log, int count)
-{
-    char *data = malloc(10000);
-    CHECK(data != NULL);
-    memset(data, 'y', 10000);
-    for (int index = 0; index < count; index++) {
-        struct pyr_record record = {.timestamp_ms = 1000000 + INT64_C(1000) * index,
-                                    .value = data,
-                                    .value_bytes = 10000};
-        struct pyr_error error;
-        CHECK_OK(pyr_log_append(log, &record, NULL, &error), error);
-    }
-    free(data);
-}
-
-static int64_t next_offset(struct pyr_reader *reader)
-{
-    struct pyr_record record;
-    struct pyr_error error;
-    CHECK_OK(pyr_reader_next(reader, HANG_TIMEOUT_MS, &record, &error), error);
-    return record.offset;
-}
-
-static struct pyr_reader *reader_at(struct pyr_log *log, int64_t offset)
-{
-    struct pyr_error error;
-    struct pyr_reader *reader = NULL;
-    CHECK_OK(pyr_reader_open(log, offset, &reader, &error), error);
-    return reader;
-}
-
 /* -- Positioning -- */
 
 TEST(reader, starts_at_any_offset)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = open_log_with_records(dir, 40);
+    struct pyr_log *log = embed_open_numbered(dir, 40);
 
     for (int start = 0; start < 2; start++) {
         for (int64_t offset = 0; offset < 40; offset++) {
-            struct pyr_reader *reader = reader_at(log, offset);
+            struct pyr_reader *reader = embed_reader(log, offset);
             CHECK_INT(pyr_reader_position(reader).offset, offset);
-            CHECK_INT(next_offset(reader), offset);
+            CHECK_INT(embed_next_offset(reader), offset);
             CHECK_INT(pyr_reader_position(reader).offset, offset + 1);
             pyr_reader_close(reader);
         }
@@ -104,16 +61,16 @@ TEST(reader, starts_inside_a_batch)
 
 TEST(reader, starts_at_read_first_and_read_end)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 5);
-    struct pyr_reader *first = reader_at(log, PYR_READ_FIRST);
-    struct pyr_reader *end = reader_at(log, PYR_READ_END);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 5);
+    struct pyr_reader *first = embed_reader(log, PYR_READ_FIRST);
+    struct pyr_reader *end = embed_reader(log, PYR_READ_END);
     struct pyr_record record;
     struct pyr_error error;
 
-    CHECK_INT(next_offset(first), 0);
+    CHECK_INT(embed_next_offset(first), 0);
     CHECK_ERR(pyr_reader_next(end, 0, &record, &error), PYR_ERR_TIMEOUT, error);
     embed_append_numbered(log, 5, 1);
-    CHECK_INT(next_offset(end), 5);
+    CHECK_INT(embed_next_offset(end), 5);
 
     pyr_reader_close(first);
     pyr_reader_close(end);
@@ -128,7 +85,7 @@ TEST(reader, waits_at_the_end_of_an_empty_log)
     const int64_t offsets[] = {PYR_READ_FIRST, PYR_READ_END, 0};
 
     for (size_t index = 0; index < 3; index++) {
-        struct pyr_reader *reader = reader_at(log, offsets[index]);
+        struct pyr_reader *reader = embed_reader(log, offsets[index]);
         CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_TIMEOUT, error);
         CHECK_INT(pyr_reader_position(reader).offset, 0);
         pyr_reader_close(reader);
@@ -139,9 +96,9 @@ TEST(reader, waits_at_the_end_of_an_empty_log)
 
 TEST(reader, rejects_offsets_outside_the_log)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 5);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 5);
     const int64_t offsets[] = {6, 1000000, INT64_MAX, -3, INT64_MIN};
-    struct pyr_reader *kept = reader_at(log, 2);
+    struct pyr_reader *kept = embed_reader(log, 2);
 
     for (size_t index = 0; index < sizeof offsets / sizeof offsets[0]; index++) {
         struct pyr_reader *reader = NULL;
@@ -152,26 +109,26 @@ TEST(reader, rejects_offsets_outside_the_log)
         CHECK_ERR(pyr_reader_seek(kept, offsets[index], &error), PYR_ERR_OUT_OF_RANGE, error);
     }
 
-    CHECK_INT(next_offset(kept), 2); /* A failed seek does not move the reader. */
+    CHECK_INT(embed_next_offset(kept), 2); /* A failed seek does not move the reader. */
     pyr_reader_close(kept);
     pyr_log_close(log);
 }
 
 TEST(reader, seeks_both_ways)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 60);
-    struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 60);
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
     const int64_t offsets[] = {59, 0, 30, 31, 29, 59, 1, 58, 0};
     struct pyr_error error;
 
     for (size_t index = 0; index < sizeof offsets / sizeof offsets[0]; index++) {
         CHECK_OK(pyr_reader_seek(reader, offsets[index], &error), error);
-        CHECK_INT(next_offset(reader), offsets[index]);
+        CHECK_INT(embed_next_offset(reader), offsets[index]);
     }
     CHECK_OK(pyr_reader_seek(reader, PYR_READ_END, &error), error);
     CHECK_INT(pyr_reader_position(reader).offset, 60);
     CHECK_OK(pyr_reader_seek(reader, PYR_READ_FIRST, &error), error);
-    CHECK_INT(next_offset(reader), 0);
+    CHECK_INT(embed_next_offset(reader), 0);
 
     pyr_reader_close(reader);
     pyr_log_close(log);
@@ -181,14 +138,14 @@ TEST(reader, seeks_both_ways)
 TEST(reader, fails_on_a_deleted_segment_file)
 {
     const char *dir = embed_path(case_dir(), "data");
-    pyr_log_close(open_log_with_records(dir, 40));
+    pyr_log_close(embed_open_numbered(dir, 40));
     struct pyr_log *log = embed_open(dir, NULL);
     glob_t found;
     CHECK_INT(glob(embed_path(dir, "*-0/*.log"), 0, NULL, &found), 0);
     CHECK(found.gl_pathc > 0);
     CHECK_INT(unlink(found.gl_pathv[0]), 0);
     globfree(&found);
-    struct pyr_reader *reader = reader_at(log, 0);
+    struct pyr_reader *reader = embed_reader(log, 0);
 
     struct pyr_record record;
     struct pyr_error error;
@@ -222,17 +179,17 @@ TEST(reader, seeks_within_the_current_run_without_io)
 {
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *log = embed_open(dir, NULL);
-    append_large(log, 20);
+    embed_append_large(log, 20);
     pyr_log_close(log);
     log = embed_open(dir, NULL);
-    struct pyr_reader *reader = reader_at(log, 7);
+    struct pyr_reader *reader = embed_reader(log, 7);
     struct pyr_record record;
     struct pyr_error error;
-    CHECK_INT(next_offset(reader), 7);
+    CHECK_INT(embed_next_offset(reader), 7);
     corrupt_segment_file(dir);
 
     CHECK_OK(pyr_reader_seek(reader, 7, &error), error);
-    CHECK_INT(next_offset(reader), 7);
+    CHECK_INT(embed_next_offset(reader), 7);
     CHECK_OK(pyr_reader_seek(reader, 9, &error), error);
     CHECK_ERR(pyr_reader_next(reader, 0, &record, &error), PYR_ERR_CORRUPT, error);
     /* The reader stays before the corrupt data. */
@@ -246,10 +203,10 @@ TEST(reader, reads_ahead_only_when_sequential)
 {
     const char *dir = embed_path(case_dir(), "data");
     struct pyr_log *log = embed_open(dir, NULL);
-    append_large(log, 400);
+    embed_append_large(log, 400);
     pyr_log_close(log);
     log = embed_open(dir, NULL);
-    struct pyr_reader *reader = reader_at(log, 3);
+    struct pyr_reader *reader = embed_reader(log, 3);
     struct pyr_error error;
 
     for (int round = 0; round < 2; round++) {
@@ -272,13 +229,13 @@ TEST(reader, reads_ahead_only_when_sequential)
 
 TEST(reader, keeps_a_record_valid_until_the_next_call)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 10);
-    struct pyr_reader *reader = reader_at(log, 3);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 10);
+    struct pyr_reader *reader = embed_reader(log, 3);
     struct pyr_record record;
     struct pyr_error error;
     CHECK_OK(pyr_reader_next(reader, 0, &record, &error), error);
 
-    append_large(log, 300);
+    embed_append_large(log, 300);
     CHECK_OK(pyr_log_sync(log, &error), error);
 
     CHECK_INT(record.value_bytes, strlen("record 3")); /* EMB-5 */
@@ -290,8 +247,8 @@ TEST(reader, keeps_a_record_valid_until_the_next_call)
 TEST(reader, reads_across_segments)
 {
     const char *dir = embed_path(case_dir(), "data");
-    struct pyr_log *log = open_log_with_records(dir, 0);
-    append_large(log, 100);
+    struct pyr_log *log = embed_open_numbered(dir, 0);
+    embed_append_large(log, 100);
     pyr_log_close(log);
     for (int use_mmap = 0; use_mmap < 2; use_mmap++) {
         struct pyr_log_options options;
@@ -300,9 +257,9 @@ TEST(reader, reads_across_segments)
         options.segment_max_size = 64 << 10;
         log = embed_open(dir, &options);
 
-        struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
+        struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
         for (int64_t offset = 0; offset < 100; offset++) {
-            CHECK_INT(next_offset(reader), offset);
+            CHECK_INT(embed_next_offset(reader), offset);
         }
 
         struct pyr_log_stat stat;
@@ -318,8 +275,8 @@ TEST(reader, reads_across_segments)
 /* Byte 16 of each batch is Kafka's magic, 2. */
 TEST(reader, returns_whole_batches_in_kafkas_format)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 7);
-    struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 7);
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
     struct pyr_error error;
     int64_t records = 0;
 
@@ -346,7 +303,7 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
     size_t count = 0;
     CHECK_ERR(pyr_reader_next_bytes(reader, 0, &data, &count, &error), PYR_ERR_TIMEOUT, error);
     embed_append_numbered(log, 7, 1);
-    CHECK_INT(next_offset(reader), 7); /* Both read calls share one position. */
+    CHECK_INT(embed_next_offset(reader), 7); /* Both read calls share one position. */
     pyr_reader_close(reader);
     pyr_log_close(log);
 }
@@ -354,10 +311,10 @@ TEST(reader, returns_whole_batches_in_kafkas_format)
 /* The batches must start with the one that contains the next record. */
 TEST(reader, switches_from_records_to_batches)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 8);
-    struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
-    CHECK_INT(next_offset(reader), 0);
-    CHECK_INT(next_offset(reader), 1);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 8);
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
+    CHECK_INT(embed_next_offset(reader), 0);
+    CHECK_INT(embed_next_offset(reader), 1);
     const void *data = NULL;
     size_t count = 0;
     struct pyr_error error;
@@ -388,7 +345,7 @@ TEST(reader, decompresses_batches)
     CHECK_OK(pyr_log_append_batch(log, records, COUNT, NULL, &error), error);
 
     for (int start = 0; start < 2; start++) {
-        struct pyr_reader *reader = reader_at(log, PYR_READ_FIRST);
+        struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
         for (int index = 0; index < COUNT; index++) {
             embed_expect(reader, index, texts[index]);
         }
@@ -409,8 +366,8 @@ TEST(reader, decompresses_batches)
 
 TEST(tail, times_out)
 {
-    struct pyr_log *log = open_log_with_records(embed_path(case_dir(), "data"), 1);
-    struct pyr_reader *reader = reader_at(log, PYR_READ_END);
+    struct pyr_log *log = embed_open_numbered(embed_path(case_dir(), "data"), 1);
+    struct pyr_reader *reader = embed_reader(log, PYR_READ_END);
     struct timespec before;
     struct timespec after;
     struct pyr_record record;
@@ -497,7 +454,7 @@ TEST(tail, wakes_for_an_asynchronous_append)
         struct pyr_log_options options;
         embed_log_options(&options, (enum pyr_sync)policy);
         struct pyr_log *log = embed_open(embed_path(case_dir(), "data"), &options);
-        struct pyr_reader *reader = reader_at(log, PYR_READ_END);
+        struct pyr_reader *reader = embed_reader(log, PYR_READ_END);
         pthread_t thread;
         CHECK_INT(pthread_create(&thread, NULL, append_later, log), 0);
 
@@ -527,8 +484,7 @@ TEST(reader, sees_all_acknowledged_records)
     for (size_t index = 0; index < 2; index++) {
         struct pyr_log *log = lazy_open(policies[index]);
         struct pyr_error error;
-        struct pyr_reader *reader = NULL;
-        CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &reader, &error), error);
+        struct pyr_reader *reader = embed_reader(log, PYR_READ_FIRST);
         for (int64_t number = 0; number < 100; number++) {
             struct pyr_record record;
             embed_append_numbered(log, number, 1);

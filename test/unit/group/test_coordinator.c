@@ -26,7 +26,7 @@
 #include "group/group_limits.h"
 #include "group/group_record.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "record/consumer_protocol.h"
 
 /* -- Fixture -- */
@@ -77,8 +77,7 @@ struct fixture {
 static void fixture_init(struct fixture *fixture)
 {
     *fixture = (struct fixture){.now_ns = 1000 * MS};
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    fixture->io = case_io();
     CHECK_INT(coordinator_create(fixture->io, 1, &fixture->coordinator, NULL), PYR_OK);
 }
 

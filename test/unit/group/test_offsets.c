@@ -7,7 +7,7 @@
 #include "base/prng.h"
 #include "group/group_record.h"
 #include "group/offsets.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "record/batch.h"
 #include "record/builder.h"
 
@@ -29,8 +29,7 @@ struct fixture {
 static void fixture_init(struct fixture *fixture)
 {
     *fixture = (struct fixture){.now_ms = 1000};
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    fixture->io = case_io();
     CHECK_INT(offsets_create(fixture->io, 1, &fixture->offsets, NULL), PYR_OK);
     fixture->memory = malloc(OFFSETS_BATCH_BYTES_MAX);
     fixture->log = malloc(LOG_BYTES);

@@ -38,3 +38,43 @@ void backend_drain(struct io_loop *loop)
         (void)io_loop_dispatch(loop);
     }
 }
+
+struct file_case file_case_create(const struct backend_options *options)
+{
+    struct file_case fixture = {.io = backend_create(options)};
+    fixture.loop = backend_loop(fixture.io, options);
+    const char *path = backend_path(backend_dir(fixture.io), "a");
+    uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
+    CHECK_INT(io_open(fixture.io, path, flags, &fixture.file), 0);
+    fixture.data = io_alloc(fixture.io, (size_t)256 * BLOCK_BYTES, BLOCK_BYTES);
+    CHECK(fixture.data);
+    return fixture;
+}
+
+void file_case_destroy(struct file_case *fixture)
+{
+    CHECK_INT(io_loop_pending(fixture->loop), 0);
+    io_close(fixture->io, fixture->file);
+    io_loop_destroy(fixture->loop);
+    io_free(fixture->io, fixture->data);
+    io_destroy(fixture->io);
+}
+
+struct io *backend_create_real(enum io_backend backend, const struct backend_options *options)
+{
+    struct io *io = NULL;
+    struct pyr_error error = {0};
+    struct io_options io_options = {.backend = backend,
+                                    .job_threads = 2,
+                                    .seed = 1,
+                                    .without_direct = options->without_direct,
+                                    .without_dsync = options->without_dsync,
+                                    .block_bytes = options->block_bytes};
+
+    enum pyr_err err = io_create(&io_options, &io, &error);
+    if (err == PYR_ERR_UNSUPPORTED) {
+        case_skip(error.message);
+    }
+    CHECK_INT(err, PYR_OK);
+    return io;
+}

@@ -43,4 +43,21 @@ void backend_drain(struct io_loop *loop);
 /** Return whether this implementation runs jobs and loops on real threads. */
 bool backend_is_real(void);
 
+/* An event loop, an empty file and a buffer. */
+struct file_case {
+    struct io *io;
+    struct io_loop *loop;
+    struct io_file *file;
+    uint8_t *data;
+};
+
+/** Create the fixture, with a buffer of 256 blocks. */
+struct file_case file_case_create(const struct backend_options *options);
+
+/** Check that no operation is pending, and free @fixture. */
+void file_case_destroy(struct file_case *fixture);
+
+/** Create an environment of a real @backend, or skip the test if the host lacks it. */
+struct io *backend_create_real(enum io_backend backend, const struct backend_options *options);
+
 #endif /* IO_BACKEND_H */

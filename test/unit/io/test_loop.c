@@ -17,34 +17,6 @@
 
 /* -- Fixture -- */
 
-struct fixture {
-    struct io *io;
-    struct io_loop *loop;
-    struct io_file *file;
-    uint8_t *data;
-};
-
-static struct fixture fixture_create(const struct backend_options *options)
-{
-    struct fixture fixture = {.io = backend_create(options)};
-    fixture.loop = backend_loop(fixture.io, options);
-    const char *path = backend_path(backend_dir(fixture.io), "a");
-    uint32_t flags = IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE;
-    CHECK_INT(io_open(fixture.io, path, flags, &fixture.file), 0);
-    fixture.data = io_alloc(fixture.io, (size_t)16 * BLOCK_BYTES, BLOCK_BYTES);
-    CHECK(fixture.data);
-    return fixture;
-}
-
-static void fixture_destroy(struct fixture *fixture)
-{
-    CHECK_INT(io_loop_pending(fixture->loop), 0);
-    io_close(fixture->io, fixture->file);
-    io_loop_destroy(fixture->loop);
-    io_free(fixture->io, fixture->data);
-    io_destroy(fixture->io);
-}
-
 static void count_completion(struct io_op *op)
 {
     int *count = op->ctx;
@@ -69,8 +41,8 @@ static void count_fire(struct io_timer *timer)
 TEST(io_submit, completes_each_operation_once_and_only_in_dispatch)
 {
     for (int helps = 0; helps < 2; helps++) {
-        struct fixture fixture =
-            fixture_create(&(struct backend_options){.helps_while_waiting = helps});
+        struct file_case fixture =
+            file_case_create(&(struct backend_options){.helps_while_waiting = helps});
 
         enum { OPS = 40 };
         struct io_op ops[OPS];
@@ -101,13 +73,13 @@ TEST(io_submit, completes_each_operation_once_and_only_in_dispatch)
                   0);
         CHECK_INT(moved, OPS);
         CHECK_BYTES(back, fixture.data, OPS);
-        fixture_destroy(&fixture);
+        file_case_destroy(&fixture);
     }
 }
 
 TEST(io_submit, reads_and_syncs)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     CHECK_INT(io_write_whole(fixture.io, fixture.file, bytes_of_text("read me"), 0, false), 0);
     int count = 0;
     struct io_op read = {.kind = IO_OP_READ,
@@ -131,14 +103,15 @@ TEST(io_submit, reads_and_syncs)
     CHECK_INT(read.count_done, 2);
     CHECK_BYTES(fixture.data, "me", 2);
     CHECK_INT(sync.error, 0);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* A stopping server watches the sync count to tell a slow shard from one that hangs. */
 TEST(io_submit, writes_and_syncs_in_the_background)
 {
     static const enum io_op_kind kinds[] = {IO_OP_WRITE, IO_OP_WRITE_BACK, IO_OP_SYNC};
-    struct fixture fixture = fixture_create(&(struct backend_options){.helps_while_waiting = true});
+    struct file_case fixture =
+        file_case_create(&(struct backend_options){.helps_while_waiting = true});
     uint64_t syncs = kernel_sync_count(fixture.io);
     int count = 0;
 
@@ -158,7 +131,7 @@ TEST(io_submit, writes_and_syncs_in_the_background)
 
     CHECK_INT(count, 3);
     CHECK_INT(kernel_sync_count(fixture.io), syncs + 1);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 static void wait_for_release(struct io_job *job)
@@ -176,7 +149,8 @@ static void ignore_job(struct io_job *job)
 /* While the job threads are busy, only the other operation completes. */
 TEST(io_submit, leaves_background_operations_to_the_job_pool_without_a_ring)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){.helps_while_waiting = true});
+    struct file_case fixture =
+        file_case_create(&(struct backend_options){.helps_while_waiting = true});
     atomic_bool is_released = strcmp(io_describe(fixture.io), "posix") != 0;
     struct io_job jobs[8];
     struct io_op ops[2];
@@ -204,12 +178,12 @@ TEST(io_submit, leaves_background_operations_to_the_job_pool_without_a_ring)
     backend_drain(fixture.loop);
     CHECK(has_waited);
     CHECK_INT(counts[0], 1);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 TEST(io_submit, reports_the_kernels_error_in_the_operation)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     struct io_file *read_only = NULL;
     const char *dir = backend_dir(fixture.io);
     struct io_file *made = NULL;
@@ -233,7 +207,7 @@ TEST(io_submit, reports_the_kernels_error_in_the_operation)
     CHECK_INT(op.count_done, 0);
     io_close(fixture.io, made);
     io_close(fixture.io, read_only);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 struct chain {
@@ -253,7 +227,8 @@ static void chain_complete(struct io_op *op)
 /* An operation may be reused for the next one inside its own completion. */
 TEST(io_submit, may_be_called_inside_complete)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){.helps_while_waiting = true});
+    struct file_case fixture =
+        file_case_create(&(struct backend_options){.helps_while_waiting = true});
     struct chain chain = {.loop = fixture.loop, .left = 5};
     struct io_op op = {.kind = IO_OP_WRITE,
                        .file = fixture.file,
@@ -269,7 +244,7 @@ TEST(io_submit, may_be_called_inside_complete)
     int64_t bytes = 0;
     CHECK_INT(io_bytes(fixture.io, fixture.file, &bytes), 0);
     CHECK_INT(bytes, 5);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 static void transfer_done(struct io_transfer *transfer)
@@ -280,7 +255,7 @@ static void transfer_done(struct io_transfer *transfer)
 
 TEST(io_transfer, moves_all_bytes_and_stops_at_the_end_of_the_file)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     int count = 0;
     memset(fixture.data, 'x', (size_t)3 * BLOCK_BYTES);
     struct io_transfer write = {.kind = IO_OP_WRITE,
@@ -306,7 +281,7 @@ TEST(io_transfer, moves_all_bytes_and_stops_at_the_end_of_the_file)
     CHECK_INT(read.error, 0);
     CHECK_INT(read.count_done, 2 * BLOCK_BYTES);
     CHECK_BYTES(read.data, write.data, (size_t)2 * BLOCK_BYTES);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* -- Timers -- */
@@ -330,7 +305,7 @@ static void record_fire(struct io_timer *timer)
 /* IO-6. Equal deadlines fire in start order. */
 TEST(io_timer, fires_in_order_of_deadline_and_never_early)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     struct order order = {.count = 0};
     struct numbered_timer timers[4];
     uint64_t start_ns = io_now_mono_ns(fixture.io);
@@ -352,12 +327,12 @@ TEST(io_timer, fires_in_order_of_deadline_and_never_early)
     CHECK_INT(order.fired[2], 2);
     CHECK(io_now_mono_ns(fixture.io) >= start_ns + 3 * NS_PER_MS);
     CHECK_INT(io_loop_dispatch(fixture.loop), 0);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 TEST(io_timer, can_be_moved_and_stopped_twice)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     int count = 0;
     struct io_timer timer = {.fire = count_fire, .ctx = &count};
 
@@ -371,7 +346,7 @@ TEST(io_timer, can_be_moved_and_stopped_twice)
 
     CHECK_INT(io_loop_dispatch(fixture.loop), 0);
     CHECK_INT(count, 1);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* -- Waiting -- */
@@ -379,8 +354,8 @@ TEST(io_timer, can_be_moved_and_stopped_twice)
 TEST(io_loop_wait, returns_at_its_deadline_with_nothing_to_do)
 {
     for (int helps = 0; helps < 2; helps++) {
-        struct fixture fixture =
-            fixture_create(&(struct backend_options){.helps_while_waiting = helps});
+        struct file_case fixture =
+            file_case_create(&(struct backend_options){.helps_while_waiting = helps});
         uint64_t start_ns = io_now_mono_ns(fixture.io);
 
         while (io_now_mono_ns(fixture.io) < start_ns + 2 * NS_PER_MS) {
@@ -388,14 +363,14 @@ TEST(io_loop_wait, returns_at_its_deadline_with_nothing_to_do)
         }
 
         CHECK_INT(io_loop_dispatch(fixture.loop), 0);
-        fixture_destroy(&fixture);
+        file_case_destroy(&fixture);
     }
 }
 
 /* A wake-up before the wait is not lost, and counts for one wait. IO-5 */
 TEST(io_loop_wake, makes_the_next_wait_return)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     uint64_t start_ns = io_now_mono_ns(fixture.io);
 
     io_loop_wake(fixture.loop);
@@ -403,14 +378,14 @@ TEST(io_loop_wake, makes_the_next_wait_return)
     io_loop_wait(fixture.loop, start_ns + NS_PER_MS);
 
     CHECK(io_now_mono_ns(fixture.io) >= start_ns);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* -- Jobs -- */
 
 TEST(io_job, runs_then_is_done_in_dispatch)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     int ran = 0;
     struct io_job jobs[5];
     for (int index = 0; index < 5; index++) {
@@ -423,7 +398,7 @@ TEST(io_job, runs_then_is_done_in_dispatch)
     backend_drain(fixture.loop);
 
     CHECK_INT(ran, 2);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* -- Mail -- */
@@ -442,7 +417,7 @@ static void receive(struct io_mailbox *mailbox, void *msg)
 /* IO-7, IO-8. */
 TEST(io_mailbox, delivers_in_order_and_refuses_when_full)
 {
-    struct fixture fixture = fixture_create(&(struct backend_options){0});
+    struct file_case fixture = file_case_create(&(struct backend_options){0});
     struct mail mail = {.count = 0};
     struct io_mailbox mailbox;
     int items[5] = {10, 11, 12, 13, 14};
@@ -463,5 +438,5 @@ TEST(io_mailbox, delivers_in_order_and_refuses_when_full)
         CHECK_INT(mail.items[index], 10 + index);
     }
     io_mailbox_deinit(&mailbox);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }

@@ -31,31 +31,9 @@
 
 /* -- Fixture -- */
 
-struct fixture {
-    struct io *io;
-    struct io_loop *loop;
-    struct io_file *file;
-    uint8_t *data;
-};
-
-static struct fixture fixture_create(bool helps)
+static struct file_case fixture_create(bool helps)
 {
-    const struct backend_options options = {.helps_while_waiting = helps};
-    struct fixture fixture = {.io = backend_create(&options)};
-    fixture.loop = backend_loop(fixture.io, &options);
-    CHECK_INT(io_open(fixture.io, backend_path(backend_dir(fixture.io), "a"), RW, &fixture.file),
-              0);
-    fixture.data = io_alloc(fixture.io, (size_t)256 * BLOCK_BYTES, BLOCK_BYTES);
-    CHECK(fixture.data);
-    return fixture;
-}
-
-static void fixture_destroy(struct fixture *fixture)
-{
-    io_close(fixture->io, fixture->file);
-    io_loop_destroy(fixture->loop);
-    io_free(fixture->io, fixture->data);
-    io_destroy(fixture->io);
+    return file_case_create(&(struct backend_options){.helps_while_waiting = helps});
 }
 
 static void count_completion(struct io_op *op)
@@ -64,7 +42,7 @@ static void count_completion(struct io_op *op)
     (*count) += op->error == 0 ? 1 : 1000;
 }
 
-static struct io_op write_op(struct fixture *fixture, int64_t block, int *count)
+static struct io_op write_op(struct file_case *fixture, int64_t block, int *count)
 {
     return (struct io_op){.kind = IO_OP_WRITE,
                           .is_durable = true,
@@ -120,7 +98,7 @@ TEST(file_posix, makes_exact_modes_under_any_umask)
 
 TEST(file_posix, closes_every_descriptor_on_exec)
 {
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
 
     for (int fd = 3; fd < 256; fd++) {
         char link[64];
@@ -132,7 +110,7 @@ TEST(file_posix, closes_every_descriptor_on_exec)
             CHECK((fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0);
         }
     }
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* Opening a FIFO would block forever. */
@@ -183,7 +161,7 @@ static void release_waiters(struct io_job *job)
 /* The pool has two threads. If both took a bulk job, the last job would never run. */
 TEST(pool, keeps_a_thread_free_of_bulk_jobs)
 {
-    struct fixture fixture = fixture_create(false);
+    struct file_case fixture = fixture_create(false);
     atomic_int started = 0;
     struct io_job jobs[4];
 
@@ -197,7 +175,7 @@ TEST(pool, keeps_a_thread_free_of_bulk_jobs)
     backend_drain(fixture.loop);
 
     CHECK_INT(atomic_load(&started), -1);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* If all four threads took a background job, the urgent one would never run. */
@@ -266,14 +244,14 @@ TEST(pool, frees_disk_blocks_on_the_removal_thread)
 
 static enum pyr_err sync_file(struct io_task *task, struct pyr_error *reterr)
 {
-    struct fixture *fixture = task->job.ctx;
+    struct file_case *fixture = task->job.ctx;
     int error = io_sync(fixture->io, fixture->file);
     return error == 0 ? PYR_OK : err_set_errno(reterr, error, "sync");
 }
 
 TEST(turn, counts_blocking_calls_but_not_those_of_tasks)
 {
-    struct fixture fixture = fixture_create(false);
+    struct file_case fixture = fixture_create(false);
     struct io_task task = {.job.ctx = &fixture, .run = sync_file};
     struct io_turn turn;
     io_task_start(fixture.loop, &task);
@@ -289,7 +267,7 @@ TEST(turn, counts_blocking_calls_but_not_those_of_tasks)
     CHECK_INT(io_task_result(&task, NULL), PYR_OK);
     CHECK_INT(turn.blocking_count, 1);
     CHECK(strcmp(turn.blocking_call, "io_remove(/no/such/file)") == 0);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* With one pool of one thread, the second job would never run. */
@@ -323,7 +301,7 @@ TEST(pool, belongs_to_one_loop)
 /* Library threads must not receive the host program's signals. */
 TEST(pool, blocks_all_signals)
 {
-    struct fixture fixture = fixture_create(false);
+    struct file_case fixture = fixture_create(false);
     struct mask_job job = {.job = {.run = read_mask, .done = ignore_done}};
 
     io_job_start(fixture.loop, &job.job);
@@ -332,7 +310,7 @@ TEST(pool, blocks_all_signals)
     CHECK_INT(sigismember(&job.blocked, SIGTERM), 1);
     CHECK_INT(sigismember(&job.blocked, SIGXFSZ), 1);
     CHECK_INT(sigismember(&job.blocked, SIGPROF), 0);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* Runs in a child: writes past RLIMIT_FSIZE return EFBIG and raise no signal. */
@@ -341,7 +319,7 @@ static int write_above_the_limit(void)
     struct rlimit limit = {.rlim_cur = (rlim_t)2 * BLOCK_BYTES, .rlim_max = RLIM_INFINITY};
     /* The limit is reread when a file is opened. */
     bool is_good = setrlimit(RLIMIT_FSIZE, &limit) == 0;
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
     int count = 0;
     struct io_op below = write_op(&fixture, 0, &count);
     struct io_op above = write_op(&fixture, 2, &count);
@@ -357,7 +335,7 @@ static int write_above_the_limit(void)
     is_good = is_good && io_allocate(fixture.io, fixture.file, 9 * (int64_t)BLOCK_BYTES) == EFBIG;
     is_good = is_good && io_truncate(fixture.io, fixture.file, 9 * (int64_t)BLOCK_BYTES) == EFBIG;
     is_good = is_good && io_truncate(fixture.io, fixture.file, BLOCK_BYTES) == 0;
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
     return is_good ? 0 : 1;
 }
 
@@ -448,7 +426,7 @@ static void *wake_again_and_again(void *ctx)
 TEST(io_loop_wake, is_never_lost)
 {
     for (int helps = 0; helps < 2; helps++) {
-        struct fixture fixture = fixture_create(helps);
+        struct file_case fixture = fixture_create(helps);
         struct waker waker = {.loop = fixture.loop};
         pthread_t thread;
         CHECK_INT(pthread_create(&thread, NULL, wake_again_and_again, &waker), 0);
@@ -465,7 +443,7 @@ TEST(io_loop_wake, is_never_lost)
         CHECK_INT(pthread_join(thread, NULL), 0);
 
         CHECK_INT(round, 3000);
-        fixture_destroy(&fixture);
+        file_case_destroy(&fixture);
     }
 }
 
@@ -513,7 +491,7 @@ static void *post_all(void *ctx)
 TEST(io_mailbox, delivers_every_item_from_many_threads)
 {
     static struct msg msgs[POSTERS][MSGS];
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
     struct post_box box = {.is_in_order = true};
     CHECK_INT(io_mailbox_init(&box.mailbox, fixture.loop, 16, receive, &box), 0);
     pthread_t threads[POSTERS];
@@ -539,12 +517,12 @@ TEST(io_mailbox, delivers_every_item_from_many_threads)
     CHECK_INT(count, POSTERS * MSGS);
     CHECK(box.is_in_order);
     io_mailbox_deinit(&box.mailbox);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* As in the embedded store: the owner's calls hold a lock, and the wait does not. */
 struct shared {
-    struct fixture *fixture;
+    struct file_case *fixture;
     pthread_mutex_t lock;
     atomic_bool is_over;
     struct io_op op;
@@ -585,7 +563,7 @@ static int submit_and_await(struct shared *shared, int round, uint64_t end_ns)
 TEST(io_submit, is_picked_up_while_another_thread_waits)
 {
     for (int helps = 0; helps < 2; helps++) {
-        struct fixture fixture = fixture_create(helps);
+        struct file_case fixture = fixture_create(helps);
         struct shared shared = {.fixture = &fixture};
         CHECK_INT(pthread_mutex_init(&shared.lock, NULL), 0);
         pthread_t thread;
@@ -602,12 +580,12 @@ TEST(io_submit, is_picked_up_while_another_thread_waits)
 
         CHECK_INT(done, 200);
         (void)pthread_mutex_destroy(&shared.lock);
-        fixture_destroy(&fixture);
+        file_case_destroy(&fixture);
     }
 }
 
 struct starter {
-    struct fixture *fixture;
+    struct file_case *fixture;
     struct io_timer timer;
     pthread_mutex_t *lock;
 };
@@ -629,7 +607,7 @@ static void *start_timer(void *ctx)
 /* A new earliest timer shortens a sleep that is in progress. IO-5 */
 TEST(io_timer, ends_the_sleep_of_another_thread)
 {
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
     pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     struct starter starter = {.fixture = &fixture, .timer = {.fire = ignore_fire}, .lock = &lock};
     uint64_t end_ns = io_now_mono_ns(fixture.io) + 20 * NS_PER_S;
@@ -647,13 +625,13 @@ TEST(io_timer, ends_the_sleep_of_another_thread)
 
     CHECK_INT(delivered, 1);
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 enum { LEFT_BEHIND = 8 };
 
 struct leaver {
-    struct fixture *fixture;
+    struct file_case *fixture;
     struct io_op ops[LEFT_BEHIND];
     int count;
 };
@@ -678,7 +656,7 @@ static void *submit_and_leave(void *ctx)
 TEST(io_submit, survives_the_end_of_the_submitting_thread)
 {
     for (int round = 0; round < 50; round++) {
-        struct fixture fixture = fixture_create(round % 2 == 0);
+        struct file_case fixture = fixture_create(round % 2 == 0);
         struct leaver leaver = {.fixture = &fixture};
         pthread_t thread;
         memset(fixture.data, 'x', (size_t)LEFT_BEHIND * BLOCK_BYTES);
@@ -691,14 +669,14 @@ TEST(io_submit, survives_the_end_of_the_submitting_thread)
         for (int index = 0; index < LEFT_BEHIND; index++) {
             CHECK_INT(leaver.ops[index].error, 0);
         }
-        fixture_destroy(&fixture);
+        file_case_destroy(&fixture);
     }
 }
 
 /* The thread that armed the ring's wake-up read may also exit. */
 TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
 {
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
     struct leaver leaver = {.fixture = &fixture};
     pthread_t thread;
     CHECK_INT(pthread_create(&thread, NULL, submit_and_leave, &leaver), 0);
@@ -717,7 +695,7 @@ TEST(io_loop_wake, reaches_a_loop_whose_last_driver_has_ended)
     CHECK_INT(pthread_join(thread, NULL), 0);
 
     CHECK(was_in_time);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 static struct io_loop *signalled_loop;
@@ -736,7 +714,7 @@ static void wake_in_handler(int number)
 /* A signal handler can wake a sleeping loop, and errno is preserved. */
 TEST(io_loop_wake, may_be_called_in_a_signal_handler)
 {
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
     signalled_loop = fixture.loop;
     struct sigaction action = {.sa_handler = wake_in_handler};
     struct sigaction before;
@@ -752,7 +730,7 @@ TEST(io_loop_wake, may_be_called_in_a_signal_handler)
     CHECK_INT(errno_after_wake, 77);
     CHECK(io_now_mono_ns(fixture.io) < end_ns);
     CHECK_INT(sigaction(SIGALRM, &before, NULL), 0);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
 }
 
 /* -- Watching a descriptor -- */
@@ -778,7 +756,7 @@ static void *feed(void *ctx)
 /* A node's thread waits for the disk and the network in one call, and must wake for either. */
 TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
 {
-    struct fixture fixture = fixture_create(true);
+    struct file_case fixture = fixture_create(true);
     struct feeder feeder;
     int pipe_fds[2];
     pthread_t thread;
@@ -817,7 +795,7 @@ TEST(io_loop_watch, ends_a_wait_when_there_is_something_to_read)
         (void)io_loop_dispatch(fixture.loop);
     }
     CHECK(waits < 100);
-    fixture_destroy(&fixture);
+    file_case_destroy(&fixture);
     (void)close(pipe_fds[0]);
     (void)close(pipe_fds[1]);
 }

@@ -8,17 +8,9 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "kv/table.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 
 enum { KEYS = 20000, KEY_HEAD = 0x6b65793a };
-
-static struct io *make_io(void)
-{
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
-    return io;
-}
 
 static struct kv_table *make_table(struct io *io)
 {
@@ -96,7 +88,7 @@ static void check_around(struct kv_table *table,
 /* Keys are inserted and deleted both sequentially and at random (KV-11). */
 TEST(kv_order, seeks_to_the_nearest_key)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io);
     struct kv_reader_slot *seat = kv_table_add_reader(table);
     bool *exists = calloc(KEYS, sizeof *exists);
@@ -121,7 +113,7 @@ TEST(kv_order, seeks_to_the_nearest_key)
 /* KV-12. */
 TEST(kv_order, cursor_sees_writes_made_after_the_seek)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io);
     struct kv_reader_slot *seat = kv_table_add_reader(table);
     change(table, 10, false, 0);
@@ -146,7 +138,7 @@ TEST(kv_order, frees_empty_leaves)
 {
     enum { WINDOW = 1000, ROUNDS = 100000 };
 
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io);
     struct kv_reader_slot *seat = kv_table_add_reader(table);
     int64_t version = 0;

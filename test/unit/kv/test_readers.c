@@ -13,7 +13,7 @@
 #include "kv/queue.h"
 #include "kv/slab.h"
 #include "kv/table.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "unit/kv/kv_case.h"
 
 enum { READERS = 3, KEYS = 500, CHANGES = 60000, VALUE_WORDS_MAX = 40, GROUP = 24 };
@@ -141,9 +141,7 @@ static void change_key(struct kv_table *table, struct prng *prng, int64_t versio
 /* KV-6, KV-7, KV-9. */
 TEST(kv_readers, see_intact_values_during_concurrent_writes)
 {
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     const struct kv_table_options table_options = {.io = io,
                                                    .seed = 3,
                                                    .bytes_max = 64 << 20,
@@ -218,9 +216,7 @@ static void *single_key_reader_main(void *ctx)
 /* A key that is put, deleted and put again in one batch must always be visible (KV-9, KV-10). */
 TEST(kv_readers, never_see_part_of_a_batch)
 {
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     const struct kv_table_options table_options = {.io = io,
                                                    .seed = 3,
                                                    .bytes_max = 64 << 20,
@@ -264,9 +260,7 @@ TEST(kv_readers, never_see_part_of_a_batch)
 
 TEST(kv_readers, slots_are_limited_and_reusable)
 {
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     const struct kv_table_options table_options = {.io = io, .seed = 3, .bytes_max = 1 << 20};
     struct kv_table *table = NULL;
     CHECK_INT(kv_table_create(&table_options, &table, NULL), PYR_OK);
@@ -288,9 +282,7 @@ TEST(kv_pool, reuses_freed_memory)
 {
     enum { OBJECTS = 4000, ROUNDS = 5 };
 
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     struct kv_pool pool;
     kv_pool_init(&pool, io, (uint64_t)8 << 20);
     uint8_t **objects = calloc(OBJECTS, sizeof *objects);
@@ -323,9 +315,7 @@ TEST(kv_pool, reuses_freed_memory)
 /* Prefaulted memory is used first, and never exceeds the limit (KV-5). */
 TEST(kv_pool, uses_prefaulted_memory)
 {
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     struct kv_pool pool;
     kv_pool_init(&pool, io, (uint64_t)9 << 20);
     CHECK(kv_pool_alloc(&pool, 100, false));
@@ -350,9 +340,7 @@ TEST(kv_queue, reserves_in_constant_time)
 {
     enum { ROWS = 2000000 };
 
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     struct kv_pool pool;
     kv_pool_init(&pool, io, (uint64_t)64 << 20);
     struct kv_queue queue = {.pool = &pool};

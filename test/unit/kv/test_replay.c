@@ -7,7 +7,7 @@
 #include "base/prng.h"
 #include "kv/engine.h"
 #include "kv/replay.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "record/compress.h"
 #include "unit/kv/kv_case.h"
 
@@ -26,8 +26,7 @@ struct tape {
 static struct tape *make_tape(void)
 {
     struct tape *tape = calloc(1, sizeof *tape);
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &tape->io, NULL), PYR_OK);
+    tape->io = case_io();
     return tape;
 }
 

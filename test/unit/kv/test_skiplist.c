@@ -8,17 +8,9 @@
 #include "base/prng.h"
 #include "io/testing.h"
 #include "kv/skiplist.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 
 /* -- Fixture -- */
-
-static struct io *make_io(void)
-{
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
-    return io;
-}
 
 static void put_text(struct kv_map *map, const char *key, const char *value, int64_t version)
 {
@@ -142,7 +134,7 @@ static void run_seed(struct io *io, uint64_t seed)
 /* KV-1. */
 TEST(kv_map, matches_the_model)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     for (uint64_t seed = 1; seed <= 5; seed++) {
         run_seed(io, seed);
     }
@@ -151,7 +143,7 @@ TEST(kv_map, matches_the_model)
 
 TEST(kv_map, orders_keys_with_a_prefix_contiguously)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_map map;
     kv_map_init(&map, io, 1, UINT64_MAX);
     put_text(&map, "b", "", 1);
@@ -178,7 +170,7 @@ TEST(kv_map, orders_keys_with_a_prefix_contiguously)
 /* KV-2, KV-3. */
 TEST(kv_map, is_unchanged_by_a_put_when_full)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_map map;
     kv_map_init(&map, io, 1, 4096);
     char key[16];
@@ -207,7 +199,7 @@ TEST(kv_map, is_unchanged_by_a_put_when_full)
 
 TEST(kv_map, refuses_a_key_that_is_too_long)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_map map;
     kv_map_init(&map, io, 1, UINT64_MAX);
     uint8_t *key = calloc(1, KV_KEY_BYTES_MAX + 1);
@@ -229,7 +221,7 @@ TEST(kv_map, refuses_a_key_that_is_too_long)
 /* KV-2. */
 TEST(kv_map, survives_an_allocation_failure)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_map map;
     kv_map_init(&map, io, 1, UINT64_MAX);
     put_text(&map, "one", "1", 1);

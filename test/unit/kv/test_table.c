@@ -14,7 +14,7 @@
 #include "io/testing.h"
 #include "kv/hash.h"
 #include "kv/table.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "unit/kv/kv_case.h"
 
 enum {
@@ -31,14 +31,6 @@ enum {
 
 /* Small enough that the cache is always evicting. */
 #define CACHE_BYTES ((uint64_t)768 << 10)
-
-static struct io *make_io(void)
-{
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
-    return io;
-}
 
 static struct kv_table *make(struct io *io, uint64_t bytes_max, bool is_cache)
 {
@@ -350,7 +342,7 @@ static void check_seed(struct suite *suite, uint64_t seed, size_t count)
 /* KV-9, KV-10. */
 TEST(kv_table, matches_the_model)
 {
-    struct suite suite = {.io = make_io()};
+    struct suite suite = {.io = case_io()};
     uint64_t runs = case_scale(60);
     for (uint64_t seed = 1; seed <= runs; seed++) {
         suite.is_cache = seed % 3 == 0;
@@ -363,7 +355,7 @@ TEST(kv_table, matches_the_model)
 /* A failed allocation rejects one change, and leaves the table unchanged. */
 TEST(kv_table, survives_every_allocation_failure)
 {
-    struct suite suite = {.io = make_io()};
+    struct suite suite = {.io = case_io()};
     for (int kind = 0; kind < 2; kind++) {
         suite.is_cache = kind == 1;
         suite.fail_at = 0;
@@ -406,7 +398,7 @@ TEST(kv_table, finds_every_key_while_it_grows)
 {
     enum { MANY = 200000 };
 
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, (uint64_t)64 << 20);
     struct kv_reader_slot *slot = kv_table_add_reader(table);
     for (uint64_t key = 0; key < MANY; key++) {
@@ -433,7 +425,7 @@ TEST(kv_table, finds_every_key_while_it_grows)
 TEST(kv_table, resists_crafted_hash_collisions)
 {
     static const uint64_t words[] = {0, UINT64_MAX, KV_HASH_ONE, KV_HASH_TWO};
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, (uint64_t)4 << 20);
 
     for (uint64_t number = 0; number < 8000; number++) {
@@ -452,7 +444,7 @@ TEST(kv_table, resists_crafted_hash_collisions)
 /* KV-5. */
 TEST(kv_table, rejects_puts_but_allows_deletes_when_full)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, (uint64_t)4 << 20);
     int64_t version = 0;
     uint64_t keys = 0;
@@ -489,7 +481,7 @@ TEST(kv_table, rejects_puts_but_allows_deletes_when_full)
 /* KV-6. */
 TEST(kv_table, frees_entries_only_after_readers_release_them)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
     struct kv_reader_slot *slot = kv_table_add_reader(table);
     CHECK_INT(put(table, 1, 100000, 0), PYR_OK);
@@ -520,7 +512,7 @@ TEST(kv_table, frees_entries_only_after_readers_release_them)
  * seen the entry. It must be retired rather than freed (KV-6). */
 TEST(kv_table, retires_a_partially_inserted_entry)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, (uint64_t)1 << 20);
     struct kv_reader_slot *slot = kv_table_add_reader(table);
     CHECK(!get(table, slot, 0)); /* An active reader also keeps replaced nodes alive. */
@@ -542,7 +534,7 @@ TEST(kv_table, retires_a_partially_inserted_entry)
 
 TEST(kv_table, hides_expired_values)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
     struct kv_reader_slot *slot = kv_table_add_reader(table);
     int64_t now_ms = io_now_wall_ms(io);
@@ -567,7 +559,7 @@ TEST(kv_table, hides_expired_values)
 
 TEST(kv_table, rejects_oversized_keys_and_values)
 {
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make_table(io, TABLE_BYTES);
     uint8_t *data = calloc(1, KV_KEY_BYTES_MAX + 1);
     struct kv_change change = {.key = {data, KV_KEY_BYTES_MAX + 1}};
@@ -633,7 +625,7 @@ TEST(kv_cache, keeps_hot_keys)
 {
     enum { HOT = 100, COLD = 60000, READ_INTERVAL = 2000 };
 
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make(io, (uint64_t)2 << 20, true);
     struct kv_reader_slot *slot = kv_table_add_reader(table);
     int64_t version = 0;
@@ -660,7 +652,7 @@ TEST(kv_cache, reuses_memory_across_value_lengths)
 {
     static const size_t sizes[] = {50, 20000, 300, 9000, 50};
 
-    struct io *io = make_io();
+    struct io *io = case_io();
     struct kv_table *table = make(io, (uint64_t)4 << 20, true);
     int64_t version = 0;
     uint64_t number = 0;

@@ -6,7 +6,7 @@
 
 #include "base/endian.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "metadata_case.h"
 
 /* META-1: a node that applies the whole log in one call reaches the same state as the
@@ -65,9 +65,7 @@ TEST(metadata_image, reports_changes)
 /* Skipping a malformed record would leave the image inconsistent with the log. */
 TEST(metadata_image, fails_permanently_after_a_bad_record)
 {
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
+    struct io *io = case_io();
     struct metadata_image *meta = NULL;
     CHECK_INT(metadata_image_create(io, 1, &meta, NULL), PYR_OK);
     static const uint8_t key[] = {METADATA_RECORD_NODE, 0, 1};

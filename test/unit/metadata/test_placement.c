@@ -4,7 +4,7 @@
  */
 #include <stdio.h>
 
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "metadata/placement.h"
 
 /* -- Fixture -- */
@@ -25,8 +25,7 @@ static void make_plan(struct plan *plan, int32_t nodes, int32_t racks, int32_t r
 {
     CHECK(nodes < PLAN_NODES);
     *plan = (struct plan){.prng = prng_of(3, 0), .replicas = replicas};
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &plan->io, NULL), PYR_OK);
+    plan->io = case_io();
     CHECK_INT(placement_create(plan->io, replicas, 0, &plan->placement, NULL), PYR_OK);
     for (int32_t id = 1; id <= nodes; id++) {
         char rack[16] = "";

@@ -5,7 +5,7 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "node/peer/heartbeat_list.h"
 
 /* -- Fixture -- */
@@ -32,8 +32,7 @@ struct pair {
 static void make_pair(struct pair *pair)
 {
     *pair = (struct pair){.now_ns = 1000, .rows_max = ROWS_MAX};
-    struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    CHECK_INT(io_create(&options, &pair->io, NULL), PYR_OK);
+    pair->io = case_io();
     heartbeats_out_init(&pair->out, pair->io, 12345);
     heartbeats_in_init(&pair->in, pair->io);
 }

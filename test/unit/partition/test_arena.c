@@ -7,20 +7,12 @@
 
 #include "base/prng.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "partition/cache/arena.h"
 
 enum { ARENAS_MAX = 6, TAKEN_MAX = ARENAS_MAX * ARENA_UNITS_MAX, STEPS = 6000 };
 
 #define UNIT ARENA_UNIT_BYTES
-
-static struct io *test_io_create(void)
-{
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    struct io *io = NULL;
-    assert_int_equal(io_create(&options, &io, NULL), PYR_OK);
-    return io;
-}
 
 /* -- The model -- */
 
@@ -244,7 +236,7 @@ TEST(arena, matches_a_reference_model)
 {
     for (uint64_t seed = 1; seed <= 8; seed++) {
         (void)printf("# seed %" PRIu64 "\n", seed);
-        struct io *io = test_io_create();
+        struct io *io = case_io();
         static struct model model;
         model = (struct model){.prng = prng_of(seed, 1)};
         arena_init(&model.arenas, io, CACHE_ARENA_BYTES_MAX);
@@ -275,7 +267,7 @@ TEST(arena, matches_a_reference_model)
 /* The most recently freed block is likely to be in the CPU cache. */
 TEST(arena_alloc, prefers_the_most_recently_freed_block)
 {
-    struct io *io = test_io_create();
+    struct io *io = case_io();
     struct arenas arenas;
     struct arena_block *blocks[ARENA_UNITS_MAX];
     arena_init(&arenas, io, CACHE_ARENA_BYTES_MAX);
@@ -303,7 +295,7 @@ TEST(arena_alloc, prefers_the_most_recently_freed_block)
 /* Allocations that fit no arena are kept too, and reused best fit first. */
 TEST(arena_alloc, reuses_unsplittable_allocations)
 {
-    struct io *io = test_io_create();
+    struct io *io = case_io();
     struct arenas arenas;
     arena_init(&arenas, io, 0);
     CHECK(arena_alloc(&arenas, 1, SIZE_MAX) == NULL);
@@ -333,7 +325,7 @@ TEST(arena_alloc, reuses_unsplittable_allocations)
 
 TEST(arena_grow, changes_nothing_when_out_of_memory)
 {
-    struct io *io = test_io_create();
+    struct io *io = case_io();
     struct arenas arenas;
     arena_init(&arenas, io, CACHE_ARENA_BYTES_MAX);
 

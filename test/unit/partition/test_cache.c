@@ -5,7 +5,7 @@
 #include "base/endian.h"
 #include "base/limits.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "partition/cache/cache.h"
 #include "record/batch.h"
 
@@ -18,9 +18,8 @@ struct fixture {
 
 static void setup(struct fixture *fixture, uint64_t bytes_max)
 {
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     *fixture = (struct fixture){0};
-    assert_int_equal(io_create(&options, &fixture->io, NULL), PYR_OK);
+    fixture->io = case_io();
     cache_init(&fixture->cache, fixture->io, bytes_max);
 }
 

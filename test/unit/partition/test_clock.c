@@ -18,40 +18,13 @@ static struct shard_fixture life;
 /* Open the replica on @disk, with no other log in its shard. */
 static struct partition *replica_open(struct sim_disk *disk, uint64_t seed)
 {
-    const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
-                                              .is_cached = true,
-                                              .is_replicated = true,
-                                              .id = {.value = {7, 7}},
-                                              .segment_bytes = 16 << 10};
-    struct partition *replica = NULL;
-    shard_case_init(&life, disk, seed);
-    life.mask = 0;
-    assert_int_equal(shard_case_open(&life), PYR_OK);
-    assert_int_equal(shard_partition_open(life.shard, "replica-0", &options, &replica, &life.error),
-                     PYR_OK);
-    return replica;
-}
-
-/* Append a clock record from the leader of @epoch to @replica. */
-static void append_leader_clock(struct partition *replica, int32_t epoch, int64_t clock_ms)
-{
-    uint8_t data[CONTROL_BATCH_BYTES_MAX];
-    const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = clock_ms};
-    struct bytes_mut batch = control_build((struct bytes_mut){data, sizeof data}, &control, 0);
-    size_t taken = 0;
-    batch_set_offset_and_epoch(batch, replica->offset_end, epoch);
-    assert_int_equal(partition_promise(replica, epoch, &life.error), PYR_OK);
-    assert_int_equal(partition_append_follower(replica, (struct bytes){batch.data, batch.count}, 0,
-                                               &taken, &life.error),
-                     PYR_OK);
-    assert_int_equal(taken, batch.count);
+    shard_case_open_logs(&life, disk, seed, 0);
+    return shard_case_open_replica(&life);
 }
 
 static void turn(int turns)
 {
-    for (int index = 0; index < turns; index++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, turns);
 }
 
 /* Otherwise a new leader would use its own wall clock and could expire everything at once. */
@@ -61,12 +34,11 @@ TEST(clock_replica, uses_only_the_leaders_clock_records)
     struct partition *replica = replica_open(disk, 1);
     int64_t stamp_ms = clock_now_ms(replica) - 100 * HOUR_MS;
 
-    append_leader_clock(replica, 1025, stamp_ms);
+    shard_case_follow_clock(replica, 1025, stamp_ms);
 
     CHECK_INT(replica->clock.newest_ms, stamp_ms);
     CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* An uncommitted clock record may come from a leader whose clock was hours ahead. */
@@ -75,16 +47,15 @@ TEST(clock_replica, rewinds_on_truncation)
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 2);
     int64_t stamp_ms = clock_now_ms(replica);
-    append_leader_clock(replica, 1025, stamp_ms);
-    append_leader_clock(replica, 1025, stamp_ms + 1000);
-    append_leader_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
+    shard_case_follow_clock(replica, 1025, stamp_ms);
+    shard_case_follow_clock(replica, 1025, stamp_ms + 1000);
+    shard_case_follow_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
 
     CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
 
     CHECK_INT(replica->clock.newest_ms, stamp_ms + 1000);
     CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Flushed but unsynced batches can be lost in a crash. If the checkpoint kept their time, this
@@ -95,12 +66,12 @@ TEST(clock_replica, is_checkpointed_as_of_the_synced_end)
     struct partition *replica = replica_open(disk, 5);
     int64_t stamp_ms = clock_now_ms(replica);
     struct log_state row;
-    append_leader_clock(replica, 1025, stamp_ms);
+    shard_case_follow_clock(replica, 1025, stamp_ms);
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
     shard_checkpoint_request(life.shard);
     turn(100);
     CHECK_INT(replica->offset_synced, 1);
-    append_leader_clock(replica, 1025, stamp_ms + HOUR_MS);
+    shard_case_follow_clock(replica, 1025, stamp_ms + HOUR_MS);
     CHECK_INT(partition_commit_to(replica, 2, NULL), PYR_OK);
     turn(100);
     CHECK_INT(replica->offset_written, 2);
@@ -110,8 +81,7 @@ TEST(clock_replica, is_checkpointed_as_of_the_synced_end)
 
     CHECK_INT(row.offset_end, 1);
     CHECK_INT(row.clock_ms, stamp_ms);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* The remaining record is in a segment, and the truncated one in a checkpoint that precedes the
@@ -121,11 +91,11 @@ TEST(clock_replica, survives_a_restart)
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 3);
     int64_t stamp_ms = clock_now_ms(replica);
-    append_leader_clock(replica, 1025, stamp_ms);
+    shard_case_follow_clock(replica, 1025, stamp_ms);
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
     turn(100);
     CHECK_INT(replica->offset_written, 1);
-    append_leader_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
+    shard_case_follow_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
     shard_checkpoint_request(life.shard);
     turn(100);
     CHECK_INT(partition_truncate(replica, 1, NULL), PYR_OK);
@@ -153,7 +123,7 @@ TEST(clock_replica, is_stored_exactly_in_each_segment)
     struct partition *replica = replica_open(disk, 6);
     int64_t stamp_ms = clock_now_ms(replica);
     for (int index = 0; index < STAMPS; index++) {
-        append_leader_clock(replica, 1025, stamp_ms + index);
+        shard_case_follow_clock(replica, 1025, stamp_ms + index);
         CHECK_INT(partition_commit_to(replica, index + 1, NULL), PYR_OK);
     }
     for (int patience = 0; replica->offset_written < STAMPS; patience++) {
@@ -166,6 +136,5 @@ TEST(clock_replica, is_stored_exactly_in_each_segment)
         const struct digest_entry *end = &replica->segments->rows[index]->info.end;
         CHECK_INT(end->clock_ms, stamp_ms + end->offset - 1);
     }
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }

@@ -53,24 +53,7 @@ static struct partition *setup(struct shard_fixture *life, struct pyr_compaction
 
 static void teardown(struct shard_fixture *life)
 {
-    shard_case_end(life);
-    sim_disk_destroy(life->disk);
-}
-
-/* Run the shard for @seconds, stepping only when the event loop wakes. Returns the number of
- * steps. */
-static int run_idle(struct shard_fixture *life, uint64_t seconds)
-{
-    uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
-    for (int steps = 0;; steps++) {
-        io_loop_wait(life->loop, end_ns);
-        if (io_now_mono_ns(life->io) >= end_ns) {
-            return steps;
-        }
-        (void)io_loop_dispatch(life->loop);
-        shard_step(life->shard);
-        CHECK(life->shard->cleaner.running <= COMPACTIONS_MAX);
-    }
+    shard_case_destroy(life);
 }
 
 /* Append a record for @key, or a tombstone, and return its offset. */
@@ -144,14 +127,14 @@ TEST(compaction, waits_for_the_dirty_ratio)
         struct partition *log = setup(&life, (struct pyr_compaction){.dirty_percent = percent});
         const struct shard_counters *counters = &life.shard->counters;
         int64_t first = put_keys(&life, log, 0, 120);
-        (void)run_idle(&life, 10);
+        (void)shard_case_idle(&life, 10);
         (void)put_keys(&life, log, 0, 50);
-        (void)run_idle(&life, 10);
+        (void)shard_case_idle(&life, 10);
         CHECK_INT(is_readable(log, first), percent == 0);
         CHECK(percent > 0 || counters->compaction_backlog_bytes > (uint64_t)30 * RECORD_BYTES);
 
         (void)put_keys(&life, log, 0, 120);
-        (void)run_idle(&life, 10);
+        (void)shard_case_idle(&life, 10);
 
         CHECK(!is_readable(log, first));
         CHECK(counters->compaction_removed_bytes > (uint64_t)50 * RECORD_BYTES);
@@ -167,9 +150,9 @@ TEST(compaction, waits_for_the_minimum_lag)
     int64_t first = put_keys(&life, log, 0, 20);
     (void)put_keys(&life, log, 0, 40);
 
-    (void)run_idle(&life, HOUR_S - 10);
+    (void)shard_case_idle(&life, HOUR_S - 10);
     CHECK(is_readable(log, first));
-    (void)run_idle(&life, HOUR_S / 2);
+    (void)shard_case_idle(&life, HOUR_S / 2);
 
     CHECK(!is_readable(log, first));
     CHECK_INT(life.shard->counters.compaction_backlog_bytes, 0);
@@ -182,16 +165,16 @@ TEST(compaction, starts_at_the_maximum_lag)
     struct shard_fixture life;
     struct partition *log = setup(&life, (struct pyr_compaction){.max_lag_ms = HOUR_MS});
     int64_t first = put_keys(&life, log, 0, 100);
-    (void)run_idle(&life, 10);
+    (void)shard_case_idle(&life, 10);
     int64_t second = put(&life, log, 0, false);
 
-    (void)run_idle(&life, HOUR_S / 2);
+    (void)shard_case_idle(&life, HOUR_S / 2);
     CHECK(is_readable(log, first));
-    (void)run_idle(&life, HOUR_S / 2 + 10);
+    (void)shard_case_idle(&life, HOUR_S / 2 + 10);
 
     CHECK(!is_readable(log, first));
     CHECK(is_readable(log, second));
-    CHECK(run_idle(&life, 100 * HOUR_S) < 20); /* The shard sleeps. */
+    CHECK(shard_case_idle(&life, 100 * HOUR_S) < 20); /* The shard sleeps. */
     teardown(&life);
 }
 
@@ -207,17 +190,17 @@ TEST(compaction, retains_tombstones)
         struct partition *log = setup(&life, settings);
         int64_t value = put(&life, log, 0, false);
         int64_t tombstone = put(&life, log, 0, true);
-        (void)run_idle(&life, 5 * HOUR_S);
+        (void)shard_case_idle(&life, 5 * HOUR_S);
         int64_t other = put_keys(&life, log, 1, 40);
 
-        (void)run_idle(&life, HOUR_S - 10);
+        (void)shard_case_idle(&life, HOUR_S - 10);
         CHECK(!is_readable(log, value));
         CHECK(is_readable(log, tombstone));
-        (void)run_idle(&life, 30);
+        (void)shard_case_idle(&life, 30);
 
         CHECK_INT(is_readable(log, tombstone), retentions[index] == PYR_FOREVER);
         CHECK(is_readable(log, other));
-        CHECK(run_idle(&life, 100 * HOUR_S) < 10);
+        CHECK(shard_case_idle(&life, 100 * HOUR_S) < 10);
         teardown(&life);
     }
 }
@@ -229,14 +212,14 @@ TEST(compaction, times_tombstones_across_a_restart)
     struct partition *log = setup(&life, settings);
     int64_t tombstone = put(&life, log, 0, true);
     (void)put_keys(&life, log, 1, 40);
-    (void)run_idle(&life, HOUR_S / 4);
+    (void)shard_case_idle(&life, HOUR_S / 4);
 
     shard_case_end(&life);
     open_logs(&life, life.disk, 1, settings);
 
-    (void)run_idle(&life, 60);
+    (void)shard_case_idle(&life, 60);
     CHECK(is_readable(life.logs[0], tombstone));
-    (void)run_idle(&life, HOUR_S / 2);
+    (void)shard_case_idle(&life, HOUR_S / 2);
     CHECK(!is_readable(life.logs[0], tombstone));
     teardown(&life);
 }
@@ -280,11 +263,11 @@ TEST(compaction, keeps_to_the_rate_limit)
         (void)put_keys(&life, life.logs[index], 0, 60);
     }
 
-    (void)run_idle(&life, 20);
+    (void)shard_case_idle(&life, 20);
     CHECK_INT(life.shard->cleaner.running, COMPACTIONS_MAX);
     CHECK(counters->compaction_work_bytes <=
           (uint64_t)22 * RATE + (uint64_t)COMPACTIONS_MAX * SEGMENT_BYTES);
-    (void)run_idle(&life, 300);
+    (void)shard_case_idle(&life, 300);
 
     for (size_t index = 0; index < LOGS; index++) {
         CHECK(!is_readable(life.logs[index], firsts[index]));
@@ -309,9 +292,7 @@ TEST(compaction, stops_when_its_log_is_deleted)
             (void)put(&life, log, count % 10, false);
             close_sealed_segments(&life, log);
         }
-        for (int step = 0; step < steps; step++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, steps);
 
         for (int turn = 0; shard_partition_delete(life.shard, log->name, NULL) != PYR_OK; turn++) {
             CHECK(turn < 1000);

@@ -4,15 +4,14 @@
  */
 #include "io/io.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "partition/state/config_history.h"
 
 static struct io *io;
 
 static void begin(struct membership *membership)
 {
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    assert_int_equal(io_create(&options, &io, NULL), PYR_OK);
+    io = case_io();
     membership_init(membership, io);
     assert_int_equal(membership_start(membership, NULL, 0, 0), PYR_OK);
     membership->is_known = true;

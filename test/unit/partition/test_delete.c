@@ -23,9 +23,7 @@ enum {
 
 static void open_store(struct shard_fixture *life, struct sim_disk *disk)
 {
-    shard_case_init(life, disk, 5);
-    life->mask = 1U << LOG | 1U << OTHER;
-    assert_int_equal(shard_case_open(life), PYR_OK);
+    shard_case_open_logs(life, disk, 5, 1U << LOG | 1U << OTHER);
 }
 
 static void fill(struct shard_fixture *life, size_t log, int records)
@@ -38,22 +36,12 @@ static void fill(struct shard_fixture *life, size_t log, int records)
 
 static enum pyr_err delete_log(struct shard_fixture *life)
 {
-    enum pyr_err err = PYR_ERR_BUSY;
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        err = shard_partition_delete(life->shard, shard_case_name(LOG), &life->error);
-        shard_case_tick(life);
-    }
-    return err;
+    return shard_case_delete(life, shard_case_name(LOG));
 }
 
 static enum pyr_err restore_log(struct shard_fixture *life, const struct log_id *id)
 {
-    enum pyr_err err = PYR_ERR_BUSY;
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        err = shard_partition_restore(life->shard, shard_case_name(LOG), id, &life->error);
-        shard_case_tick(life);
-    }
-    return err;
+    return shard_case_restore(life, shard_case_name(LOG), id);
 }
 
 static void release_log(struct shard_fixture *life)
@@ -203,8 +191,7 @@ TEST(partition_delete, leaves_the_log_as_it_was_if_the_rename_fails)
             release_log(&life);
             CHECK_INT(shard_partitions_deleted(life.shard), 1);
         }
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        shard_case_destroy(&life);
     }
 }
 
@@ -230,8 +217,7 @@ TEST(partition_delete, fails_the_shard_if_the_directory_sync_fails)
         CHECK_INT(life.logs[OTHER]->offset_end, 50);
         CHECK(shard_case_check(&life, LOG, false));
         CHECK(shard_case_check(&life, OTHER, false));
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        shard_case_destroy(&life);
     }
 }
 
@@ -250,9 +236,7 @@ TEST(partition_restore, brings_every_record_back)
         if (round > 0) {
             image = sim_disk_crash(disk, round == 1 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 3);
             shard_case_end(&life);
-            shard_case_init(&life, image, 6);
-            life.mask = 1U << OTHER;
-            CHECK_INT(shard_case_open(&life), PYR_OK);
+            shard_case_open_logs(&life, image, 6, 1U << OTHER);
             CHECK_INT(shard_partitions_deleted(life.shard), 1);
         }
 
@@ -265,9 +249,7 @@ TEST(partition_restore, brings_every_record_back)
         CHECK(shard_case_check(&life, LOG, false));
         CHECK_INT(shard_partitions_deleted(life.shard), 0);
         shard_case_end(&life);
-        shard_case_init(&life, round > 0 ? image : disk, 7);
-        life.mask = 1U << LOG | 1U << OTHER;
-        CHECK_INT(shard_case_open(&life), PYR_OK);
+        shard_case_open_logs(&life, round > 0 ? image : disk, 7, 1U << LOG | 1U << OTHER);
         CHECK_INT(life.logs[LOG]->offset_end, RECORDS + 30);
         CHECK(shard_case_check(&life, LOG, false));
         CHECK_INT(life.report.quarantined, 0);
@@ -300,8 +282,7 @@ TEST(partition_restore, refuses_a_name_in_use)
     CHECK_INT(restore_log(&life, &first), PYR_OK);
     open_log(&life);
     CHECK_INT(life.logs[LOG]->offset_end, 30);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 static void long_init(struct shard_fixture *life, struct sim_disk *disk, uint32_t shards)
@@ -367,13 +348,10 @@ TEST(partition_delete, supports_the_longest_names)
     }
 
     sim_advance(life.sim, UINT64_C(61000000000));
-    for (int turn = 0; turn < 300; turn++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, 300);
 
     CHECK_INT(shard_partitions_deleted(shard), 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* With only the shortened name the log could not be restored, so a read error fails the startup.
@@ -400,8 +378,7 @@ TEST(partition_delete, fails_startup_if_a_long_name_is_unreadable)
     CHECK_INT(life.allocations_live, 0);
     shard = long_begin(&life, disk, 1, name);
     CHECK_INT(shard_partition_restore(shard, name, NULL, &life.error), PYR_OK);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(deleted, is_removed_after_the_grace_period)
@@ -418,23 +395,17 @@ TEST(deleted, is_removed_after_the_grace_period)
     release_log(&life);
 
     sim_advance(life.sim, UINT64_C(59000000000));
-    for (int turn = 0; turn < 300; turn++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, 300);
     CHECK(dir_is_there(&life, &id));
     sim_advance(life.sim, UINT64_C(1000000000));
-    for (int turn = 0; turn < 300; turn++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, 300);
 
     CHECK(!dir_is_there(&life, &id));
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     CHECK_INT(restore_log(&life, NULL), PYR_ERR_NOT_FOUND);
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
     struct shard_fixture after;
-    shard_case_init(&after, image, 6);
-    after.mask = 1U << OTHER;
-    CHECK_INT(shard_case_open(&after), PYR_OK);
+    shard_case_open_logs(&after, image, 6, 1U << OTHER);
     CHECK_INT(shard_partitions(after.shard), 1);
     shard_case_end(&after);
     sim_disk_destroy(image);
@@ -489,17 +460,13 @@ static void workload(struct sim_disk *disk)
         fill(&life, OTHER, 20);
         open_log(&life);
         life.ends[LOG] = RECORDS;
-        for (int turn = 0; turn < 40; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, 40);
     }
     open_log(&life);
     fill(&life, LOG, NEW_RECORDS);
     outcome(&life, OUTCOME_NEW);
     sim_advance(life.sim, UINT64_C(60000000000));
-    for (int turn = 0; turn < 300; turn++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, 300);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
     shard_case_end(&life);
     sim_record_stop(disk);

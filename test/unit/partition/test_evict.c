@@ -8,7 +8,7 @@
 
 #include "base/prng.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 /* NOLINTNEXTLINE(bugprone-suspicious-include): the test needs the internals of the cache. */
 #include "partition/cache/cache.c"
 
@@ -28,9 +28,8 @@ struct fixture {
 
 static void fixture_open(struct fixture *fixture, uint64_t bytes_max, uint64_t seed)
 {
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     *fixture = (struct fixture){.prng = prng_of(seed, 1)};
-    assert_int_equal(io_create(&options, &fixture->io, NULL), PYR_OK);
+    fixture->io = case_io();
     cache_init(&fixture->cache, fixture->io, bytes_max);
 }
 

@@ -20,14 +20,8 @@ static struct shard_fixture open_store(struct sim_disk *disk)
 /* Append @rounds batches to log 0 and wait until they are flushed. */
 static void fill(struct shard_fixture *life, int rounds)
 {
-    for (int round = 0; round < rounds; round++) {
-        assert_int_equal(shard_case_append(life, 0, 10), PYR_OK);
-        shard_case_tick(life);
-    }
-    assert_int_equal(shard_case_settle(life), PYR_OK);
-    for (int turn = 0; turn < 60; turn++) {
-        shard_case_tick(life);
-    }
+    shard_case_fill(life, 0, rounds);
+    shard_case_run(life, 60);
 }
 
 /* Run the event loop for @seconds of simulated time. */
@@ -35,9 +29,7 @@ static void run_for(struct shard_fixture *life, int seconds)
 {
     for (int second = 0; second < seconds; second++) {
         sim_advance(life->sim, UINT64_C(1000000000));
-        for (int turn = 0; turn < 30; turn++) {
-            shard_case_tick(life);
-        }
+        shard_case_run(life, 30);
     }
 }
 
@@ -80,8 +72,7 @@ TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
     CHECK_INT(partition_delete_before(life.logs[0], 11, NULL), PYR_ERR_OUT_OF_RANGE);
 
     CHECK_INT(life.logs[0]->offset_start, 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(retention, by_bytes_removes_the_oldest)
@@ -99,8 +90,7 @@ TEST(retention, by_bytes_removes_the_oldest)
     CHECK(segment_log_bytes(log->segments) <= bytes / 2 + 2 * log->options.segment_bytes);
     CHECK_INT(log->offset_committed, 400);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* A quiet log's clock has advanced since its segment's last digest entry. Recovery must not take
@@ -121,8 +111,7 @@ TEST(retention, keeps_segment_age_across_a_restart)
     life = open_store(disk);
 
     CHECK_INT(segment_log_clock(life.logs[0]->segments), clock_ms);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(clock, that_jumps_by_years_deletes_nothing)
@@ -145,8 +134,7 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
         CHECK(after_ms < before_ms + 60000);
         CHECK_INT(log->offset_start, 0);
         log->options.retention_ms = 0;
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        shard_case_destroy(&life);
     }
 }
 
@@ -167,8 +155,7 @@ TEST(clock, follows_small_steps_and_never_goes_back)
     CHECK(forward_ms >= first_ms + 60000);
     CHECK(backward_ms >= forward_ms);
     CHECK(!log->clock.is_held);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* The clock record precedes the append, takes no offset, and survives a crash. */
@@ -190,8 +177,7 @@ TEST(clock, is_recorded_for_time_retention)
     shard_case_crash(&life);
     life = open_store(disk);
     CHECK_INT(life.logs[2]->clock.newest_ms, stamp_ms);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Segments from before the first clock record have an unknown age and must not count as old. */
@@ -210,8 +196,7 @@ TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
 
     CHECK(log->clock.newest_ms > 0);
     CHECK_INT(log->offset_start, 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Check that the store on @disk opens after a power failure, and that log 0 goes on from @end. */
@@ -250,8 +235,7 @@ TEST(retention, rolls_and_expires_an_idle_log_without_taking_an_offset)
     CHECK_INT(log->offset_end, 30);
     CHECK_INT(segment_log_bytes(log->segments), 0);
     check_after_power_failure(disk, 1, 30);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(clock, is_recorded_for_rolling_by_age)
@@ -266,8 +250,7 @@ TEST(clock, is_recorded_for_rolling_by_age)
 
     partition_unreserve(log);
     CHECK(log->clock.newest_ms > 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* The clock keeps running while retention is off. Otherwise newer segments would look old and
@@ -289,8 +272,7 @@ TEST(clock, keeps_running_once_started)
 
     partition_unreserve(log);
     CHECK(log->clock.newest_ms >= stamp_ms + 5000);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(compaction, skips_logs_that_are_not_compacted)
@@ -304,6 +286,5 @@ TEST(compaction, skips_logs_that_are_not_compacted)
     CHECK(life.logs[0]->compaction.job == NULL);
     CHECK_INT(life.logs[0]->compaction.records_dropped, 0);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }

@@ -21,9 +21,7 @@ enum { ORDERS = 0, AUDIT = 2, KEYS = 3, SYNCED = 5 };
 
 static void open_store(struct shard_fixture *life, struct sim_disk *disk, uint32_t mask)
 {
-    shard_case_init(life, disk, 5);
-    life->mask = mask;
-    assert_int_equal(shard_case_open(life), PYR_OK);
+    shard_case_open_logs(life, disk, 5, mask);
 }
 
 /* Open the logs in @mask on a new disk. */
@@ -38,37 +36,13 @@ static void reopen(struct shard_fixture *life, uint32_t mask)
     open_store(life, life->disk, mask);
 }
 
-/* Close the store and destroy its disk. */
-static void teardown(struct shard_fixture *life)
-{
-    shard_case_end(life);
-    sim_disk_destroy(life->disk);
-}
-
-/* Run the shard for @seconds, stepping only when the event loop wakes. Returns the number of
- * steps. */
-static int run_idle(struct shard_fixture *life, uint64_t seconds)
-{
-    int turns = 0;
-    uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
-    for (;;) {
-        io_loop_wait(life->loop, end_ns);
-        if (io_now_mono_ns(life->io) >= end_ns) {
-            return turns;
-        }
-        (void)io_loop_dispatch(life->loop);
-        shard_step(life->shard);
-        turns++;
-    }
-}
-
 /* Append to log @index, @seconds apart. */
 static void fill(struct shard_fixture *life, size_t index, int rounds, uint64_t seconds)
 {
     for (int round = 0; round < rounds; round++) {
         assert_int_equal(shard_case_append(life, index, 10), PYR_OK);
         assert_int_equal(shard_case_settle(life), PYR_OK);
-        (void)run_idle(life, seconds);
+        (void)shard_case_idle(life, seconds);
     }
 }
 
@@ -99,10 +73,10 @@ TEST(idle, lets_records_expire)
     int64_t end = log->offset_end;
     CHECK(segments > 3);
 
-    (void)run_idle(&life, 86000);
+    (void)shard_case_idle(&life, 86000);
     CHECK_INT(log->offset_start, 0);
     CHECK_INT(log->offset_end, end);
-    int turns = run_idle(&life, 1000);
+    int turns = shard_case_idle(&life, 1000);
 
     CHECK_INT(segment_log_segments(log->segments), 1); /* The newest stays. */
     CHECK_INT(log->checkpoint.durable.start, log->offset_start);
@@ -110,7 +84,7 @@ TEST(idle, lets_records_expire)
     /* At most one clock record per deleted segment. */
     CHECK(log->offset_end - end <= (int64_t)segments);
     CHECK(turns < 2000);
-    teardown(&life);
+    shard_case_destroy(&life);
     CHECK_INT(life.allocations_live, 0);
 }
 
@@ -137,7 +111,7 @@ TEST(idle, lets_no_record_expire_early)
     }
 
     CHECK(gone > ROUNDS / 2);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A quiet log must not grow by a clock record every second just because its shard is busy. */
@@ -154,7 +128,7 @@ TEST(idle, writes_no_needless_clock_record)
     fill(&life, AUDIT, 100, 1);
 
     CHECK_INT(log->offset_end, end);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* When retention is enabled later, ages count from the first clock record, so an idle log must
@@ -167,14 +141,14 @@ TEST(idle, writes_the_first_clock_record)
     CHECK_INT(life.logs[ORDERS]->clock.newest_ms, 0);
 
     struct partition *log = set_age_limits(&life, ORDERS, DAY_MS, 0);
-    (void)run_idle(&life, 10);
+    (void)shard_case_idle(&life, 10);
 
     CHECK(log->clock.newest_ms > 0);
     CHECK_INT(log->offset_end, 400);
     CHECK_INT(log->offset_start, 0);
-    (void)run_idle(&life, DAY_S + 60);
+    (void)shard_case_idle(&life, DAY_S + 60);
     CHECK(log->offset_start > 300);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A forward step below the limit is followed within a minute. */
@@ -184,14 +158,14 @@ TEST(idle, follows_a_wall_clock_that_is_set_forward)
     setup(&life, 1U << ORDERS);
     struct partition *log = set_age_limits(&life, ORDERS, HOUR_MS, 0);
     fill(&life, ORDERS, 40, 0);
-    (void)run_idle(&life, 600);
+    (void)shard_case_idle(&life, 600);
     CHECK_INT(log->offset_start, 0);
 
     sim_step_wall(life.sim, 55 * HOUR_MS / 60);
-    (void)run_idle(&life, 70);
+    (void)shard_case_idle(&life, 70);
 
     CHECK(log->offset_start > 300);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
@@ -203,12 +177,12 @@ TEST(idle, lets_nothing_expire_by_a_clock_that_jumps)
     int64_t end = log->offset_end;
 
     sim_step_wall(life.sim, 3650 * DAY_MS);
-    (void)run_idle(&life, 600);
+    (void)shard_case_idle(&life, 600);
 
     CHECK(log->clock.is_held);
     CHECK_INT(log->offset_start, 0);
     CHECK_INT(log->offset_end, end);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* -- Age of segments -- */
@@ -224,23 +198,23 @@ TEST(idle, rolls_an_old_segment_once)
     int64_t end = log->offset_end;
     CHECK_INT(segment_log_segments(log->segments), 1);
 
-    (void)run_idle(&life, 3500);
+    (void)shard_case_idle(&life, 3500);
     CHECK_INT(segment_log_segments(log->segments), 1);
-    (void)run_idle(&life, 36000);
+    (void)shard_case_idle(&life, 36000);
     CHECK_INT(segment_log_segments(log->segments), 2);
-    (void)run_idle(&life, DAY_S);
+    (void)shard_case_idle(&life, DAY_S);
 
     CHECK_INT(log->offset_start, end); /* All records are gone. */
     uint64_t entries = log->entry_number;
-    int turns = run_idle(&life, 40 * DAY_S);
+    int turns = shard_case_idle(&life, 40 * DAY_S);
     CHECK_INT(log->entry_number, entries); /* No more clock records are written. */
     CHECK(turns < 10);
     reopen(&life, 1U << ORDERS);
     log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
-    (void)run_idle(&life, 40 * DAY_S);
+    (void)shard_case_idle(&life, 40 * DAY_S);
     CHECK_INT(log->offset_end, end);
     CHECK_INT(segment_log_segments(log->segments), 1);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* Append one record of @bytes to @log. */
@@ -275,19 +249,19 @@ TEST(idle, expires_a_single_record_segment)
         append_one(&life, log, bytes[index]);
         int64_t end = log->offset_end;
         CHECK_INT(partition_delete_before(log, end - 1, NULL), PYR_OK);
-        (void)run_idle(&life, 10);
+        (void)shard_case_idle(&life, 10);
         CHECK_INT(log->checkpoint.durable.start, end - 1);
 
         reopen(&life, 1U << ORDERS);
         log = set_age_limits(&life, ORDERS, DAY_MS, HOUR_MS);
         CHECK_INT(log->offset_start, end - 1);
         CHECK_INT(segment_log_end(log->segments).segment, end - 1);
-        (void)run_idle(&life, 3 * DAY_S);
+        (void)shard_case_idle(&life, 3 * DAY_S);
 
         CHECK(log->offset_start >= end); /* Only clock records are left. */
         CHECK(log->offset_end <= end + 2);
-        CHECK(run_idle(&life, 40 * DAY_S) < 10); /* The shard sleeps. */
-        teardown(&life);
+        CHECK(shard_case_idle(&life, 40 * DAY_S) < 10); /* The shard sleeps. */
+        shard_case_destroy(&life);
     }
 }
 
@@ -305,15 +279,15 @@ TEST(idle, compacts)
     CHECK_INT(log->compaction.records_dropped, 0);
     CHECK_INT(life.shard->checkpoint.count, 0);
 
-    (void)run_idle(&life, 20);
+    (void)shard_case_idle(&life, 20);
 
     CHECK(log->compaction.records_dropped > 0);
     CHECK(!log->compaction.job);
     CHECK_INT(life.shard->checkpoint.count, 1);
     CHECK(shard_case_check(&life, KEYS, false));
-    CHECK(run_idle(&life, DAY_S) < 10);
+    CHECK(shard_case_idle(&life, DAY_S) < 10);
     CHECK_INT(life.shard->checkpoint.count, 1);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A reader blocks compaction and sends no notification when it finishes. */
@@ -326,16 +300,16 @@ TEST(idle, compacts_when_a_reader_has_gone)
     struct partition *log = life.logs[KEYS];
     struct segment_view view;
     CHECK_INT(segment_log_view(log->segments, 0, &view, NULL), PYR_OK);
-    (void)run_idle(&life, 20);
+    (void)shard_case_idle(&life, 20);
     CHECK_INT(log->compaction.records_dropped, 0);
     CHECK(log->compaction.job != NULL);
 
     segment_log_view_release(log->segments, &view);
-    (void)run_idle(&life, 20);
+    (void)shard_case_idle(&life, 20);
 
     CHECK(log->compaction.records_dropped > 0);
     CHECK(!log->compaction.job);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* -- Checkpoints, flushes and sleeping -- */
@@ -346,10 +320,8 @@ TEST(idle, retries_a_failed_checkpoint)
     setup(&life, 1U << ORDERS);
     fill(&life, ORDERS, 4, 3);
     shard_checkpoint_request(life.shard);
-    for (int turn = 0; turn < 100; turn++) {
-        shard_case_tick(&life);
-    }
-    (void)run_idle(&life, 10);
+    shard_case_run(&life, 100);
+    (void)shard_case_idle(&life, 10);
     CHECK_INT(life.shard->checkpoint.count, 1);
     shard_checkpoint_request(life.shard);
     io_testing_fail_allocation(life.io, 1);
@@ -357,10 +329,10 @@ TEST(idle, retries_a_failed_checkpoint)
     io_testing_fail_allocation(life.io, 0);
     CHECK(life.shard->checkpoint.retry_ns > 0);
 
-    (void)run_idle(&life, 5);
+    (void)shard_case_idle(&life, 5);
 
     CHECK_INT(life.shard->checkpoint.count, 2);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A maintenance check between a checkpoint's failure and its retry time must not cancel the retry
@@ -372,7 +344,7 @@ TEST(idle, retries_a_checkpoint_that_failed_before_a_check)
     fill(&life, ORDERS, 4, 3);
     shard_checkpoint_request(life.shard);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
-    (void)run_idle(&life, 10);
+    (void)shard_case_idle(&life, 10);
     CHECK_INT(life.shard->checkpoint.count, 1);
     shard_step(life.shard); /* Runs a maintenance check. */
     sim_advance(life.sim, SECOND_NS - SECOND_NS / 20);
@@ -382,11 +354,11 @@ TEST(idle, retries_a_checkpoint_that_failed_before_a_check)
     io_testing_fail_allocation(life.io, 0);
     CHECK(life.shard->checkpoint.retry_ns > life.shard->check_due_ns);
 
-    (void)run_idle(&life, 5);
+    (void)shard_case_idle(&life, 5);
 
     CHECK_INT(life.shard->checkpoint.count, 2);
-    CHECK(run_idle(&life, DAY_S) < 10);
-    teardown(&life);
+    CHECK(shard_case_idle(&life, DAY_S) < 10);
+    shard_case_destroy(&life);
 }
 
 /* Fails each allocation of a checkpoint in turn, including those of its flush. */
@@ -405,12 +377,12 @@ TEST(idle, checkpoints_despite_allocation_failures)
         io_testing_fail_allocation(life.io, nth);
         shard_step(life.shard);
 
-        (void)run_idle(&life, 10);
+        (void)shard_case_idle(&life, 10);
 
         CHECK(life.shard->checkpoint.count >= 1);
         CHECK_INT(life.logs[ORDERS]->offset_synced, 10);
         io_testing_fail_allocation(life.io, 0);
-        teardown(&life);
+        shard_case_destroy(&life);
     }
 }
 
@@ -431,12 +403,12 @@ TEST(idle, flushes_despite_allocation_failures)
         io_testing_fail_allocation(life.io, nth);
         shard_step(life.shard);
 
-        (void)run_idle(&life, 5);
+        (void)shard_case_idle(&life, 5);
 
         CHECK_INT(log->cached.bytes_unwritten, 0);
         CHECK_INT(log->offset_written, 10);
         io_testing_fail_allocation(life.io, 0);
-        teardown(&life);
+        shard_case_destroy(&life);
     }
 }
 
@@ -447,18 +419,18 @@ TEST(idle, syncs_despite_allocation_failures)
     for (uint64_t nth = 1; nth <= 32; nth++) {
         struct shard_fixture life;
         setup(&life, 1U << SYNCED);
-        (void)run_idle(&life, 3);
+        (void)shard_case_idle(&life, 3);
         struct partition *log = life.logs[SYNCED];
         CHECK_INT(shard_case_append(&life, SYNCED, 10), PYR_OK);
         shard_sync_start(life.shard);
         io_testing_fail_allocation(life.io, nth);
 
-        (void)run_idle(&life, 5);
+        (void)shard_case_idle(&life, 5);
 
         CHECK_INT(log->offset_committed, 10);
         CHECK_INT(log->offset_synced, 10);
         io_testing_fail_allocation(life.io, 0);
-        teardown(&life);
+        shard_case_destroy(&life);
     }
 }
 
@@ -473,11 +445,11 @@ TEST(idle, writes_all_segments_within_the_buffer_time)
     }
     CHECK(life.logs[ORDERS]->offset_written < 200);
 
-    (void)run_idle(&life, 11);
+    (void)shard_case_idle(&life, 11);
 
     CHECK(segment_log_segments(life.logs[ORDERS]->segments) > 3);
     CHECK_INT(life.logs[ORDERS]->offset_written, 200);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A large flush that ends at a roll leaves a small remainder at the front of the dirty list. It
@@ -501,15 +473,15 @@ TEST(idle, flushes_other_logs_on_time_after_a_roll)
     }
     CHECK_INT(life.shard->checkpoint.count, 0);
 
-    (void)run_idle(&life, 1);
+    (void)shard_case_idle(&life, 1);
 
     CHECK_INT(segment_log_segments(large->segments), 2);
     CHECK_INT(large->offset_written, large->offset_end);
     CHECK_INT(life.logs[AUDIT]->offset_written, 0);
-    (void)run_idle(&life, 2);
+    (void)shard_case_idle(&life, 2);
     CHECK_INT(life.logs[AUDIT]->offset_written, 10);
     CHECK_INT(life.shard->checkpoint.count, 0);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 TEST(idle, sleeps_when_nothing_is_due)
@@ -518,12 +490,12 @@ TEST(idle, sleeps_when_nothing_is_due)
     setup(&life, UINT32_MAX);
     fill(&life, ORDERS, 10, 0);
     fill(&life, KEYS, 10, 0);
-    (void)run_idle(&life, DAY_S + 20); /* The tombstones are purged after a day. */
+    (void)shard_case_idle(&life, DAY_S + 20); /* The tombstones are purged after a day. */
 
-    int turns = run_idle(&life, 10 * DAY_S);
+    int turns = shard_case_idle(&life, 10 * DAY_S);
 
     CHECK(turns <= 2);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A shard that ages its cache uses the second half only while readers need it. */
@@ -545,7 +517,7 @@ TEST(idle, uses_the_whole_cache_after_a_miss)
         fill(&life, ORDERS, 1, 1);
     }
     CHECK(cache->bytes > cache->bytes_max / 4 * 3);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* Releasing a WAL buffer that holds an append would lose the append. */
@@ -557,7 +529,7 @@ TEST(idle, releases_only_unused_buffers)
         CHECK_INT(shard_case_append(&life, ORDERS, 10), PYR_OK);
         CHECK(!shard_release_buffers(life.shard));
         CHECK_INT(shard_case_settle(&life), PYR_OK);
-        (void)run_idle(&life, 2);
+        (void)shard_case_idle(&life, 2);
         CHECK(shard_release_buffers(life.shard));
     }
 
@@ -566,7 +538,7 @@ TEST(idle, releases_only_unused_buffers)
 
     CHECK_INT(life.logs[ORDERS]->offset_end, 30);
     CHECK(shard_case_check(&life, ORDERS, false));
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 TEST(idle, removes_a_log_deleted_before_startup)
@@ -584,8 +556,8 @@ TEST(idle, removes_a_log_deleted_before_startup)
     reopen(&life, 0);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
 
-    (void)run_idle(&life, 3600 + 60);
+    (void)shard_case_idle(&life, 3600 + 60);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    teardown(&life);
+    shard_case_destroy(&life);
 }

@@ -32,9 +32,7 @@ static enum pyr_err life_open(struct sim_disk *disk, uint32_t shards)
 
 static void run(void)
 {
-    for (int turn = 0; turn < TURNS; turn++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, TURNS);
 }
 
 /* Append and commit a batch of one small record. */

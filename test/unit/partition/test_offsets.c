@@ -21,9 +21,7 @@ static struct partition *replica_log_open(struct sim_disk *disk)
                                               .id = {.value = {7, 8}},
                                               .segment_bytes = 32 << 10};
     struct partition *log = NULL;
-    shard_case_init(&life, disk, 1);
-    life.mask = 0;
-    assert_int_equal(shard_case_open(&life), PYR_OK);
+    shard_case_open_logs(&life, disk, 1, 0);
     assert_int_equal(shard_partition_open(life.shard, "replica-0", &options, &log, NULL), PYR_OK);
     assert_int_equal(partition_promise(log, 1025, NULL), PYR_OK);
     return log;
@@ -131,8 +129,7 @@ TEST(record_offsets, are_dense_in_the_cache_in_segments_and_after_a_restart)
     log = replica_log_open(disk);
     CHECK(log->offset_committed > 1500);
     check_every_record(log);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 static void note_done(struct log_read *read)
@@ -177,8 +174,7 @@ TEST(log_read, loads_missing_ranges_on_the_loop)
 
     CHECK(loaded_count > 10);
     CHECK(blocked_count > 0); /* After a load has failed, a job thread reads again. */
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(record_offsets, are_reused_after_a_truncation)
@@ -194,8 +190,7 @@ TEST(record_offsets, are_reused_after_a_truncation)
 
     fill(log, 10);
     check_every_record(log);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(record_offsets, continue_after_a_reset)
@@ -214,6 +209,5 @@ TEST(record_offsets, continue_after_a_reset)
     log = replica_log_open(disk);
     CHECK_INT(log->record_start.value, 70);
     check_every_record(log);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }

@@ -4,7 +4,7 @@
  */
 #include "base/limits.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "partition/cache/prefault.h"
 #include "record/batch.h"
 
@@ -21,9 +21,8 @@ struct fixture {
 
 static void fixture_open(struct fixture *fixture, uint64_t cache_bytes_max)
 {
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
     *fixture = (struct fixture){0};
-    CHECK_INT(io_create(&options, &fixture->io, NULL), PYR_OK);
+    fixture->io = case_io();
     CHECK_INT(io_loop_create(fixture->io, &(struct io_loop_options){.ops_max = 2}, &fixture->loop),
               0);
     cache_init(&fixture->cache, fixture->io, cache_bytes_max);

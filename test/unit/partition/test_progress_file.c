@@ -47,41 +47,9 @@ static void crash_and_reopen(struct shard_fixture *life, enum sim_crash crash, u
     open_store(life, image, mask, 0);
 }
 
-/* Close the store and destroy its disk. */
-static void teardown(struct shard_fixture *life)
-{
-    shard_case_end(life);
-    sim_disk_destroy(life->disk);
-}
-
-/* Run the idle shard for @seconds. */
-static void run_idle(struct shard_fixture *life, uint64_t seconds)
-{
-    uint64_t end_ns = io_now_mono_ns(life->io) + seconds * SECOND_NS;
-    while (io_now_mono_ns(life->io) < end_ns) {
-        io_loop_wait(life->loop, end_ns);
-        (void)io_loop_dispatch(life->loop);
-        shard_step(life->shard);
-    }
-}
-
-static void fill(struct shard_fixture *life, size_t log, int rounds)
-{
-    for (int round = 0; round < rounds; round++) {
-        assert_int_equal(shard_case_append(life, log, 10), PYR_OK);
-        shard_case_tick(life);
-    }
-    assert_int_equal(shard_case_settle(life), PYR_OK);
-}
-
 static void delete_one(struct shard_fixture *life, size_t log)
 {
-    enum pyr_err err = PYR_ERR_BUSY;
-    for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-        err = shard_partition_delete(life->shard, shard_case_name(log), &life->error);
-        shard_case_tick(life);
-    }
-    assert_int_equal(err, PYR_OK);
+    assert_int_equal(shard_case_delete(life, shard_case_name(log)), PYR_OK);
     if (life->logs[log]) {
         shard_partition_release(life->logs[log]);
         life->logs[log] = NULL;
@@ -97,8 +65,8 @@ static void delete_log(struct shard_fixture *life)
 static void deleted_begin(struct shard_fixture *life)
 {
     open_store(life, sim_disk_create(), 1U << LOG | 1U << OTHER, 0);
-    fill(life, LOG, 4);
-    fill(life, OTHER, 2);
+    shard_case_fill(life, LOG, 4);
+    shard_case_fill(life, OTHER, 2);
     delete_log(life);
 }
 
@@ -117,17 +85,17 @@ TEST(progress_file, accumulate_grace_time_across_restarts)
     struct shard_fixture life;
     deleted_begin(&life);
     for (int day = 0; day < 5; day++) {
-        run_idle(&life, 10 * MINUTE_S);
+        shard_case_idle(&life, 10 * MINUTE_S);
         shard_case_end(&life);
         CHECK_INT(life.allocations_live, 0);
         open_store(&life, life.disk, 1U << OTHER, 0);
     }
 
-    run_idle(&life, 9 * MINUTE_S);
+    shard_case_idle(&life, 9 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    run_idle(&life, 2 * MINUTE_S);
+    shard_case_idle(&life, 2 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* A crash loses only a minute or two of the elapsed grace period. */
@@ -136,14 +104,14 @@ TEST(progress_file, survive_a_kill)
     struct shard_fixture life;
     deleted_begin(&life);
     for (int day = 0; day < 6; day++) {
-        run_idle(&life, 10 * MINUTE_S);
+        shard_case_idle(&life, 10 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
         crash_and_reopen(&life, SIM_CRASH_NONE, 1U << OTHER);
     }
 
-    run_idle(&life, 12 * MINUTE_S);
+    shard_case_idle(&life, 12 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* NTE-1: a log that is restored and deleted again gets a full grace period, even across a crash. */
@@ -152,23 +120,18 @@ TEST(progress_file, forget_a_log_that_is_restored)
     for (int round = 0; round < 2; round++) {
         struct shard_fixture life;
         deleted_begin(&life);
-        run_idle(&life, 50 * MINUTE_S);
+        shard_case_idle(&life, 50 * MINUTE_S);
         reopen(&life, 1U << OTHER, 0);
-        enum pyr_err err = PYR_ERR_BUSY;
-        for (int turn = 0; err == PYR_ERR_BUSY && turn < TURNS_MAX; turn++) {
-            err = shard_partition_restore(life.shard, shard_case_name(LOG), NULL, &life.error);
-            shard_case_tick(&life);
-        }
-        CHECK_INT(err, PYR_OK);
+        CHECK_INT(shard_case_restore(&life, shard_case_name(LOG), NULL), PYR_OK);
         delete_log(&life);
 
         crash_and_reopen(&life, round == 0 ? SIM_CRASH_NONE : SIM_CRASH_ALL, 1U << OTHER);
-        run_idle(&life, 55 * MINUTE_S);
+        shard_case_idle(&life, 55 * MINUTE_S);
 
         CHECK_INT(shard_partitions_deleted(life.shard), 1);
-        run_idle(&life, 6 * MINUTE_S);
+        shard_case_idle(&life, 6 * MINUTE_S);
         CHECK_INT(shard_partitions_deleted(life.shard), 0);
-        teardown(&life);
+        shard_case_destroy(&life);
     }
 }
 
@@ -181,17 +144,17 @@ TEST(progress_file, of_other_logs_are_written_soon_after_a_restore)
     life.mask = 1U << LOG | 1U << OTHER;
     life.delete_grace_ns = 128 * HOUR_S * SECOND_NS;
     CHECK_INT(shard_case_open(&life), PYR_OK);
-    fill(&life, LOG, 4);
-    fill(&life, OTHER, 4);
+    shard_case_fill(&life, LOG, 4);
+    shard_case_fill(&life, OTHER, 4);
     delete_one(&life, OTHER);
     delete_log(&life);
-    run_idle(&life, 2 * HOUR_S + MINUTE_S);
+    shard_case_idle(&life, 2 * HOUR_S + MINUTE_S);
     CHECK(has_progress_file(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
     CHECK(!has_progress_file(&life));
     shard_step(life.shard);
 
-    run_idle(&life, 2 * MINUTE_S);
+    shard_case_idle(&life, 2 * MINUTE_S);
 
     CHECK(has_progress_file(&life));
     crash_and_reopen(&life, SIM_CRASH_NONE, 1U << LOG);
@@ -210,7 +173,7 @@ TEST(progress_file, forget_a_log_that_is_restored_by_hand)
     deleted_begin(&life);
     deleted_name_format(shard_case_name(LOG), &life.shard->deleted->id, name);
     dir_path(&life.dir, name, path);
-    run_idle(&life, 50 * MINUTE_S);
+    shard_case_idle(&life, 50 * MINUTE_S);
     shard_case_end(&life);
     shard_case_init(&life, life.disk, 5);
     CHECK_INT(io_rename(life.io, path, "/data/orders-0"), 0);
@@ -222,12 +185,12 @@ TEST(progress_file, forget_a_log_that_is_restored_by_hand)
     delete_log(&life);
 
     crash_and_reopen(&life, SIM_CRASH_NONE, 1U << OTHER);
-    run_idle(&life, 55 * MINUTE_S);
+    shard_case_idle(&life, 55 * MINUTE_S);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    run_idle(&life, 6 * MINUTE_S);
+    shard_case_idle(&life, 6 * MINUTE_S);
     CHECK_INT(shard_partitions_deleted(life.shard), 0);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* Otherwise the running write would bring back the log's old entry. */
@@ -244,11 +207,11 @@ TEST(progress_file, block_a_restore_while_being_written)
 
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_ERR_BUSY);
 
-    run_idle(&life, 1);
+    shard_case_idle(&life, 1);
     CHECK(has_progress_file(&life));
     CHECK_INT(shard_partition_restore(life.shard, shard_case_name(LOG), NULL, NULL), PYR_OK);
     CHECK(!has_progress_file(&life));
-    teardown(&life);
+    shard_case_destroy(&life);
     CHECK_INT(life.allocations_live, 0);
 }
 
@@ -263,10 +226,10 @@ TEST(progress_file, ignore_the_wall_clock)
     sim_step_wall(life.sim, 10 * YEAR_MS);
     CHECK_INT(shard_case_open(&life), PYR_OK);
 
-    run_idle(&life, 59 * MINUTE_S);
+    shard_case_idle(&life, 59 * MINUTE_S);
 
     CHECK_INT(shard_partitions_deleted(life.shard), 1);
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* After any bit flip or truncation, the grace period starts over. */
@@ -274,7 +237,7 @@ TEST(progress_file, are_ignored_if_damaged)
 {
     struct shard_fixture life;
     deleted_begin(&life);
-    run_idle(&life, 50 * MINUTE_S);
+    shard_case_idle(&life, 50 * MINUTE_S);
     shard_case_end(&life);
     int64_t bytes = 0;
     open_store(&life, life.disk, 1U << OTHER, 0);
@@ -311,12 +274,12 @@ TEST(progress_file, are_not_written_without_need)
 {
     struct shard_fixture life;
     open_store(&life, sim_disk_create(), UINT32_MAX, 0);
-    fill(&life, LOG, 4);
-    run_idle(&life, 10 * MINUTE_S);
+    shard_case_fill(&life, LOG, 4);
+    shard_case_idle(&life, 10 * MINUTE_S);
     CHECK(!has_progress_file(&life));
     reopen(&life, UINT32_MAX, 0);
     CHECK(!has_progress_file(&life));
-    teardown(&life);
+    shard_case_destroy(&life);
 }
 
 /* -- The scrub position -- */
@@ -326,10 +289,10 @@ static uint64_t scrubbed_begin(struct sim_disk *disk)
 {
     struct shard_fixture life;
     open_store(&life, disk, 1U << LOG | 1U << OTHER, 0);
-    fill(&life, LOG, 60);
-    fill(&life, OTHER, 60);
+    shard_case_fill(&life, LOG, 60);
+    shard_case_fill(&life, OTHER, 60);
     reopen(&life, 1U << LOG | 1U << OTHER, 1 << 30);
-    run_idle(&life, 70);
+    shard_case_idle(&life, 70);
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 1);
@@ -349,7 +312,7 @@ TEST(progress_file, keep_the_scrub_position)
         struct shard_fixture life;
         CHECK(runs < 40);
         open_store(&life, disk, 1U << LOG | 1U << OTHER, 16 << 10);
-        run_idle(&life, 62);
+        shard_case_idle(&life, 62);
         shard_scrub_report(life.shard, &report);
         read += report.bytes;
         CHECK_INT(report.damages + report.errors, 0);
@@ -374,7 +337,7 @@ TEST(progress_file, keep_the_scrub_position_across_crashes)
         struct shard_fixture life;
         CHECK(runs < 10);
         open_store(&life, disk, 1U << LOG | 1U << OTHER, 4 << 10);
-        run_idle(&life, 125);
+        shard_case_idle(&life, 125);
         shard_scrub_report(life.shard, &report);
         read += report.bytes;
         struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
@@ -393,23 +356,23 @@ TEST(progress_file, skip_a_missing_log)
 {
     struct shard_fixture life;
     open_store(&life, sim_disk_create(), 1U << LOG | 1U << OTHER, 1 << 30);
-    fill(&life, LOG, 10);
-    fill(&life, OTHER, 10);
+    shard_case_fill(&life, LOG, 10);
+    shard_case_fill(&life, OTHER, 10);
     life.shard->scrub.has_position = true;
     memset(life.shard->scrub.position.log.value, 0xff, LOG_ID_BYTES);
     life.shard->progress_file.is_stale = true;
     reopen(&life, 1U << LOG | 1U << OTHER, 1 << 30);
     CHECK(life.shard->scrub.has_position);
 
-    run_idle(&life, 70);
+    shard_case_idle(&life, 70);
 
     struct shard_scrub_report report;
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 1); /* No log follows the saved position. */
     CHECK_INT(report.bytes, 0);
-    run_idle(&life, 25 * HOUR_S);
+    shard_case_idle(&life, 25 * HOUR_S);
     shard_scrub_report(life.shard, &report);
     CHECK_INT(report.passes, 2); /* The next pass starts from the first log. */
     CHECK(report.bytes > 0);
-    teardown(&life);
+    shard_case_destroy(&life);
 }

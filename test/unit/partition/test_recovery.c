@@ -91,8 +91,7 @@ TEST(recovery, replays_a_truncation)
     life.salt = 2;
     CHECK_INT(life.logs[0]->offset_end, 7);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* An append with a higher epoch implies a truncation to its offset. */
@@ -170,8 +169,7 @@ TEST(recovery, replays_more_than_the_cache_holds)
         CHECK_INT(life.logs[cached[index]]->offset_end, 60);
         CHECK(shard_case_check(&life, cached[index], false));
     }
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(recovery, refuses_entries_of_a_log_whose_directory_is_missing)
@@ -189,8 +187,7 @@ TEST(recovery, refuses_entries_of_a_log_whose_directory_is_missing)
     CHECK_INT(err, PYR_ERR_CORRUPT);
     CHECK(strstr(life.error.message, "whose directory is missing") != NULL);
     CHECK(strstr(life.error.message, "pyralog log repair") != NULL);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(recovery, refuses_a_reference_to_nothing)
@@ -207,6 +204,5 @@ TEST(recovery, refuses_a_reference_to_nothing)
 
     CHECK_INT(err, PYR_ERR_CORRUPT);
     CHECK(strstr(life.error.message, "the WAL holds only a reference") != NULL);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }

@@ -86,8 +86,7 @@ TEST(reshard_run, keeps_the_stored_shard_count)
 
     CHECK_INT(life.dir.shards, 3);
     CHECK_INT(life.dir.wal_generation, 1);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* RSH-3: each log is in exactly the shard that its name maps to. */
@@ -107,8 +106,7 @@ TEST(reshard_run, spreads_the_logs_by_their_names)
         CHECK(life.shards[index]->partition_count < SHARD_CASE_LOGS);
     }
     CHECK_INT(logs, SHARD_CASE_LOGS);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* The recovery statistics of the old shards must survive their closing. */
@@ -146,8 +144,7 @@ TEST(reshard_run, refuses_more_shards_than_the_limit_and_changes_nothing)
     open_store(&life, disk, 0);
     CHECK_INT(life.dir.shards, 1);
     CHECK_INT(life.dir.wal_generation, 1);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(reshard_run, keeps_the_old_count_on_a_full_disk)
@@ -168,8 +165,7 @@ TEST(reshard_run, keeps_the_old_count_on_a_full_disk)
         CHECK(shard_case_check(&life, index, false));
         CHECK_INT(life.logs[index]->offset_committed, 20);
     }
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 static void file_put(struct shard_fixture *life, const char *path)
@@ -211,8 +207,7 @@ TEST(reshard_run, sets_the_count_of_an_unfinished_store)
     open_store(&life, disk, 0);
     CHECK_INT(life.dir.shards, 3);
     CHECK_INT(life.logs[0]->offset_committed, 5);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* RSH-2: a file that a repair left in a WAL directory may be the only copy of its data. */
@@ -233,8 +228,7 @@ TEST(reshard_remove_old_wals, removes_only_wal_files)
     CHECK(is_there(&life, "/data/wal/1.1/00000000.wal.damaged"));
     CHECK(is_there(&life, "/data/wal/notes"));
     CHECK(is_there(&life, "/data/wal/2.0/checkpoint"));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Leftovers of an earlier attempt must not be mistaken for the new generation. */
@@ -251,8 +245,7 @@ TEST(reshard_run, picks_an_unused_wal_generation)
 
     CHECK_INT(life.dir.wal_generation, 8);
     CHECK(is_there(&life, "/data/wal/7.0/kept"));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* RSH-3: a hand-edited marker file is detected before a log gets a second WAL. */

@@ -34,15 +34,9 @@ static void open_store(struct shard_fixture *life,
 
 static void fill(struct shard_fixture *life, size_t log, int rounds)
 {
-    for (int round = 0; round < rounds; round++) {
-        assert_int_equal(shard_case_append(life, log, 10), PYR_OK);
-        shard_case_tick(life);
-    }
-    assert_int_equal(shard_case_settle(life), PYR_OK);
+    shard_case_fill(life, log, rounds);
     shard_checkpoint_request(life->shard); /* The scrub reads only synced data. */
-    for (int turn = 0; turn < 60; turn++) {
-        shard_case_tick(life);
-    }
+    shard_case_run(life, 60);
 }
 
 static struct shard_scrub_report report_of(const struct shard_fixture *life)
@@ -132,8 +126,7 @@ TEST(scrub, finds_damage_within_one_pass)
         CHECK(life.logs[0]->damage_offset >= life.logs[0]->damage_segment);
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
         CHECK_INT(shard_case_settle(&life), PYR_OK);
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        shard_case_destroy(&life);
     }
 }
 
@@ -151,8 +144,7 @@ TEST(scrub, reads_past_the_page_cache)
 
     CHECK_INT(report_of(&life).damages, 0);
     sim_set_stale(life.sim, NULL);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* A failed read is counted and reported, and the pass continues. */
@@ -172,8 +164,7 @@ TEST(scrub, counts_reads_that_fail)
     CHECK_INT(report.damages, 0);
     CHECK(strstr(report.first, ".log"));
     CHECK_INT(shard_health(life.shard, NULL), PYR_OK);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* -- Scheduling -- */
@@ -194,8 +185,7 @@ TEST(scrub, keeps_its_rate)
     uint64_t read = report_of(&life).bytes - begin_bytes;
     CHECK(read <= (20 * 64 << 10) + 2 * SCRUB_STEP_BYTES);
     CHECK(read >= 10 * 64 << 10);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* A rate of 0 disables the scrub; otherwise passes start on schedule. */
@@ -212,22 +202,16 @@ TEST(scrub, starts_on_schedule)
 
         CHECK_INT(report_of(&life).bytes, 0);
         sim_advance(life.sim, SCRUB_FIRST_NS);
-        for (int turn = 0; turn < 300; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, 300);
 
         CHECK_INT(report_of(&life).passes, rate);
         uint64_t bytes = report_of(&life).bytes;
         CHECK((bytes > 0) == (rate == 1));
         sim_advance(life.sim, 3000 * (uint64_t)SECOND_NS);
-        for (int turn = 0; turn < 300; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, 300);
         CHECK_INT(report_of(&life).passes, rate);
         sim_advance(life.sim, 600 * (uint64_t)SECOND_NS);
-        for (int turn = 0; turn < 300; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, 300);
         CHECK_INT(report_of(&life).passes, 2 * rate);
         shard_case_end(&life);
     }
@@ -246,16 +230,13 @@ TEST(scrub, pauses_on_a_full_disk)
     life.shard->disk_retry_ns = UINT64_MAX;
     shard_case_tick(&life);
     uint64_t bytes = report_of(&life).bytes;
-    for (int turn = 0; turn < 500; turn++) {
-        shard_case_tick(&life);
-    }
+    shard_case_run(&life, 500);
 
     CHECK_INT(report_of(&life).bytes, bytes);
     shard_disk_has_space(life.shard);
     run_passes(&life, 1);
     CHECK(report_of(&life).bytes > bytes);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* -- Concurrent changes -- */
@@ -274,9 +255,7 @@ TEST(scrub, tolerates_concurrent_changes)
             CHECK_INT(partition_delete_before(log, log->offset_committed, NULL), PYR_OK);
         }
         sim_advance(life.sim, SECOND_NS / 20);
-        for (int turn = 0; turn < 8; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, 8);
     }
     run_passes(&life, 1);
 
@@ -301,9 +280,7 @@ TEST(scrub, ends_with_the_shard)
         open_store(&life, disk, 1 << 20, 1);
         fill(&life, 0, 20);
         run_passes(&life, 1);
-        for (int turn = 0; turn < turns; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, turns);
 
         shard_case_end(&life);
 
@@ -322,9 +299,7 @@ TEST(scrub, retries_after_allocation_failures)
 
     for (uint64_t nth = 1; nth < 12; nth++) {
         io_testing_fail_allocation(life.io, nth);
-        for (int turn = 0; turn < 200; turn++) {
-            shard_case_tick(&life);
-        }
+        shard_case_run(&life, 200);
     }
     io_testing_fail_allocation(life.io, 0);
 

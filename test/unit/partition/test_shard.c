@@ -27,13 +27,6 @@ static struct shard_fixture open_store(struct sim_disk *disk)
     return life;
 }
 
-static void turn_many(struct shard_fixture *life, int count)
-{
-    for (int turn = 0; turn < count; turn++) {
-        shard_case_tick(life);
-    }
-}
-
 /* PAR-2, PAR-4: data that is not durable is neither committed nor visible to readers. */
 TEST(partition_append, commits_only_durable_data)
 {
@@ -54,8 +47,7 @@ TEST(partition_append, commits_only_durable_data)
     CHECK_INT(partition_view_acquire(log, 0, &(struct cache_cursor){0}, &view, NULL), PYR_OK);
     CHECK_INT(view.kind, PARTITION_VIEW_CACHE);
     partition_view_release(log, &view);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* The data must also become durable within the sync interval. */
@@ -75,8 +67,7 @@ TEST(partition_append, commits_from_memory_under_the_policy_batch)
         shard_case_tick(&life);
     }
     CHECK(io_now_mono_ns(life.io) - begin_ns < 4 * log->options.interval_ns);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Reading the counters while WAL writes are queued must not trip an assertion. */
@@ -94,8 +85,7 @@ TEST(shard_count, works_while_writes_are_queued)
     CHECK(counters.bytes_entries > counters.bytes_written);
     CHECK(counters.flushes > 0);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* PAR-3: the commit offset never decreases. */
@@ -113,8 +103,7 @@ TEST(partition_commit, never_moves_back)
     }
 
     CHECK(committed > 0);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Also checks that evicted data is read back from the segment. */
@@ -126,7 +115,7 @@ TEST(partition_flush, writes_within_the_buffer_time)
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
     CHECK_INT(log->offset_written, 0);
 
-    turn_many(&life, 40);
+    shard_case_run(&life, 40);
 
     CHECK_INT(log->offset_written, 9);
     CHECK_INT(log->cached.bytes_unwritten, 0);
@@ -136,8 +125,7 @@ TEST(partition_flush, writes_within_the_buffer_time)
     CHECK_INT(view.kind, PARTITION_VIEW_SEGMENT);
     partition_view_release(log, &view);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 enum { BURST_BYTES = 900 << 10 };
@@ -157,7 +145,7 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
     struct partition *log = life.logs[0];
     while (log->cached.bytes_unwritten < BURST_BYTES) {
         CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
-        turn_many(&life, 2);
+        shard_case_run(&life, 2);
     }
     int64_t written = log->offset_written;
     log->offset_awaited = offset_awaited;
@@ -173,8 +161,7 @@ static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t o
         shard_case_tick(&life);
     }
     uint64_t waited_ns = io_now_mono_ns(life.io) - begin_ns;
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
     return waited_ns;
 }
 
@@ -208,7 +195,7 @@ TEST(partition_flush, defers_a_sync_result_during_a_write)
     struct partition *log = life.logs[0];
     struct work *sync = &life.shard->works[0];
     struct work *append = &life.shard->works[1];
-    turn_many(&life, 40);
+    shard_case_run(&life, 40);
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
     CHECK_INT(flush_now(life.shard, log, NULL), PYR_OK);
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
@@ -222,8 +209,7 @@ TEST(partition_flush, defers_a_sync_result_during_a_write)
     shard_flush_step(life.shard);
 
     CHECK_INT(log->offset_synced, 9);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Flush and sync 300 KiB while @fault hits the segment. Return the shard's health afterward. */
@@ -250,7 +236,7 @@ static enum pyr_err flush_under(struct sim_fault fault)
     shard_checkpoint_request(life.shard);
 
     uint64_t begin_ns = io_now_mono_ns(life.io);
-    turn_many(&life, 60);
+    shard_case_run(&life, 60);
     if (fault.delay_ns > 0) {
         /* A blocking call would have advanced the simulated clock by the whole delay. */
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
@@ -263,8 +249,7 @@ static enum pyr_err flush_under(struct sim_fault fault)
     }
     enum pyr_err err = shard_health(life.shard, NULL);
     CHECK(err == PYR_OK ? shard_case_check(&life, 0, false) : log->offset_synced < end);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
     return err;
 }
 
@@ -317,8 +302,7 @@ TEST(partition_flush, limits_writes_on_a_full_disk)
     flush_apply(work);
     CHECK_INT(log->cached.bytes_unwritten, unwritten - bytes);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Backpressure: the append is rejected, and succeeds after a flush. */
@@ -336,12 +320,11 @@ TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
 
     CHECK_INT(err, PYR_ERR_BUSY);
     CHECK(strstr(error.message, "write cache is full") != NULL);
-    turn_many(&life, 40);
+    shard_case_run(&life, 40);
     CHECK_INT(partition_reserve(log, UINT64_C(12) * 1024, &space, &error), PYR_OK);
     partition_unreserve(log);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* SHD-1: checkpoints let a four-file WAL carry many files' worth of appends. */
@@ -363,8 +346,7 @@ TEST(shard_checkpoint, recycles_wal_files)
     for (size_t index = 0; index < SHARD_CASE_LOGS; index++) {
         CHECK(shard_case_check(&life, index, false));
     }
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(shard_open, after_a_clean_stop_replays_nothing)
@@ -384,8 +366,7 @@ TEST(shard_open, after_a_clean_stop_replays_nothing)
     CHECK_INT(life.report.bytes_truncated, 0);
     CHECK_INT(life.logs[0]->offset_end, 150);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* A new epoch distinguishes a torn batch from its replacement. */
@@ -402,8 +383,7 @@ TEST(shard_partition_open, raises_the_epoch)
 
     CHECK(life.logs[0]->epoch > first);
     CHECK_INT(life.logs[0]->epoch % EPOCH_NODES, EPOCH_NODE_EMBEDDED);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
@@ -422,8 +402,7 @@ TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
     CHECK_INT(shard_partition_open(life.shard, shard_case_name(0), &options, &log, NULL),
               PYR_ERR_LOCKED);
     CHECK(log == NULL);
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* After a WAL write fails, appends fail and reads work. A restart recovers the log. */
@@ -447,8 +426,7 @@ TEST(shard_health, stays_failed_but_readable_after_a_write_error)
     life = open_store(disk);
     CHECK(life.logs[0]->offset_end >= 4);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* Shift the entry numbers of log 0 by @step, append, crash, and return the result of reopening. */
@@ -480,8 +458,7 @@ TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
         CHECK(step == 0 || strstr(life.error.message, shard_case_name(0)) != NULL);
         CHECK(step <= 0 || strstr(life.error.message, "entry 4 after entry 2") != NULL);
         CHECK(step >= 0 || strstr(life.error.message, "entry 2 after entry 2") != NULL);
-        shard_case_end(&life);
-        sim_disk_destroy(disk);
+        shard_case_destroy(&life);
     }
 }
 
@@ -513,8 +490,7 @@ TEST(shard_open, accepts_a_gap_that_the_checkpoint_covers)
     CHECK_INT(life.ends[0], 5);
     CHECK(life.logs[0]->entry_number >= 9);
     CHECK(shard_case_check(&life, 0, false));
-    shard_case_end(&life);
-    sim_disk_destroy(disk);
+    shard_case_destroy(&life);
 }
 
 /* FLD-3: a directory with segments that neither the checkpoint nor the WAL mentions is quarantined

@@ -8,7 +8,7 @@
 #include "base/endian.h"
 #include "base/prng.h"
 #include "io/testing.h"
-#include "lib/case.h"
+#include "lib/io_case.h"
 #include "partition/state/state.h"
 #include "record/control.h"
 
@@ -34,8 +34,7 @@ static struct model model;
 
 static void model_begin(void)
 {
-    const struct io_options options = {.backend = IO_BACKEND_POSIX, .seed = 1};
-    assert_int_equal(io_create(&options, &io, NULL), PYR_OK);
+    io = case_io();
     model = (struct model){.stamp_ms = 1000};
     model.epochs = (struct epoch_table){.rows = model.rows, .count_max = EPOCHS_MAX};
 }

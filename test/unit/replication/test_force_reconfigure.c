@@ -6,8 +6,7 @@
 #include "lib/case.h"
 #include "quorum/epoch.h"
 #include "replication/consensus.h"
-
-#define TIMEOUT_NS UINT64_C(1000)
+#include "voter_case.h"
 
 enum { END = 10, PREVIOUS_END = 15 };
 
@@ -15,42 +14,17 @@ static const struct node_id others[] = {{2}, {3}, {4}, {5}};
 static const struct consensus_force_request both = {.nodes = others, .node_count = 2};
 
 /* Replica A of A, B, C. It has lost its last five records. */
-struct survivor {
-    struct quorum_config config;
-    struct epoch_row rows[8];
-    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
-    struct consensus_progress progress[5];
-    struct consensus consensus;
-    uint64_t now_ns;
-};
-
-static void survivor_init(struct survivor *survivor)
+static void survivor_init(struct voter_case *survivor)
 {
-    memset(survivor, 0, sizeof *survivor);
-    survivor->now_ns = TIMEOUT_NS;
-    survivor->config.rules =
-        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
-    for (int32_t index = 0; index < 3; index++) {
-        survivor->config.voters[index] =
-            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
-    }
-    const int32_t epoch = epoch_of(2, (struct node_id){1});
-    struct consensus_start start = {.self = {.from = survivor->config.voters[0], .boot_id = 1},
-                                    .promised_epoch = epoch,
-                                    .previous_log_end = {epoch, PREVIOUS_END},
-                                    .epochs = {.rows = survivor->rows, .count_max = 8},
-                                    .config = &survivor->config,
-                                    .timeout_ns = TIMEOUT_NS,
-                                    .seed = 1,
-                                    .now_ns = survivor->now_ns,
-                                    .effects = survivor->effects,
-                                    .progress = survivor->progress,
-                                    .progress_max = 5};
-    epochs_append(&start.epochs, epoch, END);
+    struct consensus_start start =
+        voter_case_prepare(survivor, 0, epoch_of(2, (struct node_id){1}), END);
+    start.self.boot_id = 1;
+    start.previous_log_end = (struct quorum_position){start.promised_epoch, PREVIOUS_END};
+    start.progress_max = COUNT_OF(survivor->progress);
     consensus_init(&survivor->consensus, &start);
 }
 
-static void advance_time(struct survivor *survivor)
+static void advance_time(struct voter_case *survivor)
 {
     survivor->now_ns += 4 * TIMEOUT_NS;
     consensus_step(&survivor->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
@@ -64,7 +38,7 @@ static void advance_time(struct survivor *survivor)
 
 TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
 {
-    static struct survivor survivor;
+    static struct voter_case survivor;
     int64_t missing = 0;
     survivor_init(&survivor);
     advance_time(&survivor);
@@ -86,7 +60,7 @@ TEST(force_reconfigure, elects_the_survivor_and_reports_missing_records)
 /* An unnecessary exclusion would only reduce durability. */
 TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
 {
-    static struct survivor survivor;
+    static struct voter_case survivor;
     int64_t missing = 0;
     const struct node_id self = {1};
     survivor_init(&survivor);
@@ -105,7 +79,7 @@ TEST(force_reconfigure, is_rejected_if_a_quorum_remains)
 /* A node that returns with a new disk counts like any other voter. */
 TEST(force_reconfigure, excludes_disks_not_nodes)
 {
-    static struct survivor survivor;
+    static struct voter_case survivor;
     int64_t missing = 0;
     survivor_init(&survivor);
     CHECK_INT(
@@ -124,7 +98,7 @@ TEST(force_reconfigure, excludes_disks_not_nodes)
 }
 
 /* Start a membership change that moves B and C to new disks. */
-static void start_disk_replacement(struct survivor *survivor)
+static void start_disk_replacement(struct voter_case *survivor)
 {
     struct quorum_config next = survivor->config;
     next.voters[1].storage.value[1] = 1;
@@ -139,7 +113,7 @@ static void start_disk_replacement(struct survivor *survivor)
 
 TEST(force_reconfigure, excludes_only_unresponsive_disks_of_a_node)
 {
-    static struct survivor survivor;
+    static struct voter_case survivor;
     int64_t missing = 0;
     survivor_init(&survivor);
     start_disk_replacement(&survivor);
@@ -167,7 +141,7 @@ TEST(force_reconfigure, excludes_only_unresponsive_disks_of_a_node)
 /* New disks join as learners while the survivor leads alone. */
 TEST(force_reconfigure, lets_the_survivor_add_learners)
 {
-    static struct survivor survivor;
+    static struct voter_case survivor;
     int64_t missing = 0;
     survivor_init(&survivor);
     CHECK_INT(
@@ -197,7 +171,7 @@ TEST(force_reconfigure, lets_the_survivor_add_learners)
 }
 
 /* Deliver a pre-vote from the non-member @node, whose log ends at @end. */
-static void prevote_from_non_member(struct survivor *survivor, int32_t node, int64_t end)
+static void prevote_from_non_member(struct voter_case *survivor, int32_t node, int64_t end)
 {
     const struct consensus_envelope non_member = {
         .from = {.node = {node}, .storage = {{(uint8_t)node}}},
@@ -208,16 +182,13 @@ static void prevote_from_non_member(struct survivor *survivor, int32_t node, int
         .promised_epoch = survivor->consensus.promised_epoch,
         .config_end = PREVIOUS_END,
         .as.vote_request.log = {survivor->consensus.promised_epoch, end}};
-    consensus_step(&survivor->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                                   .now_ns = survivor->now_ns,
-                                                                   .from = &non_member,
-                                                                   .message = &prevote});
+    voter_case_deliver(&survivor->consensus, survivor->now_ns, &non_member, &prevote);
 }
 
 /* D and E became voters while A was offline. */
 TEST(force_reconfigure, is_rejected_if_a_non_member_is_ahead)
 {
-    static struct survivor survivor;
+    static struct voter_case survivor;
     int64_t missing = 0;
     survivor_init(&survivor);
     survivor.consensus.rollback.is_checking = false;

@@ -5,65 +5,36 @@
 #include "lib/case.h"
 #include "quorum/epoch.h"
 #include "replication/consensus.h"
-
-#define TIMEOUT_NS UINT64_C(1000)
+#include "voter_case.h"
 
 enum { OWN_END = 10, COMMITTED = 5, LOG_START = 4711 };
-
-/* Replica B of A, B, C. Its log has 10 records of epoch 1.1, of which 5 are committed. */
-struct lagging {
-    struct quorum_config config;
-    struct epoch_row rows[8];
-    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
-    struct consensus_progress progress[3];
-    struct consensus consensus;
-};
 
 static int32_t epoch_at(int32_t round)
 {
     return epoch_of(round, (struct node_id){1});
 }
 
-static void lagging_init(struct lagging *lagging)
+/* Replica B of A, B, C. Its log has 10 records of epoch 1.1, of which 5 are committed. */
+static void lagging_init(struct voter_case *lagging)
 {
-    memset(lagging, 0, sizeof *lagging);
-    lagging->config.rules =
-        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
-    for (int32_t index = 0; index < 3; index++) {
-        lagging->config.voters[index] =
-            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
-    }
-    struct consensus_start start = {.self.from = lagging->config.voters[1],
-                                    .promised_epoch = epoch_at(1),
-                                    .epochs = {.rows = lagging->rows, .count_max = 8},
-                                    .committed = COMMITTED,
-                                    .config = &lagging->config,
-                                    .timeout_ns = TIMEOUT_NS,
-                                    .seed = 1,
-                                    .now_ns = TIMEOUT_NS,
-                                    .effects = lagging->effects,
-                                    .progress = lagging->progress,
-                                    .progress_max = 3};
-    epochs_append(&start.epochs, epoch_at(1), OWN_END);
+    struct consensus_start start = voter_case_prepare(lagging, 1, epoch_at(1), OWN_END);
+    start.committed = COMMITTED;
     consensus_init(&lagging->consensus, &start);
 }
 
 /* Deliver an INSTALL_SNAPSHOT from A, the leader of epoch 3.1, for a log that starts at @end after
  * a batch of epoch 2.1. */
-static void deliver_snapshot(struct lagging *lagging, int64_t end)
+static void deliver_snapshot(struct voter_case *lagging, int64_t end)
 {
     struct consensus_envelope envelope = {.from = lagging->config.voters[0]};
     struct consensus_message message = {
         .kind = CONSENSUS_INSTALL_SNAPSHOT,
         .epoch = epoch_at(3),
         .as.install_snapshot = {.position = {epoch_at(2), end}, .committed = 9000}};
-    consensus_step(&lagging->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                                  .now_ns = 2 * TIMEOUT_NS,
-                                                                  .from = &envelope,
-                                                                  .message = &message});
+    voter_case_deliver(&lagging->consensus, 2 * TIMEOUT_NS, &envelope, &message);
 }
 
-static void report_durable(struct lagging *lagging, int64_t end)
+static void report_durable(struct voter_case *lagging, int64_t end)
 {
     consensus_step(&lagging->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
                                                                   .now_ns = 3 * TIMEOUT_NS,
@@ -72,7 +43,7 @@ static void report_durable(struct lagging *lagging, int64_t end)
 }
 
 /* Return the last step's first effect of @kind, or NULL. */
-static const struct replica_effect *effect_of(const struct lagging *lagging,
+static const struct replica_effect *effect_of(const struct voter_case *lagging,
                                               enum consensus_effect_kind kind)
 {
     for (uint32_t index = 0; index < lagging->consensus.effect_count; index++) {
@@ -86,7 +57,7 @@ static const struct replica_effect *effect_of(const struct lagging *lagging,
 /* RPL-10, RPL-2: the log is reset once, and the reset is acknowledged only when it is durable. */
 TEST(install_snapshot, resets_the_log_and_acknowledges_when_durable)
 {
-    static struct lagging lagging;
+    static struct voter_case lagging;
     lagging_init(&lagging);
 
     deliver_snapshot(&lagging, LOG_START);
@@ -117,7 +88,7 @@ TEST(install_snapshot, resets_the_log_and_acknowledges_when_durable)
 /* RPL-4: a conflict with committed data stops the replica. */
 TEST(install_snapshot, never_discards_conflicting_committed_data)
 {
-    static struct lagging lagging;
+    static struct voter_case lagging;
     lagging_init(&lagging);
 
     deliver_snapshot(&lagging, COMMITTED);

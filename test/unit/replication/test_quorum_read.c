@@ -5,49 +5,24 @@
 #include "lib/case.h"
 #include "quorum/epoch.h"
 #include "replication/quorum_read.h"
+#include "voter_case.h"
 
-#define TIMEOUT_NS UINT64_C(1000)
+enum { NUMBER = 7, RUN = 70 };
 
-enum { ROWS_MAX = 4, NUMBER = 7, RUN = 70 };
-
-/* Replica B of A, B, C. */
-struct reader {
-    struct quorum_config config;
-    struct epoch_row rows[ROWS_MAX];
-    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
-    struct consensus_progress progress[3];
-    struct consensus consensus;
-};
-
-static struct reader reader;
+static struct voter_case reader;
 
 static int32_t epoch_at(int32_t round, int32_t node)
 {
     return epoch_of(round, (struct node_id){node});
 }
 
-/* The log has ten records of epoch 1.1, then five of 2.3. */
+/* Replica B of A, B, C. The log has ten records of epoch 1.1, then five of 2.3. */
 static void reader_init(int64_t committed)
 {
-    memset(&reader, 0, sizeof reader);
-    reader.config.rules =
-        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
-    for (int32_t index = 0; index < 3; index++) {
-        reader.config.voters[index] =
-            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
-    }
-    struct consensus_start start = {.self = {.from = reader.config.voters[1], .boot_id = RUN},
-                                    .promised_epoch = epoch_at(2, 3),
-                                    .epochs = {.rows = reader.rows, .count_max = ROWS_MAX},
-                                    .committed = committed,
-                                    .config = &reader.config,
-                                    .timeout_ns = TIMEOUT_NS,
-                                    .seed = 1,
-                                    .now_ns = TIMEOUT_NS,
-                                    .effects = reader.effects,
-                                    .progress = reader.progress,
-                                    .progress_max = 3};
-    epochs_append(&start.epochs, epoch_at(1, 1), 10);
+    struct consensus_start start = voter_case_prepare(&reader, 1, epoch_at(1, 1), 10);
+    start.self.boot_id = RUN;
+    start.promised_epoch = epoch_at(2, 3);
+    start.committed = committed;
     epochs_append(&start.epochs, epoch_at(2, 3), 15);
     consensus_init(&reader.consensus, &start);
 }
@@ -158,10 +133,7 @@ TEST(reads, get_the_log_end_as_response)
     struct consensus_envelope envelope = {.from = reader.config.voters[2], .boot_id = 33};
     struct consensus_message request = {.kind = CONSENSUS_GET_LOG_END, .as.log_end = {.number = 5}};
 
-    consensus_step(&reader.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                                .now_ns = TIMEOUT_NS,
-                                                                .from = &envelope,
-                                                                .message = &request});
+    voter_case_deliver(&reader.consensus, TIMEOUT_NS, &envelope, &request);
 
     CHECK_INT(reader.consensus.effect_count, 1);
     const struct replica_effect *effect = &reader.effects[0];

@@ -7,22 +7,11 @@
 #include "quorum/commit.h"
 #include "quorum/epoch.h"
 #include "replication/consensus.h"
-
-#define TIMEOUT_NS UINT64_C(1000)
+#include "voter_case.h"
 
 enum { A, B, C, END = 10, EPOCH = 2 * EPOCH_NODES + A + 1, LATER = 3 * EPOCH_NODES + C + 1 };
 
-/* The replica under test. A led the last epoch in its log. */
-struct fixture {
-    struct quorum_config config;
-    struct epoch_row rows[8];
-    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
-    struct consensus_progress progress[3];
-    struct consensus consensus;
-    uint64_t now_ns;
-};
-
-static struct fixture fixture;
+static struct voter_case fixture;
 
 static void step(struct consensus_event event)
 {
@@ -30,27 +19,12 @@ static void step(struct consensus_event event)
     consensus_step(&fixture.consensus, &event);
 }
 
+/* The replica under test. A led the last epoch in its log. */
 static void init(int32_t self, bool is_recovering)
 {
-    memset(&fixture, 0, sizeof fixture);
-    fixture.config.rules =
-        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
-    for (int32_t index = A; index <= C; index++) {
-        fixture.config.voters[index] =
-            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
-    }
-    struct consensus_start start = {.self = {.from = fixture.config.voters[self], .boot_id = 1},
-                                    .promised_epoch = EPOCH,
-                                    .is_recovering = is_recovering,
-                                    .epochs = {.rows = fixture.rows, .count_max = 8},
-                                    .config = &fixture.config,
-                                    .timeout_ns = TIMEOUT_NS,
-                                    .seed = 1,
-                                    .now_ns = TIMEOUT_NS,
-                                    .effects = fixture.effects,
-                                    .progress = fixture.progress,
-                                    .progress_max = 3};
-    epochs_append(&start.epochs, EPOCH, END);
+    struct consensus_start start = voter_case_prepare(&fixture, self, EPOCH, END);
+    start.self.boot_id = 1;
+    start.is_recovering = is_recovering;
     consensus_init(&fixture.consensus, &start);
     fixture.now_ns = 4 * TIMEOUT_NS;
 }

@@ -6,78 +6,52 @@
 #include "lib/case.h"
 #include "quorum/epoch.h"
 #include "replication/internal.h"
-
-#define TIMEOUT_NS UINT64_C(1000)
+#include "voter_case.h"
 
 enum { RUN = 7, END = 10, LONGER = 20 };
-
-/* Replica B of A, B, C. Its log has 10 records of epoch 2.1. */
-struct fixture {
-    struct quorum_config config;
-    struct epoch_row rows[8];
-    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
-    struct consensus_progress progress[3];
-    struct consensus consensus;
-    uint64_t now_ns;
-};
 
 static int32_t epoch_at(int32_t round)
 {
     return epoch_of(round, (struct node_id){1});
 }
 
-/* Start B with the initial configuration @first, or with A, B, C if that is NULL. */
-static void fixture_init_with(struct fixture *fixture,
+/* Replica B of A, B, C. Its log has 10 records of epoch 2.1.
+ * Start B with the initial configuration @first, or with A, B, C if that is NULL. */
+static void fixture_init_with(struct voter_case *fixture,
                               const struct quorum_config *first,
                               uint64_t seed)
 {
-    memset(fixture, 0, sizeof *fixture);
-    fixture->config.rules =
-        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
-    for (int32_t index = 0; index < 3; index++) {
-        fixture->config.voters[index] =
-            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
-    }
-    struct consensus_start start = {.self = {.from = fixture->config.voters[1], .boot_id = RUN},
-                                    .promised_epoch = epoch_at(2),
-                                    .epochs = {.rows = fixture->rows, .count_max = 8},
-                                    .config = first ? first : &fixture->config,
-                                    .timeout_ns = TIMEOUT_NS,
-                                    .seed = seed,
-                                    .now_ns = TIMEOUT_NS,
-                                    .checks_rollback = true,
-                                    .effects = fixture->effects,
-                                    .progress = fixture->progress,
-                                    .progress_max = 3};
-    epochs_append(&start.epochs, epoch_at(2), END);
+    struct consensus_start start = voter_case_prepare(fixture, 1, epoch_at(2), END);
+    start.self.boot_id = RUN;
+    start.config = first ? first : &fixture->config;
+    start.seed = seed;
+    start.checks_rollback = true;
     consensus_init(&fixture->consensus, &start);
-    fixture->now_ns = TIMEOUT_NS;
 }
 
-static void fixture_init(struct fixture *fixture)
+static void fixture_init(struct voter_case *fixture)
 {
     fixture_init_with(fixture, NULL, 1);
 }
 
-static void advance_time(struct fixture *fixture, uint64_t ns)
+static void advance_time(struct voter_case *fixture, uint64_t ns)
 {
     fixture->now_ns += ns;
     consensus_step(&fixture->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
                                                                   .now_ns = fixture->now_ns});
 }
 
-static void deliver(struct fixture *fixture, int32_t from, const struct consensus_message *message)
+static void deliver(struct voter_case *fixture,
+                    int32_t from,
+                    const struct consensus_message *message)
 {
     struct consensus_envelope envelope = {.from = fixture->config.voters[from]};
-    consensus_step(&fixture->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                                  .now_ns = fixture->now_ns,
-                                                                  .from = &envelope,
-                                                                  .message = message});
+    voter_case_deliver(&fixture->consensus, fixture->now_ns, &envelope, message);
 }
 
 /* Deliver a response from @from saying that B had reported the promised epoch @epoch and the
  * durable offset @end. */
-static void respond(struct fixture *fixture, int32_t from, int32_t epoch, int64_t end)
+static void respond(struct voter_case *fixture, int32_t from, int32_t epoch, int64_t end)
 {
     struct consensus_message message = {.kind = CONSENSUS_GET_LOG_END_RESPONSE,
                                         .as.log_end = {.boot_id = RUN, .reported = {epoch, end}}};
@@ -87,7 +61,7 @@ static void respond(struct fixture *fixture, int32_t from, int32_t epoch, int64_
 /* RPL-11: until then, the replica ignores all other messages. */
 TEST(rollback_check, ends_when_all_voters_have_responded)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     CHECK_INT(consensus_deadline_ns(&fixture.consensus), TIMEOUT_NS);
 
@@ -117,8 +91,8 @@ TEST(rollback_check, ends_when_all_voters_have_responded)
  * is still in flight. That response must not stop the new member. */
 TEST(rollback_check, ignores_responses_to_an_earlier_assignment)
 {
-    static struct fixture asker;
-    static struct fixture other;
+    static struct voter_case asker;
+    static struct voter_case other;
     fixture_init(&asker);
     advance_time(&asker, 0);
     fixture_init(&other);
@@ -145,7 +119,7 @@ TEST(rollback_check, stops_a_rolled_back_replica)
 {
     static const struct quorum_position seen[] = {{2, END + 1}, {3, 0}};
     for (size_t index = 0; index < sizeof seen / sizeof seen[0]; index++) {
-        static struct fixture fixture;
+        static struct voter_case fixture;
         fixture_init(&fixture);
         respond(&fixture, 0, EPOCH_NONE, 0);
         respond(&fixture, 2, epoch_at(seen[index].epoch), seen[index].end);
@@ -162,7 +136,7 @@ TEST(rollback_check, stops_a_rolled_back_replica)
 TEST(rollback_check, detects_a_restored_truncated_tail)
 {
     for (int32_t known = 0; known < 2; known++) {
-        static struct fixture fixture;
+        static struct voter_case fixture;
         fixture_init(&fixture);
         fixture.consensus.promised_epoch = epoch_at(3);
         fixture.consensus.promised_epoch_durable = epoch_at(3);
@@ -180,7 +154,7 @@ TEST(rollback_check, detects_a_restored_truncated_tail)
 /* The last reported batch belongs to that leader's epoch or an earlier one. */
 TEST(rollback_check, finds_the_epoch_of_the_last_reported_batch)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     struct consensus *consensus = &fixture.consensus;
     epochs_append(&consensus->epochs, epoch_at(4), LONGER);
@@ -205,7 +179,7 @@ TEST(rollback_check, finds_the_epoch_of_the_last_reported_batch)
 /* A quorum of responses ends the check after a delay. With no response it never ends. */
 TEST(rollback_check, waits_longer_with_fewer_responses)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     advance_time(&fixture, 0);
     respond(&fixture, 0, EPOCH_NONE, 0);
@@ -224,7 +198,7 @@ TEST(rollback_check, waits_longer_with_fewer_responses)
 /* A replica remembers the durable state that a peer reported, and returns it on request. */
 TEST(rollback_check, responds_with_the_reported_state)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     respond(&fixture, 0, EPOCH_NONE, 0);
     respond(&fixture, 2, EPOCH_NONE, 0);
@@ -247,7 +221,7 @@ TEST(rollback_check, responds_with_the_reported_state)
 /* The voters in a rolled-back disk's configuration may not know about later writes. */
 TEST(rollback_check, waits_for_the_leader_if_its_config_is_stale)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     advance_time(&fixture, 0);
     struct consensus_message newer = {.kind = CONSENSUS_GET_LOG_END_RESPONSE,
@@ -269,7 +243,7 @@ TEST(rollback_check, waits_for_the_leader_if_its_config_is_stale)
  * lost. */
 TEST(rollback_check, reserves_votes_for_the_longest_log)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     advance_time(&fixture, 0);
     struct consensus_message further = {
@@ -299,7 +273,7 @@ TEST(rollback_check, reserves_votes_for_the_longest_log)
     CHECK(fixture.effects[0].message.as.vote_response.is_granted);
 }
 
-static void time_out_on_a_crowded_shard(struct fixture *fixture, uint64_t after_ns)
+static void time_out_on_a_crowded_shard(struct voter_case *fixture, uint64_t after_ns)
 {
     fixture->now_ns += after_ns;
     consensus_step(&fixture->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
@@ -309,7 +283,7 @@ static void time_out_on_a_crowded_shard(struct fixture *fixture, uint64_t after_
 
 TEST(rollback_check, does_not_count_the_wait_for_a_turn)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     time_out_on_a_crowded_shard(&fixture, 0);
     struct consensus_message further = {
@@ -334,7 +308,9 @@ TEST(rollback_check, does_not_count_the_wait_for_a_turn)
 
 /* Deliver the startup CONFIG event for @next. With @is_ending, it also lists the previous
  * voters. */
-static void apply_config(struct fixture *fixture, const struct quorum_config *next, bool is_ending)
+static void apply_config(struct voter_case *fixture,
+                         const struct quorum_config *next,
+                         bool is_ending)
 {
     consensus_step(&fixture->consensus,
                    &(struct consensus_event){.kind = CONSENSUS_EVENT_CONFIG,
@@ -348,7 +324,7 @@ static void apply_config(struct fixture *fixture, const struct quorum_config *ne
 /* The removed voter A may have led until now, so it is queried. But it may never respond. */
 TEST(rollback_check, queries_removed_voters_without_requiring_them)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     for (int32_t count = 1; count <= 2; count++) {
         struct quorum_config next = {
             .rules = {.voter_count = count, .write_quorum = count, .read_quorum = 1}};
@@ -381,7 +357,7 @@ TEST(rollback_check, queries_removed_voters_without_requiring_them)
 /* The log started with B as its sole voter, but now has other voters, which B must query. */
 TEST(rollback_check, queries_voters_added_to_a_single_voter_log)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     struct quorum_config all = fixture.config;
     struct quorum_config alone = {.rules = {.voter_count = 1, .write_quorum = 1, .read_quorum = 1},
@@ -397,7 +373,7 @@ TEST(rollback_check, queries_voters_added_to_a_single_voter_log)
 }
 
 /* Start B as the sole voter of its log, in a cluster with other nodes. */
-static void fixture_init_sole_voter(struct fixture *fixture)
+static void fixture_init_sole_voter(struct voter_case *fixture)
 {
     fixture_init(fixture);
     static struct quorum_config alone = {
@@ -412,7 +388,7 @@ static void fixture_init_sole_voter(struct fixture *fixture)
  * detects the rollback. */
 TEST(rollback_check, sole_voter_waits_for_a_newer_leader)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init_sole_voter(&fixture);
     advance_time(&fixture, 3 * TIMEOUT_NS);
     CHECK(fixture.consensus.rollback.is_checking);
@@ -428,7 +404,7 @@ TEST(rollback_check, sole_voter_waits_for_a_newer_leader)
 
 TEST(rollback_check, sole_voter_campaigns_if_not_contacted)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init_sole_voter(&fixture);
     advance_time(&fixture, 4 * TIMEOUT_NS);
     CHECK_INT(fixture.consensus.role, CONSENSUS_CANDIDATE);
@@ -443,7 +419,7 @@ TEST(rollback_check, sole_voter_campaigns_if_not_contacted)
  * and ends the check after the long timeout. */
 TEST(rollback_check, queries_a_candidate_with_a_newer_config)
 {
-    static struct fixture fixture;
+    static struct voter_case fixture;
     fixture_init(&fixture);
     fixture.config.voters[0] = (struct replica_id){.node = {4}, .storage = {{4}}};
     struct consensus_message prevote = {.kind = CONSENSUS_PREVOTE,
@@ -474,7 +450,7 @@ TEST(rollback_check, removed_replica_reports_only_its_commit_offset)
     const struct consensus_message request = {.kind = CONSENSUS_GET_LOG_END,
                                               .as.log_end.number = ROLLBACK_CHECK_REQUEST};
     for (int is_asking = 0; is_asking < 2; is_asking++) {
-        static struct fixture fixture;
+        static struct voter_case fixture;
         fixture_init(&fixture);
         advance_time(&fixture, 0);
         const struct quorum_config others = {

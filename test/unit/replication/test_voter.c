@@ -5,43 +5,17 @@
 #include "lib/case.h"
 #include "quorum/epoch.h"
 #include "replication/consensus.h"
-
-#define TIMEOUT_NS UINT64_C(1000)
-
-/* Replica B of A, B, C. Its log has 10 records of epoch 1.1. */
-struct voter {
-    struct quorum_config config;
-    struct epoch_row rows[8];
-    struct replica_effect effects[CONSENSUS_EFFECTS_MAX];
-    struct consensus_progress progress[3];
-    struct consensus consensus;
-};
+#include "voter_case.h"
 
 static int32_t epoch_at(int32_t round, int32_t node)
 {
     return epoch_of(round, (struct node_id){node});
 }
 
-static void voter_init(struct voter *voter)
+/* Replica B of A, B, C. Its log has 10 records of epoch 1.1. */
+static void voter_init(struct voter_case *voter)
 {
-    memset(voter, 0, sizeof *voter);
-    voter->config.rules =
-        (struct quorum_rules){.voter_count = 3, .write_quorum = 2, .read_quorum = 2};
-    for (int32_t index = 0; index < 3; index++) {
-        voter->config.voters[index] =
-            (struct replica_id){.node = {index + 1}, .storage = {{(uint8_t)(index + 1)}}};
-    }
-    struct consensus_start start = {.self.from = voter->config.voters[1],
-                                    .promised_epoch = epoch_at(1, 1),
-                                    .epochs = {.rows = voter->rows, .count_max = 8},
-                                    .config = &voter->config,
-                                    .timeout_ns = TIMEOUT_NS,
-                                    .seed = 1,
-                                    .now_ns = TIMEOUT_NS,
-                                    .effects = voter->effects,
-                                    .progress = voter->progress,
-                                    .progress_max = 3};
-    epochs_append(&start.epochs, epoch_at(1, 1), 10);
+    struct consensus_start start = voter_case_prepare(voter, 1, epoch_at(1, 1), 10);
     consensus_init(&voter->consensus, &start);
 }
 
@@ -55,20 +29,17 @@ struct request {
     uint64_t now_ns;
 };
 
-static void request_vote(struct voter *voter, struct request request)
+static void request_vote(struct voter_case *voter, struct request request)
 {
     struct consensus_envelope envelope = {.from = voter->config.voters[request.from]};
     struct consensus_message message = {
         .kind = request.kind,
         .epoch = request.epoch,
         .as.vote_request = {.log = request.log, .transfer_epoch = request.handed_over}};
-    consensus_step(&voter->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                                .now_ns = request.now_ns,
-                                                                .from = &envelope,
-                                                                .message = &message});
+    voter_case_deliver(&voter->consensus, request.now_ns, &envelope, &message);
 }
 
-static void durable(struct voter *voter, int32_t promise)
+static void durable(struct voter_case *voter, int32_t promise)
 {
     consensus_step(&voter->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
                                                                 .now_ns = 3 * TIMEOUT_NS,
@@ -76,7 +47,7 @@ static void durable(struct voter *voter, int32_t promise)
                                                                 .epoch = promise});
 }
 
-static uint32_t effects_of(const struct voter *voter, enum consensus_effect_kind kind)
+static uint32_t effects_of(const struct voter_case *voter, enum consensus_effect_kind kind)
 {
     uint32_t count = 0;
     for (uint32_t index = 0; index < voter->consensus.effect_count; index++) {
@@ -86,7 +57,7 @@ static uint32_t effects_of(const struct voter *voter, enum consensus_effect_kind
 }
 
 /* Return whether the last step's response grants the vote. */
-static bool is_granted(const struct voter *voter)
+static bool is_granted(const struct voter_case *voter)
 {
     for (uint32_t index = 0; index < voter->consensus.effect_count; index++) {
         const struct replica_effect *effect = &voter->consensus.effects[index];
@@ -100,7 +71,7 @@ static bool is_granted(const struct voter *voter)
 
 TEST(voter, grants_only_when_its_promised_epoch_is_durable)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct quorum_position caught_up = {epoch_at(1, 1), 10};
 
@@ -118,7 +89,7 @@ TEST(voter, grants_only_when_its_promised_epoch_is_durable)
 
 TEST(voter, repeats_a_grant_that_may_have_been_lost)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct quorum_position caught_up = {epoch_at(1, 1), 10};
     request_vote(&voter, (struct request){CONSENSUS_VOTE, 2, epoch_at(2, 3), caught_up, EPOCH_NONE,
@@ -134,7 +105,7 @@ TEST(voter, repeats_a_grant_that_may_have_been_lost)
 
 TEST(voter, grants_nothing_within_a_timeout_of_its_start)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct quorum_position caught_up = {epoch_at(1, 1), 10};
 
@@ -155,7 +126,7 @@ TEST(voter, grants_nothing_within_a_timeout_of_its_start)
 
 TEST(voter, grants_at_once_for_its_leaders_transfer)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct quorum_position caught_up = {epoch_at(1, 1), 10};
     uint64_t bound_ns = TIMEOUT_NS + 1;
@@ -180,7 +151,7 @@ TEST(voter, compares_the_last_epoch_before_the_length)
     };
 
     for (size_t row = 0; row < sizeof table / sizeof table[0]; row++) {
-        static struct voter voter;
+        static struct voter_case voter;
         voter_init(&voter);
         request_vote(&voter, (struct request){CONSENSUS_PREVOTE, 2, epoch_at(3, 3), table[row].log,
                                               EPOCH_NONE, 2 * TIMEOUT_NS});
@@ -190,7 +161,7 @@ TEST(voter, compares_the_last_epoch_before_the_length)
 
 TEST(voter, ignores_forged_epochs_and_replaced_disks)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct quorum_position caught_up = {epoch_at(1, 1), 10};
 
@@ -207,17 +178,14 @@ TEST(voter, ignores_forged_epochs_and_replaced_disks)
  * range. */
 TEST(voter, ignores_an_implausible_promised_epoch)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct consensus_envelope envelope = {.from = voter.config.voters[2]};
     struct consensus_message message = {.kind = CONSENSUS_PREVOTE_RESPONSE,
                                         .epoch = epoch_at(2, 2),
                                         .promised_epoch = INT32_MAX};
 
-    consensus_step(&voter.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                               .now_ns = 2 * TIMEOUT_NS,
-                                                               .from = &envelope,
-                                                               .message = &message});
+    voter_case_deliver(&voter.consensus, 2 * TIMEOUT_NS, &envelope, &message);
 
     CHECK(voter.consensus.epoch_seen < INT32_MAX);
 }
@@ -225,7 +193,7 @@ TEST(voter, ignores_an_implausible_promised_epoch)
 /* A heartbeat resets the election timer, so it must come from the epoch's own leader. */
 TEST(voter, accepts_heartbeats_only_from_the_leader)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct consensus_event live = {.kind = CONSENSUS_EVENT_HEARTBEAT,
                                    .now_ns = 2 * TIMEOUT_NS,
@@ -243,7 +211,7 @@ TEST(voter, accepts_heartbeats_only_from_the_leader)
  * failure would be detected late. */
 TEST(voter, resets_its_backoff_under_a_new_leader)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     struct quorum_position caught_up = {epoch_at(1, 1), 10};
     uint64_t now_ns = 0;
@@ -268,7 +236,7 @@ TEST(voter, resets_its_backoff_under_a_new_leader)
  * finish. */
 TEST(voter, campaigns_once_despite_a_slow_disk)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     uint64_t now_ns = consensus_deadline_ns(&voter.consensus);
     consensus_step(&voter.consensus,
@@ -277,10 +245,7 @@ TEST(voter, campaigns_once_despite_a_slow_disk)
     struct consensus_message granted = {.kind = CONSENSUS_PREVOTE_RESPONSE,
                                         .epoch = epoch_at(2, 2),
                                         .as.vote_response = {.is_granted = true}};
-    consensus_step(&voter.consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                               .now_ns = now_ns,
-                                                               .from = &envelope,
-                                                               .message = &granted});
+    voter_case_deliver(&voter.consensus, now_ns, &envelope, &granted);
     CHECK_INT(effects_of(&voter, CONSENSUS_EFFECT_PERSIST_EPOCH), 1);
 
     for (int tries = 0; tries < 3; tries++) {
@@ -299,7 +264,7 @@ TEST(voter, campaigns_once_despite_a_slow_disk)
 
 /* Tick @voter and reject any pre-vote that it starts. Returns 1 if it started one, and 0
  * otherwise. */
-static uint32_t campaign_and_reject(struct voter *voter, uint64_t now_ns)
+static uint32_t campaign_and_reject(struct voter_case *voter, uint64_t now_ns)
 {
     const struct consensus_event time = {.kind = CONSENSUS_EVENT_TIME, .now_ns = now_ns};
     consensus_step(&voter->consensus, &time);
@@ -308,10 +273,7 @@ static uint32_t campaign_and_reject(struct voter *voter, uint64_t now_ns)
         struct consensus_envelope envelope = {.from = voter->config.voters[from]};
         struct consensus_message message = {.kind = CONSENSUS_PREVOTE_RESPONSE,
                                             .epoch = voter->consensus.campaign.epoch};
-        consensus_step(&voter->consensus, &(struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                                                    .now_ns = now_ns,
-                                                                    .from = &envelope,
-                                                                    .message = &message});
+        voter_case_deliver(&voter->consensus, now_ns, &envelope, &message);
     }
     return sent > 0;
 }
@@ -320,7 +282,7 @@ static uint32_t campaign_and_reject(struct voter *voter, uint64_t now_ns)
  * partitions at once. The retries must not crowd out heartbeats. */
 TEST(candidate, limits_retries_of_rejected_prevotes)
 {
-    static struct voter voter;
+    static struct voter_case voter;
     voter_init(&voter);
     uint32_t prevotes = 0;
     uint32_t early_count = 0;

@@ -14,18 +14,6 @@ static int64_t place(int number)
     return WAL_FILE_DATA_POSITION + (int64_t)number * BLOCK_BYTES;
 }
 
-static void killed_with(struct wal_case *c, int count)
-{
-    wal_case_init(c);
-    wal_case_start(c);
-    for (int index = 0; index < count; index++) {
-        char text[16];
-        (void)snprintf(text, sizeof text, "%d", index);
-        wal_case_durable(c, text);
-    }
-    wal_case_kill(c);
-}
-
 /* What an inspection found. */
 struct findings {
     enum pyr_err err;
@@ -74,7 +62,7 @@ static struct findings look(struct wal_case *c, bool is_repair)
 TEST(inspect, leaves_an_intact_wal_unchanged)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
 
     struct findings found = look(&c, true);
 
@@ -92,7 +80,7 @@ TEST(inspect, leaves_an_intact_wal_unchanged)
 TEST(inspect, describes_wal_and_files)
 {
     struct wal_case c;
-    killed_with(&c, 1);
+    wal_case_killed_with(&c, 1);
     struct wal_inspect *inspect = NULL;
     CHECK_INT(wal_inspect_open(c.io, c.options.dir, NULL, NULL, &inspect, &c.error), PYR_OK);
 
@@ -117,7 +105,7 @@ TEST(inspect, describes_wal_and_files)
 TEST(inspect, lists_lost_entries_and_truncates)
 {
     struct wal_case c;
-    killed_with(&c, 5);
+    wal_case_killed_with(&c, 5);
     wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 64, 0);
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
@@ -146,7 +134,7 @@ TEST(inspect, lists_lost_entries_and_truncates)
 TEST(inspect, ignores_discarded_flushes_after_a_repair)
 {
     struct wal_case c;
-    killed_with(&c, 5);
+    wal_case_killed_with(&c, 5);
     wal_case_flip(&c, first_file, place(1) + 80, 0);
     (void)look(&c, true);
     wal_case_start(&c);
@@ -220,7 +208,7 @@ TEST(inspect, renames_a_file_with_bad_headers)
 TEST(inspect, repairs_a_wal_whose_first_file_is_gone)
 {
     struct wal_case c;
-    killed_with(&c, 2);
+    wal_case_killed_with(&c, 2);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, first_file)), 0);
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
 
@@ -244,7 +232,7 @@ TEST(inspect, repairs_a_wal_whose_first_file_is_gone)
 TEST(inspect, repairs_a_lost_run_number)
 {
     struct wal_case c;
-    killed_with(&c, 2);
+    wal_case_killed_with(&c, 2);
     wal_case_flip(&c, "run", 50, 0);
     wal_case_flip(&c, "run", BLOCK_BYTES + 50, 0);
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
@@ -259,7 +247,7 @@ TEST(inspect, repairs_a_lost_run_number)
 TEST(inspect, reports_and_repairs_a_missing_run_file)
 {
     struct wal_case c;
-    killed_with(&c, 2);
+    wal_case_killed_with(&c, 2);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, "run")), 0);
     c.options.may_create = false;
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
@@ -278,7 +266,7 @@ TEST(inspect, reports_and_repairs_a_missing_run_file)
 TEST(inspect, reports_and_renames_a_damaged_spare)
 {
     struct wal_case c;
-    killed_with(&c, 2);
+    wal_case_killed_with(&c, 2);
     wal_case_flip(&c, "00000001.wal", 10, 0);
     wal_case_flip(&c, "00000001.wal", BLOCK_BYTES + 10, 0);
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
@@ -296,7 +284,7 @@ TEST(inspect, reports_and_renames_a_damaged_spare)
 TEST(inspect, refuses_without_a_checkpoint)
 {
     struct wal_case c;
-    killed_with(&c, 2);
+    wal_case_killed_with(&c, 2);
     wal_case_flip(&c, "checkpoint", 50, 0);
     wal_case_flip(&c, "checkpoint", BLOCK_BYTES + 50, 0);
 

@@ -18,24 +18,11 @@ static int64_t place(int number)
     return WAL_FILE_DATA_POSITION + (int64_t)number * BLOCK_BYTES;
 }
 
-/* Set up a killed WAL with @count flushes of one entry each, named "0", "1" and so on. */
-static void killed_with(struct wal_case *c, int count)
-{
-    wal_case_init(c);
-    wal_case_start(c);
-    for (int index = 0; index < count; index++) {
-        char text[16];
-        (void)snprintf(text, sizeof text, "%d", index);
-        wal_case_durable(c, text);
-    }
-    wal_case_kill(c);
-}
-
 /* A zeroed last flush that nothing records as durable counts as never written. */
 TEST(replay, ends_quietly_where_nothing_follows)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
     static const uint8_t zeros[BLOCK_BYTES];
     wal_case_damage(&c, first_file, place(2), (struct bytes){zeros, sizeof zeros});
 
@@ -51,7 +38,7 @@ TEST(replay, ends_quietly_where_nothing_follows)
 TEST(replay, discards_and_reports_a_torn_tail)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
     wal_case_flip(&c, first_file, place(2) + WAL_FLUSH_HEADER_BYTES + 20, 3);
 
     wal_case_start(&c);
@@ -67,7 +54,7 @@ TEST(replay, discards_and_reports_a_torn_tail)
 TEST(replay, appends_over_a_torn_tail)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
     wal_case_flip(&c, first_file, place(2) + 100, 3);
     wal_case_start(&c);
 
@@ -85,7 +72,7 @@ TEST(replay, reports_damage_that_a_later_flush_covers)
 {
     for (int number = 0; number < 3; number++) {
         struct wal_case c;
-        killed_with(&c, 4);
+        wal_case_killed_with(&c, 4);
         wal_case_flip(&c, first_file, place(number) + WAL_FLUSH_HEADER_BYTES + 64, 0);
         char expected[64];
         (void)snprintf(expected, sizeof expected, "00000000.wal' at position %lld",
@@ -102,7 +89,7 @@ TEST(replay, reports_damage_that_a_later_flush_covers)
 TEST(replay, reports_a_damaged_header_that_a_later_flush_covers)
 {
     struct wal_case c;
-    killed_with(&c, 4);
+    wal_case_killed_with(&c, 4);
     wal_case_flip(&c, first_file, place(1) + 30, 7);
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);
@@ -180,7 +167,7 @@ TEST(replay, reports_damage_that_the_checkpoint_covers)
 TEST(replay, ignores_flushes_of_lower_runs)
 {
     struct wal_case c;
-    killed_with(&c, 4);
+    wal_case_killed_with(&c, 4);
     /* A is torn and B is intact, but B records. */
     wal_case_flip(&c, first_file, place(2) + 90, 1);
     uint8_t header[WAL_FLUSH_HEADER_BYTES]; /* that A was durable. Remove that proof. */
@@ -209,7 +196,7 @@ TEST(replay, ignores_flushes_of_lower_runs)
 TEST(replay, does_not_take_a_flush_from_another_place)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
     uint8_t block[BLOCK_BYTES];
     wal_case_read(&c, first_file, place(2), (struct bytes_mut){block, sizeof block});
     wal_case_damage(&c, first_file, place(3), (struct bytes){block, sizeof block});
@@ -285,7 +272,7 @@ TEST(replay, verifies_payloads_with_the_callback)
 TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
 {
     struct wal_case c;
-    killed_with(&c, 4);
+    wal_case_killed_with(&c, 4);
     size_t refused = 0;
     size_t same = 0;
     size_t cut = 0;
@@ -321,7 +308,7 @@ TEST(replay, never_gives_a_wrong_record_for_any_flipped_bit)
 TEST(replay, refuses_a_shortened_file)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
     struct io_file *file = NULL;
     CHECK_INT(io_open(c.io, backend_path(c.options.dir, first_file), IO_OPEN_WRITE, &file), 0);
     CHECK_INT(io_truncate(c.io, file, place(2)), 0);
@@ -337,7 +324,7 @@ TEST(replay, refuses_a_shortened_file)
 TEST(replay, repairs_one_bad_header_and_reports_two)
 {
     struct wal_case c;
-    killed_with(&c, 3);
+    wal_case_killed_with(&c, 3);
     wal_case_flip(&c, first_file, 10, 0);
 
     wal_case_start(&c);
@@ -449,7 +436,7 @@ TEST(replay, reports_a_missing_middle_file)
 TEST(replay, reports_a_missing_first_file)
 {
     struct wal_case c;
-    killed_with(&c, 1);
+    wal_case_killed_with(&c, 1);
     CHECK_INT(io_remove(c.io, backend_path(c.options.dir, first_file)), 0);
 
     CHECK_INT(wal_case_open(&c), PYR_ERR_CORRUPT);

@@ -291,3 +291,15 @@ const char *wal_case_texts(const struct wal_case *c)
     }
     return text;
 }
+
+void wal_case_killed_with(struct wal_case *c, int count)
+{
+    wal_case_init(c);
+    wal_case_start(c);
+    for (int index = 0; index < count; index++) {
+        char text[16];
+        (void)snprintf(text, sizeof text, "%d", index);
+        wal_case_durable(c, text);
+    }
+    wal_case_kill(c);
+}

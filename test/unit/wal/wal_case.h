@@ -103,4 +103,7 @@ void wal_case_copy(struct wal_case *c, const char *from, const char *to);
 /** Return the texts replayed, joined by spaces; padding is left out. Rotating buffer. */
 const char *wal_case_texts(const struct wal_case *c);
 
+/** Start a new WAL, make the @count entries "0", "1" and so on durable, and kill it. */
+void wal_case_killed_with(struct wal_case *c, int count);
+
 #endif /* WAL_WAL_CASE_H */
