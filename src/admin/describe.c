@@ -99,7 +99,7 @@ static void put_replica(struct json *json, const struct view_replica *replica)
     json_end(json);
 }
 
-static void put_partition(struct json *json, const struct view_partition *partition)
+static void put_partition(struct json *json, const struct snapshot_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
     json_begin_object(json, NULL);
@@ -144,7 +144,7 @@ void view_put_partitions(struct json *json, const struct view *view)
 
 /* -- Health -- */
 
-void tally_add(struct tally *tally, const struct view_partition *partition)
+void tally_add(struct tally *tally, const struct snapshot_partition *partition)
 {
     bool is_short = false;
     const struct view_replica *leader = view_find_leader(partition);

@@ -59,7 +59,7 @@ struct tally {
 };
 
 /** Add @partition to @tally. */
-void tally_add(struct tally *tally, const struct view_partition *partition);
+void tally_add(struct tally *tally, const struct snapshot_partition *partition);
 
 /** Write the settings, health and partitions of the only topic of @view. */
 void view_put_topic(struct json *json, const struct view *view);

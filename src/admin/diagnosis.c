@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -25,7 +26,7 @@ enum { CONFIRM_MS = 4000, CONFIRM_PAUSE_MS = 500 };
 /* The kinds of finding that are not a problem at once. */
 static const struct {
     const char *kind;
-    bool is_warning; /* If false, the finding may pass. */
+    bool is_warning; /* If false, the problem may be transient. */
 } mild_kinds[] = {
     {"disk_low", true},
     {"cache_full", true},
@@ -87,13 +88,14 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
     ASSERT(diagnosis->now != diagnosis->before || !diagnosis->now);
     view_close(client, diagnosis->before);
     view_close(client, diagnosis->now);
+    free(diagnosis->findings);
 }
 
 /* -- Predicates -- */
 
 /* Return how many replicas must have a write with acks=all: the write quorum or, if that is more,
  * min.insync.replicas. */
-static uint32_t copies_needed(const struct view_partition *partition)
+static uint32_t copies_needed(const struct snapshot_partition *partition)
 {
     const struct wire_topic *topic = partition->topic;
     int64_t least = 0;
@@ -124,19 +126,20 @@ bool replica_serves(const struct view *view, const struct view_replica *replica)
                                  : node_is_seen_by_peers(view, replica->node);
 }
 
-const struct view_partition *partition_before(const struct diagnosis *diagnosis,
-                                              const struct view_partition *partition)
+const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
+                                                  const struct snapshot_partition *partition)
 {
-    const struct view_partition *before = view_partition(diagnosis->before, partition->name);
+    const struct snapshot_partition *before =
+        view_find_partition(diagnosis->before, partition->name);
     return before && log_id_equal(&before->row->log, &partition->row->log) ? before : NULL;
 }
 
 /* Return the leader of @partition in @diagnosis->before, the earlier of the two cluster snapshots,
  * or NULL. */
 static const struct view_replica *leader_before(const struct diagnosis *diagnosis,
-                                                const struct view_partition *partition)
+                                                const struct snapshot_partition *partition)
 {
-    const struct view_partition *before = partition_before(diagnosis, partition);
+    const struct snapshot_partition *before = partition_before(diagnosis, partition);
     return before ? view_find_leader(before) : NULL;
 }
 
@@ -149,7 +152,7 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
             view_lag(replica->partition, replica) == 0);
 }
 
-uint32_t partition_election_quorum(const struct view_partition *partition)
+uint32_t partition_election_quorum(const struct snapshot_partition *partition)
 {
     const struct wire_settings *settings = &partition->topic->settings;
     const struct quorum_rules rules = {.voter_count = (int32_t)settings->replication_factor,
@@ -164,7 +167,7 @@ uint32_t partition_election_quorum(const struct view_partition *partition)
 }
 
 enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
-                                const struct view_partition *partition,
+                                const struct snapshot_partition *partition,
                                 struct node_id gone)
 {
     uint32_t serving = 0;
@@ -225,7 +228,7 @@ struct finding *finding_add(struct findings *findings, const char *kind)
 
 /* Partitions that have the same problem. */
 struct group {
-    const struct view_partition *first;
+    const struct snapshot_partition *first;
     char names[4 * LOG_NAME_BYTES_MAX]; /* "orders-0, orders-1" */
     uint32_t count;
     uint64_t since_ms; /* Longest time that any of these partitions has been leaderless. */
@@ -238,7 +241,7 @@ struct group {
  * non-voters. */
 static bool has_lost_replica(const struct view_replica *replica)
 {
-    const struct view_partition *partition = replica->partition;
+    const struct snapshot_partition *partition = replica->partition;
     /* If no leader has written to any replica, a missing one is probably still being created. */
     bool has_begun = false;
     ASSERT(partition->row != NULL);
@@ -255,7 +258,7 @@ static bool is_available(const struct view *view, const struct view_replica *rep
     return replica_serves(view, replica) && !has_lost_replica(replica);
 }
 
-static uint32_t available_count(const struct view *view, const struct view_partition *partition)
+static uint32_t available_count(const struct view *view, const struct snapshot_partition *partition)
 {
     uint32_t count = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
@@ -265,7 +268,8 @@ static uint32_t available_count(const struct view *view, const struct view_parti
 }
 
 /* Return a bitmask of the nodes whose replica of @partition is unavailable. */
-static uint32_t unavailable_nodes(const struct view *view, const struct view_partition *partition)
+static uint32_t unavailable_nodes(const struct view *view,
+                                  const struct snapshot_partition *partition)
 {
     uint32_t silent = 0;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
@@ -285,7 +289,7 @@ enum trouble {
     TROUBLE_APPENDS,
 };
 
-static enum trouble trouble_of(const struct view *view, const struct view_partition *partition)
+static enum trouble trouble_of(const struct view *view, const struct snapshot_partition *partition)
 {
     if (partition->leader.value == 0) {
         return TROUBLE_LEADER;
@@ -296,7 +300,7 @@ static enum trouble trouble_of(const struct view *view, const struct view_partit
 
 /* Return a node that a recovering replica of @partition is waiting for, preferring an unavailable
  * one; 0 if there is none. */
-static int32_t awaited_node(const struct view *view, const struct view_partition *partition)
+static int32_t awaited_node(const struct view *view, const struct snapshot_partition *partition)
 {
     int32_t node = 0;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
@@ -315,8 +319,8 @@ static int32_t awaited_node(const struct view *view, const struct view_partition
 }
 
 static bool has_same_problem(const struct view *view,
-                             const struct view_partition *one,
-                             const struct view_partition *other)
+                             const struct snapshot_partition *one,
+                             const struct snapshot_partition *other)
 {
     return (one == view->meta) == (other == view->meta) &&
            trouble_of(view, one) == trouble_of(view, other) &&
@@ -327,7 +331,7 @@ static bool has_same_problem(const struct view *view,
            copies_needed(one) == copies_needed(other);
 }
 
-static void group_add(struct group *group, const struct view_partition *partition)
+static void group_add(struct group *group, const struct snapshot_partition *partition)
 {
     size_t bytes = strlen(group->names);
     ASSERT(bytes < sizeof group->names);
@@ -354,7 +358,7 @@ static void put_group(const struct group *group, char *text)
 /* Return whether @node hosts a replica of @partition that is available (if @serves) or unavailable
  * (if not). */
 static bool hosts_replica(const struct view *view,
-                          const struct view_partition *partition,
+                          const struct snapshot_partition *partition,
                           const struct view_node *node,
                           bool serves)
 {
@@ -370,7 +374,7 @@ static bool hosts_replica(const struct view *view,
 /* Append the nodes whose replica of @partition is available (if @serves) or unavailable (if not):
  * "node 2", "nodes 2 and 3". */
 static void put_nodes(const struct view *view,
-                      const struct view_partition *partition,
+                      const struct snapshot_partition *partition,
                       bool serves,
                       char *text)
 {
@@ -391,7 +395,7 @@ static void put_nodes(const struct view *view,
 
 /* Append advice for bringing back @missing replicas of @partition. */
 static void put_recovery_advice(const struct view *view,
-                                const struct view_partition *partition,
+                                const struct snapshot_partition *partition,
                                 uint32_t missing,
                                 char *text)
 {
@@ -407,7 +411,7 @@ static void put_recovery_advice(const struct view *view,
 }
 
 /* Append the nodes that are up but have lost their replica. Return whether there are any. */
-static bool put_lost_replicas(const struct view_partition *partition, char *text)
+static bool put_lost_replicas(const struct snapshot_partition *partition, char *text)
 {
     bool has_any = false;
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
@@ -427,7 +431,7 @@ static void report_leaderless(const struct view *view,
                               struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_leader");
-    const struct view_partition *partition = group->first;
+    const struct snapshot_partition *partition = group->first;
     uint32_t needed = partition_election_quorum(partition);
     uint32_t serving = available_count(view, partition);
     put_group(group, finding->what);
@@ -480,7 +484,7 @@ static void report_under_quorum(const struct view *view,
                                 struct findings *findings)
 {
     struct finding *finding = finding_add(findings, "no_appends");
-    const struct view_partition *partition = group->first;
+    const struct snapshot_partition *partition = group->first;
     uint32_t wanted = copies_needed(partition);
     uint32_t serving = available_count(view, partition);
     put_group(group, finding->what);
@@ -500,7 +504,7 @@ static void report_group(const struct diagnosis *diagnosis,
                          struct findings *findings)
 {
     const struct view *view = diagnosis->now;
-    const struct view_partition *one = &view->partitions[index];
+    const struct snapshot_partition *one = &view->partitions[index];
     struct group group = {.first = one};
     for (uint32_t other = diagnosis->first; other < index; other++) {
         if (has_same_problem(view, one, &view->partitions[other]) &&
@@ -520,7 +524,7 @@ static void report_group(const struct diagnosis *diagnosis,
     }
 }
 
-static void report_failed_replicas(const struct view_partition *partition,
+static void report_failed_replicas(const struct snapshot_partition *partition,
                                    struct findings *findings)
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
@@ -544,7 +548,7 @@ static void report_failed_replicas(const struct view_partition *partition,
 /* Report @partition if it had uncommitted records at the previous status poll and its high
  * watermark has not advanced since. */
 static void report_stalled_appends(const struct diagnosis *diagnosis,
-                                   const struct view_partition *partition,
+                                   const struct snapshot_partition *partition,
                                    struct findings *findings)
 {
     const struct view_replica *leader = view_find_leader(partition);
@@ -572,34 +576,38 @@ static void report_stalled_appends(const struct diagnosis *diagnosis,
                 (int)partition->topic->name.count, (const char *)partition->topic->name.data);
 }
 
-static void collect_findings(const struct diagnosis *diagnosis, struct findings *ret_findings)
+static void collect_findings(const struct diagnosis *diagnosis, struct findings *findings)
 {
     const struct view *view = diagnosis->now;
     ASSERT(diagnosis->first + diagnosis->count <= view->partition_count + 1);
-    *ret_findings = (struct findings){.count = 0};
-    diagnose_nodes(diagnosis, ret_findings);
+    *findings = (struct findings){.count = 0};
+    diagnose_nodes(diagnosis, findings);
     for (uint32_t index = diagnosis->first; index < diagnosis->first + diagnosis->count; index++) {
         if (trouble_of(view, &view->partitions[index]) != TROUBLE_NONE &&
             partition_before(diagnosis, &view->partitions[index])) {
-            report_group(diagnosis, index, ret_findings);
+            report_group(diagnosis, index, findings);
         }
-        report_failed_replicas(&view->partitions[index], ret_findings);
-        report_stalled_appends(diagnosis, &view->partitions[index], ret_findings);
+        report_failed_replicas(&view->partitions[index], findings);
+        report_stalled_appends(diagnosis, &view->partitions[index], findings);
     }
 }
 
 enum pyr_err diagnose(struct client *client,
                       struct diagnosis *diagnosis,
                       const char *name,
-                      struct findings *ret_findings,
                       struct pyr_error *reterr)
 {
+    struct findings *findings = malloc(sizeof *findings);
+    if (!findings) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings of a diagnosis");
+    }
+    diagnosis->findings = findings;
     for (;;) {
         if (name) {
             TRY(view_scope(diagnosis->now, name, &diagnosis->first, &diagnosis->count, reterr));
         }
-        collect_findings(diagnosis, ret_findings);
-        if (ret_findings->problem_count == 0 || ret_findings->is_certain ||
+        collect_findings(diagnosis, findings);
+        if (findings->problem_count == 0 || findings->is_certain ||
             diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS) {
             return PYR_OK;
         }

@@ -50,6 +50,7 @@ struct diagnosis {
     struct view *now;
     uint32_t first;
     uint32_t count;
+    struct findings *findings; /* Set by diagnose. */
 };
 
 /* The pause between two polls that is long enough to measure rates. */
@@ -62,7 +63,7 @@ MUST_CHECK enum pyr_err diagnosis_open(struct client *client,
                                        struct diagnosis *ret_diagnosis,
                                        struct pyr_error *reterr);
 
-/** Free the views of @diagnosis. */
+/** Free the views and findings of @diagnosis. */
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 
 /** Find the problems of the topic or partition @name (NULL for all) and of the nodes that host it.
@@ -70,7 +71,6 @@ void diagnosis_close(struct client *client, struct diagnosis *diagnosis);
 MUST_CHECK enum pyr_err diagnose(struct client *client,
                                  struct diagnosis *diagnosis,
                                  const char *name,
-                                 struct findings *ret_findings,
                                  struct pyr_error *reterr);
 
 /* Number and latency of appends on the selected partitions' leaders, between two cluster
@@ -100,12 +100,12 @@ enum stop_impact {
 
 /** Return the effect on @partition of stopping the node @gone. */
 enum stop_impact stop_impact_of(const struct diagnosis *diagnosis,
-                                const struct view_partition *partition,
+                                const struct snapshot_partition *partition,
                                 struct node_id gone);
 
 /** Return how many voters of @partition must be up to elect a leader: enough to win, and enough to
  * commit. */
-uint32_t partition_election_quorum(const struct view_partition *partition);
+uint32_t partition_election_quorum(const struct snapshot_partition *partition);
 
 /** Return whether @replica appears able to vote and accept records. */
 bool replica_serves(const struct view *view, const struct view_replica *replica);
@@ -120,8 +120,8 @@ bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 /* -- For diagnosis_nodes.c -- */
 
 /** Return @partition as it was in the earlier snapshot, or NULL if it was created since. */
-const struct view_partition *partition_before(const struct diagnosis *diagnosis,
-                                              const struct view_partition *partition);
+const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
+                                                  const struct snapshot_partition *partition);
 
 /** Add an empty finding of @kind. Never fails: when the list is full, the finding is only
  * counted. */

@@ -326,7 +326,7 @@ struct total_lag {
     uint64_t records; /* In the current snapshot. */
     uint64_t before;  /* In the earlier snapshot. */
     uint32_t partitions;
-    const struct view_partition *worst;
+    const struct snapshot_partition *worst;
     uint64_t worst_records;
 };
 
@@ -334,8 +334,8 @@ static void add_lag(const struct diagnosis *diagnosis,
                     const struct view_replica *replica,
                     struct total_lag *total_lag)
 {
-    const struct view_partition *partition = replica->partition;
-    const struct view_partition *then = view_partition(diagnosis->before, partition->name);
+    const struct snapshot_partition *partition = replica->partition;
+    const struct snapshot_partition *then = view_find_partition(diagnosis->before, partition->name);
     int64_t lag = view_lag(partition, replica);
     bool is_being_added = replica->status.is_joining && partition->row->leaving_count > 0;
     if (lag <= 0 || is_being_added || replica_is_in_sync(diagnosis, replica)) {
@@ -359,7 +359,7 @@ static void report_lag(const struct diagnosis *diagnosis,
     struct total_lag total_lag = {.records = 0};
     uint64_t span_ms = (diagnosis->now->time_ns - diagnosis->before->time_ns) / 1000000 + 1;
     for (uint32_t index = 0; index < diagnosis->count; index++) {
-        const struct view_partition *partition =
+        const struct snapshot_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
         const struct view_replica *replica = view_replica(partition, node->row->node);
         if (replica) {
@@ -395,7 +395,7 @@ static void report_lag(const struct diagnosis *diagnosis,
  * count as missing. */
 static bool is_missing(const struct diagnosis *diagnosis, const struct view_replica *replica)
 {
-    const struct view_partition *then = partition_before(diagnosis, replica->partition);
+    const struct snapshot_partition *then = partition_before(diagnosis, replica->partition);
     const struct view_replica *before = then ? view_replica(then, replica->node) : NULL;
     return !replica->has_response && !replica->partition->row->is_moving && before &&
            before->is_up && !before->has_response;
@@ -403,11 +403,11 @@ static bool is_missing(const struct diagnosis *diagnosis, const struct view_repl
 
 /* The replicas on one node that have the same problem. */
 struct affected {
-    const struct view_partition *first;
+    const struct snapshot_partition *first;
     uint32_t count;
 };
 
-static void affected_add(struct affected *affected, const struct view_partition *partition)
+static void affected_add(struct affected *affected, const struct snapshot_partition *partition)
 {
     if (affected->count++ == 0) {
         affected->first = partition;
@@ -432,7 +432,7 @@ static void report_replica_problems(const struct diagnosis *diagnosis,
     struct affected missing = {0};
     struct affected unconfirmed = {0};
     for (uint32_t index = 0; index < diagnosis->count && node->shards_unresponsive == 0; index++) {
-        const struct view_partition *partition =
+        const struct snapshot_partition *partition =
             &diagnosis->now->partitions[diagnosis->first + index];
         const struct view_replica *replica = view_replica(partition, node->row->node);
         if (replica && is_missing(diagnosis, replica)) {
@@ -471,8 +471,8 @@ static bool problem_matters(const struct diagnosis *diagnosis,
                             const struct view_node *node,
                             const struct view_problem *problem)
 {
-    const struct view_partition *first = &diagnosis->now->partitions[diagnosis->first];
-    const struct view_partition *partition = problem->partition;
+    const struct snapshot_partition *first = &diagnosis->now->partitions[diagnosis->first];
+    const struct snapshot_partition *partition = problem->partition;
     if (!partition) {
         return diagnosis->count > diagnosis->now->partition_count;
     }
@@ -577,7 +577,8 @@ static bool node_leads(const struct diagnosis *diagnosis, const struct view_node
 {
     bool leads = false;
     for (uint32_t index = 0; index < diagnosis->count; index++) {
-        const struct view_partition *one = &diagnosis->now->partitions[diagnosis->first + index];
+        const struct snapshot_partition *one =
+            &diagnosis->now->partitions[diagnosis->first + index];
         leads |= node_id_equal(one->leader, node->row->node);
     }
     return leads;

@@ -13,7 +13,7 @@
 #include "security/credential.h"
 #include "security/tls_context.h"
 
-enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20, PAGE_TIMEOUT_MS = 10000 };
+enum { MEASURES_MAX = 5, TEXT_BYTES = 512, PAGE_BYTES_MAX = 32 << 20 };
 
 #define UPTIME "\npyralog_uptime_seconds "
 
@@ -86,9 +86,8 @@ enum pyr_err doctor_add_cluster(struct doctor *doctor,
         }
         struct doctor_node *node = &doctor->nodes[doctor->count++];
         node->id = seen->row->node.value;
-        node->tls = tls_context_retain(client_tls(client));
-        http_auth_format(client_login_of(client), node->authorization);
-        memcpy(node->address, seen->status.http_address, sizeof node->address);
+        node->port = http_port_of(client, seen->status.http_address);
+        node->port.tls = tls_context_retain(node->port.tls);
         if (!seen->is_up) {
             (void)err_set(&node->error, PYR_ERR_IO, "%s", seen->trouble);
         }
@@ -97,41 +96,18 @@ enum pyr_err doctor_add_cluster(struct doctor *doctor,
     return PYR_OK;
 }
 
-enum pyr_err doctor_fetch(const struct doctor_node *node,
-                          const char *path,
-                          FILE *out,
-                          struct pyr_error *reterr)
-{
-    char url[ADDRESS_BYTES_MAX + TEXT_BYTES];
-    (void)snprintf(url, sizeof url, "%s://%s%s", http_scheme(node->tls), node->address, path);
-    struct http_call call = {.tls = node->tls,
-                             .authorization = node->authorization,
-                             .url = url,
-                             .timeout_ms = PAGE_TIMEOUT_MS,
-                             .out = out,
-                             .out_bytes_max = PAGE_BYTES_MAX};
-    TRY(http_auth_call(&call, reterr));
-    if (call.status != 200) {
-        return err_set(reterr, PYR_ERR_FAILED, "%s responded with status %u", url, call.status);
-    }
-    return PYR_OK;
-}
-
 /* Append the numbers and flags of the JSON page @path to @reading. */
 static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *reading)
 {
-    char *page = NULL;
-    size_t bytes = 0;
-    FILE *out = open_memstream(&page, &bytes);
-    if (!out) {
-        return err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory reading the node");
+    struct http_page page;
+    TRY(http_port_get(&node->port, path, DOCTOR_TIMEOUT_MS, &page, &node->error));
+    cJSON *root = cJSON_Parse(page.text);
+    free(page.text);
+    if (!root || !cJSON_IsObject(root)) {
+        cJSON_Delete(root);
+        return err_set(&node->error, PYR_ERR_INVALID, "%s is not a JSON object", path);
     }
-    enum pyr_err err = doctor_fetch(node, path, out, &node->error);
-    cJSON *root = fclose(out) == 0 ? cJSON_Parse(page) : NULL;
-    if (err == PYR_OK && !cJSON_IsObject(root)) {
-        err = err_set(&node->error, PYR_ERR_INVALID, "%s is not a JSON object", path);
-    }
-    for (const cJSON *item = err == PYR_OK && root ? root->child : NULL; item; item = item->next) {
+    for (const cJSON *item = root->child; item; item = item->next) {
         if (cJSON_IsNumber(item) || cJSON_IsBool(item)) {
             (void)fprintf(reading, "%s %.17g\n", item->string,
                           cJSON_IsTrue(item) ? 1 : item->valuedouble);
@@ -139,8 +115,19 @@ static enum pyr_err read_json(struct doctor_node *node, const char *path, FILE *
         node->id = strcmp(item->string, "node.node_id") == 0 ? item->valueint : node->id;
     }
     cJSON_Delete(root);
-    free(page);
-    return err;
+    return PYR_OK;
+}
+
+static enum pyr_err read_pages(struct doctor_node *node, FILE *reading)
+{
+    struct http_page page;
+    TRY(read_json(node, "/debug/config", reading));
+    TRY(read_json(node, "/debug/host", reading));
+    TRY(http_port_get(&node->port, "/metrics?partitions=0", DOCTOR_TIMEOUT_MS, &page,
+                      &node->error));
+    (void)fputs(page.text, reading);
+    free(page.text);
+    return PYR_OK;
 }
 
 /* Append the file @path to @reading. */
@@ -170,10 +157,8 @@ static void read_node(struct doctor_node *node, const char *path)
     bool is_open = out && fputc('\n', out) != EOF;
     if (is_open && path) {
         read_file(node, path, out);
-    } else if (is_open && read_json(node, "/debug/config", out) == PYR_OK &&
-               read_json(node, "/debug/host", out) == PYR_OK &&
-               doctor_fetch(node, "/metrics?partitions=0", out, &node->error) != PYR_OK) {
-        err_wrap(&node->error, "read the metrics");
+    } else if (is_open) {
+        node->error.code = read_pages(node, out);
     }
     if (!out || fclose(out) != 0 || !node->after) {
         (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory reading the node");
@@ -207,8 +192,8 @@ void doctor_release(struct doctor *doctor)
     for (uint32_t index = 0; index < doctor->count; index++) {
         free(doctor->nodes[index].before);
         free(doctor->nodes[index].after);
-        tls_context_release(doctor->nodes[index].tls);
-        secret_erase(doctor->nodes[index].authorization, HTTP_AUTHORIZATION_BYTES);
+        tls_context_release(doctor->nodes[index].port.tls);
+        secret_erase(doctor->nodes[index].port.authorization, HTTP_AUTHORIZATION_BYTES);
     }
     free(doctor->findings);
 }
@@ -385,7 +370,7 @@ void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds)
         json_begin_object(&json, NULL);
         json_put_text(&json, "kind", finding->kind);
         json_put_int(&json, "node", finding->node->id);
-        json_put_text(&json, "address", finding->node->address);
+        json_put_text(&json, "address", finding->node->port.address);
         json_put_text(&json, "source", finding->source);
         json_put_text(&json, "title", finding->what);
         json_put_text(&json, "evidence", finding->why);

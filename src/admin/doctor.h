@@ -16,16 +16,14 @@
 #include "admin/diagnosis.h"
 #include "admin/http_auth.h"
 
-enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60 };
+enum { DOCTOR_NODES_MAX = CONFIG_NODES_MAX, DOCTOR_SECONDS_MAX = 60, DOCTOR_TIMEOUT_MS = 10000 };
 
 struct doctor_node {
-    int32_t id;                          /* 0 if unknown. */
-    char address[ADDRESS_BYTES_MAX + 1]; /* The node's HTTP address. */
-    struct pyr_error error;              /* Why the node cannot be read; PYR_OK if it can. */
+    int32_t id;             /* 0 if unknown. */
+    struct http_port port;  /* The node holds a reference to the TLS context. */
+    struct pyr_error error; /* Why the node cannot be read; PYR_OK if it can. */
     char *before;
     char *after;
-    struct tls_context *tls; /* NULL: plaintext. The node holds a reference. */
-    char authorization[HTTP_AUTHORIZATION_BYTES];
 };
 
 /* Starts zeroed. The caller must call doctor_release. */
@@ -60,11 +58,5 @@ void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds);
 
 /** Free the readings and findings of @doctor. */
 void doctor_release(struct doctor *doctor);
-
-/** Append the page @path of @node to @out. A status other than 200 is an error. */
-MUST_CHECK enum pyr_err doctor_fetch(const struct doctor_node *node,
-                                     const char *path,
-                                     FILE *out,
-                                     struct pyr_error *reterr);
 
 #endif /* ADMIN_DOCTOR_H */

@@ -134,7 +134,7 @@ static void parse_problems(const cJSON *shard, const struct view *view, struct v
     {
         char name[LOG_NAME_BYTES_MAX];
         copy_string(row, "log", name, sizeof name);
-        struct view_partition *partition = view_partition(view, name);
+        struct snapshot_partition *partition = view_find_partition(view, name);
         if (partition) {
             partition->is_failing = true;
         }
@@ -153,7 +153,7 @@ static void parse_problems(const cJSON *shard, const struct view *view, struct v
 /* Believe the newest leader of the partition, or else the replica with the longest log. */
 static void parse_voters(const cJSON *row, const struct view_replica *replica, struct view *view)
 {
-    struct view_partition *partition = &view->partitions[replica->partition - view->partitions];
+    struct snapshot_partition *partition = &view->partitions[replica->partition - view->partitions];
     const cJSON *voters = cJSON_GetObjectItemCaseSensitive(row, "voters");
     int count = cJSON_GetArraySize(voters);
     uint64_t rank = replica->status.role == REPORTED_LEADER
@@ -179,7 +179,7 @@ static void parse_voters(const cJSON *row, const struct view_replica *replica, s
     }
 }
 
-const struct view_replica *view_voter(const struct view_partition *partition, uint32_t index)
+const struct view_replica *view_voter(const struct snapshot_partition *partition, uint32_t index)
 {
     const struct view_replica *replicas = partition->replicas;
     int32_t earlier = 0; /* The nth incoming replica replaces the nth outgoing voter. */
@@ -202,7 +202,7 @@ static void parse_replicas(const cJSON *shard, struct view *view, const struct v
     {
         char name[LOG_NAME_BYTES_MAX];
         copy_string(row, "log", name, sizeof name);
-        const struct view_partition *partition = view_partition(view, name);
+        const struct snapshot_partition *partition = view_find_partition(view, name);
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
         if (replica) { /* Skip partitions that are not in @view. */
             replica->has_response = true;
@@ -295,14 +295,14 @@ static enum pyr_err request_metadata(struct client *client,
 
 /* Add the partition of @topic that @row describes, with its replicas, to the cluster snapshot
  * @view. */
-static struct view_partition *add_partition(struct view *view,
-                                            uint32_t number,
-                                            const struct wire_topic *topic,
-                                            const struct wire_partition *row)
+static struct snapshot_partition *add_partition(struct view *view,
+                                                uint32_t number,
+                                                const struct wire_topic *topic,
+                                                const struct wire_partition *row)
 {
-    struct view_partition *partition = &view->partitions[number];
+    struct snapshot_partition *partition = &view->partitions[number];
     struct view_replica *replicas = &view->replicas[view->replica_count];
-    *partition = (struct view_partition){.topic = topic, .row = row, .replicas = replicas};
+    *partition = (struct snapshot_partition){.topic = topic, .row = row, .replicas = replicas};
     (void)snprintf(partition->name, sizeof partition->name, "%.*s-%" PRIu32, (int)topic->name.count,
                    (const char *)topic->name.data, row->number);
     partition->all_replica_count = row->replica_count + row->leaving_count;
@@ -360,7 +360,7 @@ static void resolve_voters(struct view *view)
 
 static int names_compare(const void *left, const void *right, void *partitions)
 {
-    const struct view_partition *rows = partitions;
+    const struct snapshot_partition *rows = partitions;
     return strcmp(rows[*(const uint32_t *)left].name, rows[*(const uint32_t *)right].name);
 }
 
@@ -585,7 +585,7 @@ static bool has_stale_leader(const struct view *view, const struct view_replica 
 }
 
 /* Determine the leader of @partition; the highest epoch wins. */
-static void resolve_leader(const struct view *view, struct view_partition *partition)
+static void resolve_leader(const struct view *view, struct snapshot_partition *partition)
 {
     ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
@@ -663,13 +663,13 @@ struct view_node *view_find_node(const struct view *view, struct node_id id)
     return index < view->response->node_count ? &view->nodes[index] : NULL;
 }
 
-struct view_partition *view_partition(const struct view *view, const char *name)
+struct snapshot_partition *view_find_partition(const struct view *view, const char *name)
 {
     size_t first = 0;
     size_t end = (size_t)view->partition_count + 1;
     while (first < end) {
         size_t middle = (first + end) / 2;
-        struct view_partition *partition = &view->partitions[view->by_name[middle]];
+        struct snapshot_partition *partition = &view->partitions[view->by_name[middle]];
         int order = strcmp(name, partition->name);
         if (order == 0) {
             return partition;
@@ -680,7 +680,7 @@ struct view_partition *view_partition(const struct view *view, const char *name)
     return NULL;
 }
 
-struct view_replica *view_replica(const struct view_partition *partition, struct node_id id)
+struct view_replica *view_replica(const struct snapshot_partition *partition, struct node_id id)
 {
     uint32_t index = 0;
     while (index < partition->all_replica_count &&
@@ -696,7 +696,7 @@ enum pyr_err view_scope(const struct view *view,
                         uint32_t *ret_count,
                         struct pyr_error *reterr)
 {
-    const struct view_partition *partition = view_partition(view, name);
+    const struct snapshot_partition *partition = view_find_partition(view, name);
     struct bytes topic = bytes_of_text(name);
     uint32_t first = 0;
     while (first < view->partition_count &&
@@ -721,13 +721,13 @@ enum pyr_err view_scope(const struct view *view,
     return PYR_OK;
 }
 
-const struct view_replica *view_find_leader(const struct view_partition *partition)
+const struct view_replica *view_find_leader(const struct snapshot_partition *partition)
 {
     const struct view_replica *replica = view_replica(partition, partition->leader);
     return replica && replica->has_response ? replica : NULL;
 }
 
-int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica)
+int64_t view_lag(const struct snapshot_partition *partition, const struct view_replica *replica)
 {
     const struct view_replica *leader = view_find_leader(partition);
     if (!leader || !replica->has_response) {

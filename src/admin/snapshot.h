@@ -24,7 +24,7 @@
 #define VIEW_HANG_MS 1000
 
 struct view_problem {
-    const struct view_partition *partition; /* NULL if the problem concerns the whole node. */
+    const struct snapshot_partition *partition; /* NULL if the problem concerns the whole node. */
     struct reported_problem status;
 };
 
@@ -52,7 +52,7 @@ struct view_node {
 };
 
 struct view_replica {
-    const struct view_partition *partition;
+    const struct snapshot_partition *partition;
     struct node_id node;
     bool is_up;        /* Its node responded. */
     bool has_response; /* The response listed this replica; false while it is being created. */
@@ -61,7 +61,7 @@ struct view_replica {
     struct reported_replica status; /* All zero without a response. */
 };
 
-struct view_partition {
+struct snapshot_partition {
     const struct wire_topic *topic;
     const struct wire_partition *row;
     char name[LOG_NAME_BYTES_MAX]; /* "orders-0" */
@@ -84,9 +84,9 @@ struct view {
     bool is_filtered;        /* The user may not describe the cluster, so topics may be missing. */
     uint64_t time_ns;        /* Local time of the snapshot. */
     struct view_node *nodes; /* Has response->node_count entries. */
-    struct view_partition *partitions;
-    uint32_t partition_count;    /* Excludes the metadata log. */
-    struct view_partition *meta; /* The metadata log. */
+    struct snapshot_partition *partitions;
+    uint32_t partition_count;        /* Excludes the metadata log. */
+    struct snapshot_partition *meta; /* The metadata log. */
     struct view_replica *replicas;
     uint32_t replica_count; /* Total over all partitions. */
     uint32_t *by_name; /* Indexes into @partitions, sorted by name; includes the metadata log. */
@@ -148,15 +148,15 @@ struct view_node *view_find_node(const struct view *view, struct node_id id);
 bool view_may_vote(const struct view *view, struct node_id id);
 
 /** Return the partition called @name, "orders-0", or NULL. */
-struct view_partition *view_partition(const struct view *view, const char *name);
+struct snapshot_partition *view_find_partition(const struct view *view, const char *name);
 
 /** Return the replica of @partition on the node @id, even if a reassignment is removing that
  * replica, or NULL if there is none. */
-struct view_replica *view_replica(const struct view_partition *partition, struct node_id id);
+struct view_replica *view_replica(const struct snapshot_partition *partition, struct node_id id);
 
 /** Return the assigned replica @index of @partition or, if a move has not made it a voter yet, the
  * outgoing replica that votes in its place. */
-const struct view_replica *view_voter(const struct view_partition *partition, uint32_t index);
+const struct view_replica *view_voter(const struct snapshot_partition *partition, uint32_t index);
 
 /** Find the range of partitions that @name selects: a whole topic, or one partition such as
  * "orders-0". Returns PYR_ERR_NOT_FOUND if there is no match. */
@@ -167,10 +167,10 @@ MUST_CHECK enum pyr_err view_scope(const struct view *view,
                                    struct pyr_error *reterr);
 
 /** Return the leader replica of @partition, or NULL if there is none or it did not respond. */
-const struct view_replica *view_find_leader(const struct view_partition *partition);
+const struct view_replica *view_find_leader(const struct snapshot_partition *partition);
 
 /** Return how many records @replica is behind the leader of @partition, or -1 if unknown. */
-int64_t view_lag(const struct view_partition *partition, const struct view_replica *replica);
+int64_t view_lag(const struct snapshot_partition *partition, const struct view_replica *replica);
 
 /* -- For snapshot.c -- */
 

@@ -12,15 +12,15 @@ enum pyr_err users_read(struct client *client,
                         struct pyr_error *reterr)
 {
     const struct wire_access_response *response = &ret_call->response.as.access_response;
-    enum pyr_err err = client_access_list(client, (struct wire_access_list){0}, ret_call, reterr);
-    *ret_table = (struct access_table){response->rows, err ? 0 : response->row_count};
-    for (uint32_t index = 0; index < ret_table->count && err == PYR_OK; index++) {
-        struct wire_access entry = ret_table->entries[index];
+    *ret_table = (struct access_table){0};
+    TRY(client_access_list(client, (struct wire_access_list){0}, ret_call, reterr));
+    for (uint32_t index = 0; index < response->row_count; index++) {
+        struct wire_access entry = response->rows[index];
         entry.is_deletion = true; /* Check only the fields that identify it. */
-        err = access_check(&entry, reterr);
+        TRY(access_check(&entry, reterr));
     }
-    ret_table->count = err ? 0 : ret_table->count;
-    return err;
+    *ret_table = (struct access_table){response->rows, response->row_count};
+    return PYR_OK;
 }
 
 static bool is_credential(const struct wire_access *entry,
@@ -87,7 +87,8 @@ enum pyr_err users_create_token(struct client *client,
         err = err_set(reterr, PYR_ERR_EXISTS, "user '%s' already has a token '%s'", user, name);
     }
     client_call_release(client, &call);
-    return err ? err : client_access_alter(client, &entry, 1, reterr);
+    TRY(err);
+    return client_access_alter(client, &entry, 1, reterr);
 }
 
 enum pyr_err users_delete(struct client *client,
@@ -107,14 +108,19 @@ enum pyr_err users_delete(struct client *client,
             deletions[count++].is_deletion = true;
         }
     }
-    if (err == PYR_OK && !deletions) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory deleting user '%s'", user);
-    } else if (err == PYR_OK && count == 0) {
-        err = token_name ? err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' has no token '%s'", user,
-                                   token_name)
-                         : err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found", user);
+    if (err != PYR_OK) {
+        goto done;
     }
-    err = err ? err : client_access_alter(client, deletions, count, reterr);
+    if (!deletions) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory deleting user '%s'", user);
+    } else if (count > 0) {
+        err = client_access_alter(client, deletions, count, reterr);
+    } else if (token_name) {
+        err = err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' has no token '%s'", user, token_name);
+    } else {
+        err = err_set(reterr, PYR_ERR_NOT_FOUND, "user '%s' not found", user);
+    }
+done:
     free(deletions);
     client_call_release(client, &call);
     return err;

@@ -188,6 +188,20 @@ static void profile_free(struct pyr_profile *profile)
     free(profile);
 }
 
+static enum pyr_err start_sampling(struct pyr_profile *profile,
+                                   const struct pyr_profile_options *options,
+                                   struct pyr_error *reterr)
+{
+    TRY(set_options(profile, options, reterr));
+    TRY(sampler_open(&profile->sampler, NS_PER_S / profile->options.hz, profile->table, reterr));
+    int error = kernel_thread_start(&profile->thread, "pyr-profiler", profiler_main, profile);
+    if (error != 0) {
+        sampler_close(&profile->sampler);
+        return err_set_errno(reterr, error, "start the profiler's thread");
+    }
+    return PYR_OK;
+}
+
 enum pyr_err pyr_profile_start(const struct pyr_profile_options *options,
                                struct pyr_profile **ret_profile,
                                struct pyr_error *reterr)
@@ -205,17 +219,7 @@ enum pyr_err pyr_profile_start(const struct pyr_profile_options *options,
     profile->start_ns = kernel_now_mono_ns(NULL);
     (void)pthread_mutex_init(&profile->lock, NULL);
     (void)sem_init(&profile->stop, 0, 0);
-    enum pyr_err err = set_options(profile, options ? options : &defaults, reterr);
-    if (err == PYR_OK) {
-        err = sampler_open(&profile->sampler, NS_PER_S / profile->options.hz, table, reterr);
-    }
-    int error = err == PYR_OK
-                    ? kernel_thread_start(&profile->thread, "pyr-profiler", profiler_main, profile)
-                    : 0;
-    if (error != 0) {
-        sampler_close(&profile->sampler);
-        err = err_set_errno(reterr, error, "start the profiler's thread");
-    }
+    enum pyr_err err = start_sampling(profile, options ? options : &defaults, reterr);
     if (err != PYR_OK) {
         profile_free(profile);
         return err;

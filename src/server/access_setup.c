@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/access_setup.h"
 
-/* For each kind of event, except changes. */
+/* The rate limit of the audit log for each kind of event. Changes have no limit. */
 enum { AUDIT_LINES_PER_SECOND = 1000 };
 
 static void audit(void *ctx,

@@ -132,10 +132,11 @@ static enum pyr_err ports_choose(struct dev_cluster *dev_cluster, struct pyr_err
 {
     int64_t asked = dev_cluster->options.port;
     if (asked > 0) {
-        return ports_reserve(dev_cluster, asked)
-                   ? PYR_OK
-                   : err_set(reterr, PYR_ERR_BUSY,
-                             "some of the ports starting at %" PRId64 " are in use", asked);
+        if (ports_reserve(dev_cluster, asked)) {
+            return PYR_OK;
+        }
+        return err_set(reterr, PYR_ERR_BUSY, "some of the ports starting at %" PRId64 " are in use",
+                       asked);
     }
     bool are_free = ports_reserve(dev_cluster, PORT_CLIENTS);
     struct prng prng = prng_of(io_random_seed(dev_cluster->io), 0);
@@ -143,7 +144,10 @@ static enum pyr_err ports_choose(struct dev_cluster *dev_cluster, struct pyr_err
         int64_t further = (int64_t)prng_below(&prng, PORT_LAST - PORT_ANY);
         are_free = ports_reserve(dev_cluster, PORT_ANY + further);
     }
-    return are_free ? PYR_OK : err_set(reterr, PYR_ERR_BUSY, "no ports are free for the nodes");
+    if (are_free) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_BUSY, "no ports are free for the nodes");
 }
 
 /* -- Settings -- */
@@ -301,7 +305,10 @@ static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
         int result = pthread_join(dev_cluster->nodes[index].thread, NULL);
         ASSERT(result == 0);
     }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "cannot start the thread of a node");
+    if (error == 0) {
+        return PYR_OK;
+    }
+    return err_set_errno(reterr, error, "cannot start the thread of a node");
 }
 
 /* -- Cluster -- */

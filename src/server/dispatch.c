@@ -153,18 +153,19 @@ static enum pyr_err accept_connection(struct network *network,
                                       struct pyr_error *reterr)
 {
     if (lane == TRANSPORT_LANE_CONTROL) {
-        return broadcast_handshake(network, frame)
-                   ? PYR_OK
-                   : err_set(reterr, PYR_ERR_BUSY,
-                             "this node is too busy; the peer will connect again");
+        if (broadcast_handshake(network, frame)) {
+            return PYR_OK;
+        }
+        return err_set(reterr, PYR_ERR_BUSY, "this node is too busy; the peer will connect again");
     }
     /* The peer may still assume the shard count from before this node was restarted. */
     lane = (lane - 1) % network->worker_count + 1;
-    return transport_assign_lane(network->transport, from->connection, lane)
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_BUSY,
-                         "too many connections between shards; the peer will use its control "
-                         "connection. Give all nodes the same storage.shards");
+    if (transport_assign_lane(network->transport, from->connection, lane)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "too many connections between shards; the peer will use its control "
+                   "connection. Give all nodes the same storage.shards");
 }
 
 static enum pyr_err on_handshake(void *ctx,

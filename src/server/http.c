@@ -468,9 +468,10 @@ static enum pyr_err exchange_start(struct exchange *exchange,
                                           .content_type = header_of(connection, "Content-Type")};
     enum http_route_kind kind = exchange->route->kind;
     store_remote_address(request, connection);
-    enum pyr_err err = kind == HTTP_ROUTE_PROBE || kind == HTTP_ROUTE_SCRAPE
-                           ? PYR_OK
-                           : route_check_access(request, &headers, options->hosts, reterr);
+    enum pyr_err err = PYR_OK;
+    if (kind != HTTP_ROUTE_PROBE && kind != HTTP_ROUTE_SCRAPE) {
+        err = route_check_access(request, &headers, options->hosts, reterr);
+    }
     if (err == PYR_OK && options->logins && kind != HTTP_ROUTE_PROBE && kind != HTTP_ROUTE_STATIC) {
         err = log_in(exchange->http, request, connection, reterr);
     }
@@ -488,10 +489,20 @@ static enum pyr_err run_handler(struct exchange *exchange, struct pyr_error *ret
 {
     const struct access_control *access = exchange->http->options.access;
     struct http_request *request = &exchange->request;
+    const struct http_table *table = exchange->table;
+    if (request->login) {
+        TRY(http_login_check(exchange->http->options.logins, request, !table->is_for_any_user,
+                             reterr));
+    }
+    if (table->prepare) {
+        TRY(table->prepare(request, reterr));
+    }
     bool is_audited = access && access->audit && !request->login && exchange->table->has_changes &&
                       strcmp(request->method, "GET") != 0;
-    enum pyr_err err = is_audited ? audit_admit_change(access, true, reterr) : PYR_OK;
-    err = err ? err : exchange->route->handle(request, reterr);
+    if (is_audited) {
+        TRY(audit_admit_change(access, true, reterr));
+    }
+    enum pyr_err err = exchange->route->handle(request, reterr);
     if (is_audited && (err == PYR_OK || err == PYR_ERR_TIMEOUT)) {
         char text[2 * PYR_ERROR_MESSAGE_MAX];
         (void)snprintf(text, sizeof text, "HTTP %.16s %.400s%s", request->method, request->path,
@@ -517,12 +528,7 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     request->content_type = exchange->route->content_type;
     /* The handler's time must not count as inactivity of the client. */
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, 0U);
-    const struct http_table *table = exchange->table;
-    enum pyr_err err = request->login ? http_login_check(exchange->http->options.logins, request,
-                                                         !table->is_for_any_user, reterr)
-                                      : PYR_OK;
-    err = err == PYR_OK && table->prepare ? table->prepare(request, reterr) : err;
-    err = err == PYR_OK ? run_handler(exchange, reterr) : err;
+    enum pyr_err err = run_handler(exchange, reterr);
     (void)MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, (unsigned)TIMEOUT_S);
     (void)fflush(request->out);
     if (!request->next) { /* A client that reads slowly does not keep its place. */
@@ -629,12 +635,16 @@ static enum MHD_Result on_request(void *ctx,
     if (!exchange->is_started) {
         exchange->is_started = true;
         exchange->request.method = strcmp(method, "HEAD") == 0 ? "GET" : method;
-        error->code = error->code ? error->code : exchange_start(exchange, connection, error);
+        if (error->code == PYR_OK) {
+            error->code = exchange_start(exchange, connection, error);
+        }
         return MHD_YES;
     }
     exchange->is_running = true;
     if (*upload_bytes == 0) {
-        error->code = error->code ? error->code : exchange_handle(exchange, connection, error);
+        if (error->code == PYR_OK) {
+            error->code = exchange_handle(exchange, connection, error);
+        }
         exchange->is_running = false;
         return exchange_respond(exchange, connection);
     }

@@ -34,7 +34,7 @@ struct http_options {
     uint32_t handshake_rate;
     struct logger *logger;
     struct http_logins *logins;          /* NULL: no request needs a login. */
-    const struct access_control *access; /* For its audit log. May be NULL. */
+    const struct access_control *access; /* Provides the audit log. May be NULL. */
     /* Set to a string constant when a limit shared by all users refuses a request. May be NULL. */
     const char *_Atomic *refusal;
 

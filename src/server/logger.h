@@ -71,7 +71,7 @@ struct logger_options {
     /* A file descriptor to use instead of stderr, if above 0 and `file` is empty. The logger does
      * not close it. */
     int sink;
-    uint32_t lines_per_second; /* For each event; 0 means LOGGER_LINES_PER_SECOND. */
+    uint32_t lines_per_second; /* The limit per event; 0 means LOGGER_LINES_PER_SECOND. */
 };
 
 /** Open the log and start its thread. The caller must call logger_close. */

@@ -107,19 +107,17 @@ enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *re
     pyr_profile_options_init(&options);
     int64_t seconds = 10;
     int64_t hz = options.hz;
-    if (http_query_int(request, "seconds", 1, 300, &seconds, reterr) != PYR_OK ||
-        http_query_int(request, "hz", 1, 1000, &hz, reterr) != PYR_OK) {
-        return PYR_ERR_INVALID;
-    }
+    TRY(http_query_int(request, "seconds", 1, 300, &seconds, reterr));
+    TRY(http_query_int(request, "hz", 1, 1000, &hz, reterr));
     options.hz = (uint32_t)hz;
     struct pyr_profile *profile = NULL;
-    enum pyr_err err = pyr_profile_start(&options, &profile, reterr);
-    if (err == PYR_OK) {
-        request->content_type = formats[format].content_type;
-        err =
-            http_sleep(request, (uint32_t)seconds * 1000)
-                ? pyr_profile_write(profile, (enum pyr_profile_format)format, request->out, reterr)
-                : err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
+    TRY(pyr_profile_start(&options, &profile, reterr));
+    request->content_type = formats[format].content_type;
+    enum pyr_err err = PYR_OK;
+    if (http_sleep(request, (uint32_t)seconds * 1000)) {
+        err = pyr_profile_write(profile, (enum pyr_profile_format)format, request->out, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
     }
     pyr_profile_stop(profile);
     return err;

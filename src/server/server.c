@@ -562,25 +562,19 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .receive = worker_receive,
         .logger = server->options.logger,
         .failed = worker_failed};
-    enum pyr_err err = PYR_OK;
     server->progress = PROGRESS_WORKERS;
-    for (uint32_t index = 0; index < server->dir.shards && err == PYR_OK; index++) {
+    for (uint32_t index = 0; index < server->dir.shards; index++) {
         options.broker.shard.index = index;
         options.broker.env = network_broker_env(&server->network, index);
         options.broker.seed = io_random_seed(server->io);
         options.processor = socket_server_processor(server->clients, index);
         options.slot = stats_slot(server->stats, index);
-        err = worker_start(&server->workers[index], &options, reterr);
-        server->worker_count += err == PYR_OK ? 1 : 0;
+        TRY(worker_start(&server->workers[index], &options, reterr));
+        server->worker_count++;
     }
     /* Record in the data directory that all WALs exist. This must precede any vote or acknowledged
      * write, since both rely on a WAL. */
-    if (err == PYR_OK) {
-        err = dir_set_ready(&server->dir, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(dir_set_ready(&server->dir, reterr));
     ASSERT(server->worker_count == server->dir.shards);
     bool is_running =
         workers_set_state(server, WORKER_RUNNING, io_now_mono_ns(server->io) + START_NS);
@@ -751,6 +745,7 @@ static enum pyr_err start_tls(struct server *server, struct pyr_error *reterr)
 
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
 {
+    TRY(profile_sample_stacks(server->io, reterr));
     size_t nodes = server->options.config->node.cluster_nodes.count;
     server->seeds = io_alloc(server->io, nodes * sizeof *server->seeds, _Alignof(struct seed_node));
     if (!server->seeds) {
@@ -801,8 +796,7 @@ enum pyr_err server_start(const struct server_options *options,
     server->start_ns = io_now_mono_ns(io);
     server->profiler = (struct profiler){&options->config->node, options->logger, NULL};
     profiler_start(&server->profiler);
-    enum pyr_err err = profile_sample_stacks(io, reterr);
-    err = err == PYR_OK ? start_all(server, reterr) : err;
+    enum pyr_err err = start_all(server, reterr);
     if (err != PYR_OK) {
         /* Ignore a teardown failure: the process is about to exit. */
         (void)server_teardown(server);

@@ -519,9 +519,10 @@ enum pyr_err socket_server_listen(struct socket_server *server,
     (void)snprintf(listener->path, sizeof listener->path, "%.*s", (int)sizeof listener->path - 1,
                    path ? path : "");
     server->listener_count++;
-    return epoll_ctl(server->processors[0]->epoll, EPOLL_CTL_ADD, fd, &event) == 0
-               ? PYR_OK
-               : err_set_errno(reterr, errno, "listen at '%s'", address);
+    if (epoll_ctl(server->processors[0]->epoll, EPOLL_CTL_ADD, fd, &event) == 0) {
+        return PYR_OK;
+    }
+    return err_set_errno(reterr, errno, "listen at '%s'", address);
 }
 
 void socket_server_destroy(struct socket_server *server)

@@ -46,7 +46,7 @@ struct socket_server_options {
     struct pacer *pacer; /* NULL: new connections are not paced. */
     uint64_t network_bytes;
     uint32_t connections_max;
-    uint32_t host_connections_max; /* For one IP address; 0 means no limit. */
+    uint32_t host_connections_max; /* The limit per IP address; 0 means no limit. */
     uint32_t shard_count;
     /** Return whether the shard @broker can take no more requests for now. */
     bool (*is_overloaded)(const struct broker_shard *broker);

@@ -70,10 +70,12 @@ static enum pyr_err post_batch(struct tracer *tracer,
     if (out) {
         trace_write_otlp(out, &tracer->source, tracer->batch, tracer->batch_count);
     }
-    bool is_written = out && fclose(out) == 0;
+    if (!out || fclose(out) != 0) {
+        free(body);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory encoding traces for export");
+    }
     call->body.data = (const uint8_t *)body;
-    enum pyr_err err =
-        is_written ? http_call(call, reterr) : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+    enum pyr_err err = http_call(call, reterr);
     free(body);
     if (err == PYR_OK && call->status / 100 != 2) {
         /* OTLP allows a retry only after these statuses. */
@@ -103,7 +105,10 @@ static uint64_t export_once(struct tracer *tracer)
         tracer->queue_count = 0;
     }
     (void)pthread_mutex_unlock(&tracer->lock);
-    enum pyr_err err = tracer->batch_count > 0 ? post_batch(tracer, &call, &error) : PYR_OK;
+    enum pyr_err err = PYR_OK;
+    if (tracer->batch_count > 0) {
+        err = post_batch(tracer, &call, &error);
+    }
     dropped += err == PYR_ERR_INVALID ? tracer->batch_count : 0;
     tracer->batch_count = err == PYR_OK || err == PYR_ERR_INVALID ? 0 : tracer->batch_count;
     if (err != PYR_OK || dropped > 0) {

@@ -44,7 +44,7 @@ struct metric_walk {
     const struct stats_report *report;
     /** Called for each @row, with the values of the family's labels. */
     void (*visit)(struct metric_walk *walk, const void *row, const struct bytes *labels);
-    const struct stats_partition **partitions; /* Those of all shards, sorted. */
+    const struct stats_partition **partitions; /* The partitions of all shards, sorted. */
     size_t partition_count;
     struct usage usage;
     struct stats_requests requests; /* Scratch space for totals over all shards. */

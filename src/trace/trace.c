@@ -179,7 +179,7 @@ static void write_follower(struct writer *writer, const struct trace_replica *fo
                      ((follower->ack_us - disk_us[0] - disk_us[1]) * (uint64_t)NS_PER_US / 2);
 
     if (!follower->has_acked) {
-        return; /* Its spans follow once it has. */
+        return; /* The follower's spans are exported once it acknowledges. */
     }
     span_begin(writer, writer->source->node,
                (struct span){"replicate", KIND_CLIENT, id, trace->context.span_id,

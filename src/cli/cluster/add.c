@@ -136,10 +136,12 @@ static enum pyr_err node_add(struct cli_session *session,
                                                    .address = bytes_of_text(options->address.text),
                                                    .timeout_ms = session->timeout_ms}};
     enum pyr_err err = client_call_sync(session->client, &call, &message, NULL, reterr);
-    if (err == PYR_OK) {
-        print_config(options, &call.response.as.node_add_response);
+    if (err != PYR_OK) {
+        client_call_release(session->client, &call);
+        return err;
     }
-    if (err == PYR_OK && !session->is_json && call.response.as.node_add_response.node_count == 1) {
+    print_config(options, &call.response.as.node_add_response);
+    if (!session->is_json && call.response.as.node_add_response.node_count == 1) {
         (void)fprintf(stderr, "the cluster had one node: list the new nodes in its "
                               "node.cluster_nodes, so that it can rejoin if it loses its disk (no "
                               "restart is needed)\n"
@@ -147,12 +149,12 @@ static enum pyr_err node_add(struct cli_session *session,
                               "alter --replicas\n");
     }
     client_call_release(session->client, &call);
-    if (err == PYR_OK && !session->is_json) {
+    if (!session->is_json) {
         (void)fprintf(stderr, "node %" PRId32 " was added: start it with this configuration\n%s",
                       options->node.value, options->is_async ? "" : "waiting for it to join\n");
     }
-    if (err != PYR_OK || options->is_async) {
-        return err;
+    if (options->is_async) {
+        return PYR_OK;
     }
     TRY(await_join(session, options->node, reterr));
     if (!session->is_json) {

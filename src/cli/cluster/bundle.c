@@ -61,19 +61,17 @@ static void put_node(gzFile archive, const struct doctor_node *node)
     for (size_t index = 0; index < COUNT_OF(pages); index++) {
         char name[TAR_NAME_BYTES / 2];
         struct pyr_error error;
-        char *page = NULL;
-        size_t bytes = 0;
-        FILE *out = open_memstream(&page, &bytes);
-        ASSERT(out != NULL);
-        enum pyr_err err = doctor_fetch(node, pages[index].path, out, &error);
-        if (err != PYR_OK) {
-            (void)fprintf(out, "%s\n", error.message);
-        }
-        (void)fclose(out);
+        struct http_page page = {0};
+        enum pyr_err err =
+            http_port_get(&node->port, pages[index].path, DOCTOR_TIMEOUT_MS, &page, &error);
         (void)snprintf(name, sizeof name, "node%" PRId32 "/%s%s", node->id, pages[index].name,
                        err == PYR_OK ? "" : ".error");
-        tar_put(archive, name, page, bytes);
-        free(page);
+        if (err == PYR_OK) {
+            tar_put(archive, name, page.text, page.bytes);
+        } else {
+            tar_put(archive, name, error.message, strlen(error.message));
+        }
+        free(page.text);
     }
 }
 

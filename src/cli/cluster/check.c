@@ -23,7 +23,7 @@ enum { STATUS_UNSAFE = 4 };
 struct stop_check {
     uint32_t replica_count;      /* Replicas on the node. */
     uint32_t counts[IMPACT_END]; /* Partition counts, indexed by enum stop_impact. */
-    const struct view_partition *first[IMPACT_END];
+    const struct snapshot_partition *first[IMPACT_END];
 };
 
 static struct stop_check check_node(const struct diagnosis *diagnosis, struct node_id node)
@@ -31,7 +31,7 @@ static struct stop_check check_node(const struct diagnosis *diagnosis, struct no
     struct stop_check stop_check = {.replica_count = 0};
     ASSERT(diagnosis->first == 0);
     for (uint32_t index = 0; index < diagnosis->count; index++) {
-        const struct view_partition *partition = &diagnosis->now->partitions[index];
+        const struct snapshot_partition *partition = &diagnosis->now->partitions[index];
         if (!view_replica(partition, node)) {
             continue;
         }
@@ -61,7 +61,7 @@ static void reason_print(const struct stop_check *stop_check,
                          const char *what)
 {
     char text[2 * LOG_NAME_BYTES_MAX];
-    const struct view_partition *first = stop_check->first[parting];
+    const struct snapshot_partition *first = stop_check->first[parting];
     if (stop_check->counts[parting] == 0) {
         return;
     }
@@ -142,23 +142,21 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, s
 
 static enum pyr_err check_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct diagnosis diagnosis;
+    struct diagnosis *diagnosis = &session->diagnosis;
     struct node_id node = {0};
-    enum pyr_err err = PYR_OK;
     if (session->args.operand_count > 0) {
         TRY(cli_parse_node(session, &node, reterr));
     }
     TRY(cli_connect(session, reterr));
-    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr));
-    if (node.value > 0 && !view_find_node(diagnosis.now, node)) {
-        err = err_set(reterr, PYR_ERR_NOT_FOUND,
-                      "the cluster has no node %" PRId32 "; pyralog cluster status lists the nodes",
-                      node.value);
-    } else {
-        session->status = check_print(&diagnosis, node, cli_json(session));
+    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, diagnosis, reterr));
+    if (node.value > 0 && !view_find_node(diagnosis->now, node)) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the cluster has no node %" PRId32
+                       "; pyralog cluster status lists the nodes",
+                       node.value);
     }
-    diagnosis_close(session->client, &diagnosis);
-    return err;
+    session->status = check_print(diagnosis, node, cli_json(session));
+    return PYR_OK;
 }
 
 static const struct args_option check_table[] = {CONNECT_ROWS("print one JSON object")};

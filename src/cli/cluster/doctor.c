@@ -57,9 +57,9 @@ static enum pyr_err add_http_nodes(struct cli_session *session,
     TRY(connect_resolve(&profile, &storage, reterr));
     for (; doctor->count < options->addresses.count; doctor->count++) {
         struct doctor_node *node = &doctor->nodes[doctor->count];
-        TRY(tls_context_open(&(struct tls_options){.files = profile.tls}, &node->tls, reterr));
-        http_auth_format(profile.login, node->authorization);
-        (void)snprintf(node->address, sizeof node->address, "%s",
+        TRY(tls_context_open(&(struct tls_options){.files = profile.tls}, &node->port.tls, reterr));
+        http_auth_format(profile.login, node->port.authorization);
+        (void)snprintf(node->port.address, sizeof node->port.address, "%s",
                        options->addresses.texts[doctor->count]);
     }
     return PYR_OK;

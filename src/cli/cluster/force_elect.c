@@ -69,7 +69,7 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
  * replica accepted it. */
 static bool send_force_request(struct cli_session *session,
                                const struct elect_options *options,
-                               const struct view_partition *partition,
+                               const struct snapshot_partition *partition,
                                struct node_id node)
 {
     struct client_call call = {.target = CLIENT_NODE, .node = node};
@@ -130,7 +130,7 @@ static bool is_heard_by_all(const struct elect_options *options,
  * reach the node, because each can then see for itself that the old replica is gone. */
 static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
                                          const struct view *view,
-                                         const struct view_partition *partition,
+                                         const struct snapshot_partition *partition,
                                          struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
@@ -158,7 +158,7 @@ static enum pyr_err check_nodes_are_lost(const struct elect_options *options,
 static bool partition_elect(struct cli_session *session,
                             const struct elect_options *options,
                             const struct view *view,
-                            const struct view_partition *partition)
+                            const struct snapshot_partition *partition)
 {
     bool is_done = false;
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
@@ -171,59 +171,53 @@ static bool partition_elect(struct cli_session *session,
     return is_done;
 }
 
-static enum pyr_err elect(struct cli_session *session,
-                          const struct elect_options *options,
-                          const char *name,
-                          bool *ret_is_done,
-                          struct pyr_error *reterr)
+static enum pyr_err elect(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {
-    struct view *view = NULL;
-    TRY(view_open(session->client, NULL, &view, reterr));
+    TRY(cli_open_view(session, NULL, reterr));
+    const struct view *view = session->view;
+    const struct elect_options *options = session->options;
     uint32_t first = 0;
     uint32_t count = view->partition_count + 1; /* The metadata log comes last. */
-    enum pyr_err err = PYR_OK;
     if (name) {
-        err = view_scope(view, name, &first, &count, reterr);
+        TRY(view_scope(view, name, &first, &count, reterr));
     }
-    for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
-        const struct view_partition *partition = &view->partitions[index];
-        err = partition->leader.value == 0 ? check_nodes_are_lost(options, view, partition, reterr)
-                                           : PYR_OK;
+    for (uint32_t index = first; index < first + count; index++) {
+        const struct snapshot_partition *partition = &view->partitions[index];
+        if (partition->leader.value == 0) {
+            TRY(check_nodes_are_lost(options, view, partition, reterr));
+        }
     }
     uint32_t asked = 0;
-    *ret_is_done = true;
-    for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
+    bool is_done = true;
+    for (uint32_t index = first; index < first + count; index++) {
         if (view->partitions[index].leader.value == 0) {
-            *ret_is_done &= partition_elect(session, options, view, &view->partitions[index]);
+            is_done &= partition_elect(session, options, view, &view->partitions[index]);
             asked++;
         }
     }
-    if (err == PYR_OK && asked == 0 && !session->is_json) {
+    if (asked == 0 && !session->is_json) {
         (void)printf("nothing to do: every partition has a leader\n");
     }
-    if (err == PYR_OK && view->meta->leader.value == 0 && !session->is_json) {
+    if (view->meta->leader.value == 0 && !session->is_json) {
         (void)fputs(name ? metadata_leaderless_hint : recent_topics_hint, stdout);
     }
-    view_close(session->client, view);
-    return err;
+    session->status = is_done ? 0 : 1;
+    return PYR_OK;
 }
 
 static enum pyr_err elect_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct elect_options *options = session->options;
-    bool is_done = false;
     if (!options->without) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "missing --without=NODE,NODE: name the permanently lost nodes");
     }
     TRY(nodes_parse(options, reterr));
     if (options->accepts_loss) {
-        TRY(cli_connect(session, reterr));
-        TRY(elect(session, options, session->args.operands[0], &is_done, reterr));
-    } else {
-        (void)fputs(warning, stderr);
+        return elect(session, session->args.operands[0], reterr);
     }
-    session->status = is_done ? 0 : 1;
+    (void)fputs(warning, stderr);
+    session->status = 1;
     return PYR_OK;
 }
 

@@ -158,12 +158,12 @@ static enum pyr_err create_empty_dir(const char *path, struct pyr_error *reterr)
         is_empty &= entry->d_name[0] == '.' || strcmp(entry->d_name, "lost+found") == 0;
     }
     (void)closedir(dir);
-    return is_empty
-               ? PYR_OK
-               : err_set(
-                     reterr, PYR_ERR_EXISTS,
-                     "'%s' is not empty; choose another with --dir, or add a node with --update",
-                     path);
+    if (is_empty) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_EXISTS,
+                   "'%s' is not empty; choose another with --dir, or add a node with --update",
+                   path);
 }
 
 static enum pyr_err save_arguments(const struct init *init, struct pyr_error *reterr)
@@ -180,10 +180,10 @@ static enum pyr_err save_arguments(const struct init *init, struct pyr_error *re
     for (size_t index = init->old_count; index < setup->host_count; index++) {
         is_saved = is_saved && dprintf(file, "%s\n", setup->hosts[index]) > 0;
     }
-    enum pyr_err err =
-        is_saved && fsync(file) == 0
-            ? PYR_OK
-            : err_set_errno(reterr, errno, "cannot write '%s'", init->arguments_path);
+    enum pyr_err err = PYR_OK;
+    if (!is_saved || fsync(file) != 0) {
+        err = err_set_errno(reterr, errno, "cannot write '%s'", init->arguments_path);
+    }
     if (file >= 0) {
         (void)close(file);
     }

@@ -12,15 +12,15 @@
 #include "cli/commands.h"
 #include "cli/common/session.h"
 
-enum { PROFILE_BYTES_MAX = 64 << 20, SECONDS_DEFAULT = 10 };
+enum { SECONDS_DEFAULT = 10 };
 
 /* The first row of a kind has its default format. */
 static const struct page {
     const char *kind;
     const char *format;
     const char *path;   /* Under /debug/. */
-    const char *suffix; /* Of the default output file; NULL prints to stdout. */
-    bool is_timed;      /* It needs a duration. */
+    const char *suffix; /* The default output file's suffix; NULL prints to stdout. */
+    bool is_timed;      /* The profile needs a duration. */
 } pages[] = {
     {"cpu", "svg", "pprof/profile", ".svg", true},
     {"cpu", "pprof", "pprof/profile", ".pb.gz", true},
@@ -103,38 +103,23 @@ static enum pyr_err fetch(const char *address,
 {
     int seconds = (int)((options->duration_ns + NS_PER_S - 1) / NS_PER_S);
     seconds = seconds == 0 && page->is_timed ? SECONDS_DEFAULT : seconds;
-    char url[ADDRESS_BYTES_MAX + 128];
+    const struct http_port port = http_port_of(session->client, address);
+    char query[128];
     char path[64];
-    char authorization[HTTP_AUTHORIZATION_BYTES];
-    struct tls_context *tls = client_tls(session->client);
-    http_auth_format(client_login_of(session->client), authorization);
-    (void)snprintf(url, sizeof url, "%s://%s/debug/%s?format=%s&seconds=%d&hz=%d", http_scheme(tls),
-                   address, page->path, page->format, seconds, (int)options->hz);
+    (void)snprintf(query, sizeof query, "/debug/%s?format=%s&seconds=%d&hz=%d", page->path,
+                   page->format, seconds, (int)options->hz);
     (void)snprintf(path, sizeof path, "%s-node%d%s", page->kind, (int)options->node,
                    page->suffix ? page->suffix : "");
     if (seconds > 0) {
         (void)fprintf(stderr, "profiling node %d for %d s\n", (int)options->node, seconds);
     }
-    char *data = NULL;
-    size_t bytes = 0;
-    struct http_call call = {.tls = tls,
-                             .authorization = authorization,
-                             .url = url,
-                             .timeout_ms = (uint32_t)(seconds * MS_PER_S + session->timeout_ms),
-                             .out = open_memstream(&data, &bytes),
-                             .out_bytes_max = PROFILE_BYTES_MAX};
-    enum pyr_err err = call.out ? http_auth_call(&call, reterr) : PYR_OK;
-    if (!call.out || fclose(call.out) != 0) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory receiving the profile");
-    } else if (err == PYR_OK && call.status != 200) {
-        err = err_set(reterr, PYR_ERR_IO, "HTTP status %u: %.*s", call.status,
-                      (int)strcspn(data, "\n"), data);
-    } else if (err == PYR_OK) {
-        const char *fallback = page->suffix ? path : NULL;
-        err = save(options->output ? options->output : fallback,
-                   (struct bytes){(uint8_t *)data, bytes}, reterr);
-    }
-    free(data);
+    struct http_page profile;
+    TRY(http_port_get(&port, query, (uint32_t)(seconds * MS_PER_S + session->timeout_ms), &profile,
+                      reterr));
+    const char *fallback = page->suffix ? path : NULL;
+    enum pyr_err err = save(options->output ? options->output : fallback,
+                            (struct bytes){(uint8_t *)profile.text, profile.bytes}, reterr);
+    free(profile.text);
     return err;
 }
 

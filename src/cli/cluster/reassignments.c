@@ -24,7 +24,7 @@ static bool is_incoming(const struct view_replica *replica)
 }
 
 /* Return whether @partition is moving to a node that is down or full. */
-static bool is_stuck(const struct view *view, const struct view_partition *partition)
+static bool is_stuck(const struct view *view, const struct snapshot_partition *partition)
 {
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_node *node = view_find_node(view, partition->replicas[index].node);
@@ -37,7 +37,7 @@ static bool is_stuck(const struct view *view, const struct view_partition *parti
 }
 
 /* Print the progress of each incoming replica of @partition. Return their number. */
-static uint32_t print_incoming(FILE *out, const struct view_partition *partition)
+static uint32_t print_incoming(FILE *out, const struct snapshot_partition *partition)
 {
     const struct view_replica *leader = view_find_leader(partition);
     uint32_t count = 0;
@@ -60,7 +60,7 @@ static uint32_t print_incoming(FILE *out, const struct view_partition *partition
     return count;
 }
 
-static void print_reassignment(FILE *out, const struct view_partition *partition)
+static void print_reassignment(FILE *out, const struct snapshot_partition *partition)
 {
     const struct wire_partition *row = partition->row;
     ASSERT(row->leaving_count <= WIRE_REPLICAS_MAX);
@@ -141,7 +141,8 @@ static void print_quarantine_line(struct node_id node,
 
 /* Print a line for each replica of @partition that has files in quarantine/. @lines counts the
  * lines so far; return the new count. */
-static uint32_t print_partition_quarantine(const struct view_partition *partition, uint32_t lines)
+static uint32_t print_partition_quarantine(const struct snapshot_partition *partition,
+                                           uint32_t lines)
 {
     for (uint32_t copy = 0; copy < partition->all_replica_count; copy++) {
         const struct view_replica *replica = &partition->replicas[copy];

@@ -41,7 +41,7 @@ struct rebalance_options {
 static const struct wire_partition *row_find(const struct wire_metadata_response *response,
                                              const struct plan_row *row)
 {
-    const struct view_partition *before = row->partition;
+    const struct snapshot_partition *before = row->partition;
     const struct wire_topic *topic = response->topics;
     const struct wire_topic *end = response->topics + response->topic_count;
     uint32_t number = before->row->number;
@@ -332,15 +332,13 @@ static bool outcome_print(const struct plan *plan, bool is_json)
 
 /* -- The command -- */
 
-static enum pyr_err rebalance(struct cli_session *session,
-                              const struct rebalance_options *options,
-                              bool *ret_is_done,
-                              struct pyr_error *reterr)
+static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct view *view = NULL;
+    TRY(cli_open_view(session, NULL, reterr));
+    const struct view *view = session->view;
+    const struct rebalance_options *options = session->options;
     struct plan plan;
     bool is_json = session->is_json;
-    TRY(view_open(session->client, NULL, &view, reterr));
     if (options->is_cancel) {
         plan_cancel(view, &plan);
     } else {
@@ -354,27 +352,18 @@ static enum pyr_err rebalance(struct cli_session *session,
     }
     enum pyr_err err = PYR_OK;
     if (options->is_dry) {
-        *ret_is_done = true;
         if (is_json) {
             plan_put(&plan);
         }
     } else {
         share_bandwidth(&plan, options);
         err = plan_run(session, &plan, options, reterr);
-        *ret_is_done = err == PYR_OK && outcome_print(&plan, is_json) && plan.omitted == 0;
+        if (err == PYR_OK && (!outcome_print(&plan, is_json) || plan.omitted > 0)) {
+            session->status = 1;
+        }
     }
     plan_free(&plan);
-    view_close(session->client, view);
     return err;
-}
-
-static enum pyr_err rebalance_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    bool is_done = false;
-    TRY(cli_connect(session, reterr));
-    TRY(rebalance(session, session->options, &is_done, reterr));
-    session->status = is_done ? 0 : 1;
-    return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct rebalance_options, name)

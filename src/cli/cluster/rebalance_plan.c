@@ -381,7 +381,7 @@ void plan_make(const struct view *view, struct plan *ret_plan)
 /* Set the nodes of @row to its current voters. Return whether that changes its target. */
 static bool revert_row(const struct view *view, struct plan_row *row)
 {
-    const struct view_partition *partition = row->partition;
+    const struct snapshot_partition *partition = row->partition;
     bool is_changed = false;
     for (uint32_t place = 0; place < row->count; place++) {
         const struct view_node *voter = view_find_node(view, view_voter(partition, place)->node);
@@ -400,7 +400,7 @@ void plan_cancel(const struct view *view, struct plan *ret_plan)
     struct plan plan = {.rows = calloc((size_t)view->partition_count + 1, sizeof *plan.rows)};
     ASSERT(plan.rows);
     for (uint32_t index = 0; index < view->partition_count; index++) {
-        const struct view_partition *partition = &view->partitions[index];
+        const struct snapshot_partition *partition = &view->partitions[index];
         struct plan_row row = {.partition = partition, .count = partition->row->replica_count};
         if (revert_row(view, &row)) {
             plan.rows[plan.count++] = row;

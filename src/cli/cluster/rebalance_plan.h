@@ -16,7 +16,7 @@
 
 /* The new replica set or preferred leader of one partition. */
 struct plan_row {
-    const struct view_partition *partition;
+    const struct snapshot_partition *partition;
     uint32_t count;
     struct node_id nodes[REPLICATION_FACTOR_MAX]; /* Target replicas, preferred leader first. */
     uint32_t new_replicas;                        /* Nodes that have to copy the partition. */

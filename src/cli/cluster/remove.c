@@ -116,17 +116,16 @@ static enum pyr_err await_loss_of_vote(struct client *client,
                                        struct pyr_error *reterr)
 {
     const struct timespec pause = {.tv_nsec = POLL_NS};
-    enum pyr_err err = PYR_OK;
     uint64_t report_ns = 0;
     for (bool may_vote = true; may_vote;) {
         struct view *view = NULL;
         view_report_wait(client, "the node to leave the metadata quorum", &report_ns);
         (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = view_open(client, NULL, &view, reterr);
-        may_vote = err == PYR_OK && view_may_vote(view, node);
+        TRY(view_open(client, NULL, &view, reterr));
+        may_vote = view_may_vote(view, node);
         view_close(client, view);
     }
-    return err;
+    return PYR_OK;
 }
 
 static void outcome_print(struct node_id node,

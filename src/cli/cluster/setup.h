@@ -21,9 +21,9 @@ enum { SETUP_TEXT_BYTES_MAX = 200, SETUP_DAYS = 825 };
 
 /* No string may need escaping in JSON. */
 struct setup {
-    const char *dir; /* It must exist. */
+    const char *dir; /* The output directory, which must exist. */
     const char *name;
-    const char *const *hosts; /* Those of nodes 1, 2 and so on. */
+    const char *const *hosts; /* The host names of nodes 1, 2 and so on. */
     size_t host_count;
     int64_t port; /* The client port of the first node on each machine, as in `pyralog dev`. */
     int64_t days; /* How long a node's certificate is valid. */

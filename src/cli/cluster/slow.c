@@ -12,7 +12,7 @@
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 
-enum { TOP_MAX = 10, PAGE_BYTES_MAX = 1 << 20 };
+enum { TOP_MAX = 10 };
 
 struct slow_options {
     int64_t count;
@@ -50,29 +50,20 @@ static void merge(cJSON *list, cJSON *page, const char *name, const char *key, i
 /* Return the slow log of @node, or NULL after printing a warning. */
 static cJSON *fetch_page(const struct view_node *node, const struct cli_session *session)
 {
-    char url[ADDRESS_BYTES_MAX + 32];
-    char authorization[HTTP_AUTHORIZATION_BYTES];
-    char *text = NULL;
-    size_t bytes = 0;
+    const struct http_port port = http_port_of(session->client, node->status.http_address);
     struct pyr_error error = {.message = "the response is not a slow log"};
-    struct http_call call = {.tls = client_tls(session->client),
-                             .authorization = authorization,
-                             .url = url,
-                             .timeout_ms = session->timeout_ms,
-                             .out = open_memstream(&text, &bytes),
-                             .out_bytes_max = PAGE_BYTES_MAX};
+    struct http_page body;
+    cJSON *page = NULL;
 
-    http_auth_format(client_login_of(session->client), authorization);
-    (void)snprintf(url, sizeof url, "%s://%s/debug/slow", http_scheme(call.tls),
-                   node->status.http_address);
-    bool is_read = node->is_up && call.out && http_auth_call(&call, &error) == PYR_OK;
-    is_read = call.out && fclose(call.out) == 0 && is_read && call.status == 200;
-    cJSON *page = is_read ? cJSON_Parse(text) : NULL;
+    if (node->is_up &&
+        http_port_get(&port, "/debug/slow", session->timeout_ms, &body, &error) == PYR_OK) {
+        page = cJSON_Parse(body.text);
+        free(body.text);
+    }
     if (!page) {
         (void)fprintf(stderr, "pyralog: slow: cannot read the slow log of node %d: %s\n",
                       node->row->node.value, node->is_up ? error.message : node->trouble);
     }
-    free(text);
     return page;
 }
 
@@ -151,11 +142,11 @@ static void print_tables(const cJSON *latest, const cJSON *top)
     }
 }
 
-static enum pyr_err print_logs(const struct cli_session *session,
-                               const struct view *view,
-                               const struct slow_options *options,
-                               struct pyr_error *reterr)
+static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    TRY(cli_open_view(session, NULL, reterr));
+    const struct slow_options *options = session->options;
+    const struct view *view = session->view;
     cJSON *all = cJSON_CreateObject();
     cJSON *latest = cJSON_AddArrayToObject(all, "latest");
     cJSON *top = cJSON_AddArrayToObject(all, "top");
@@ -169,24 +160,16 @@ static enum pyr_err print_logs(const struct cli_session *session,
         cJSON_Delete(page);
     }
     char *text = has_page ? cJSON_PrintUnformatted(all) : NULL;
-    enum pyr_err err = text ? PYR_OK : err_set(reterr, PYR_ERR_IO, "no slow log could be read");
-    if (text && session->is_json) {
+    enum pyr_err err = PYR_OK;
+    if (!text) {
+        err = err_set(reterr, PYR_ERR_IO, "no slow log could be read");
+    } else if (session->is_json) {
         (void)puts(text);
-    } else if (text) {
+    } else {
         print_tables(latest, top);
     }
     free(text);
     cJSON_Delete(all);
-    return err;
-}
-
-static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    struct view *view = NULL;
-    TRY(cli_connect(session, reterr));
-    TRY(view_open(session->client, NULL, &view, reterr));
-    enum pyr_err err = print_logs(session, view, session->options, reterr);
-    view_close(session->client, view);
     return err;
 }
 

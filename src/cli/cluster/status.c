@@ -3,10 +3,8 @@
  * `pyralog cluster status`: prints one line per node and topic, and the verdict of `pyralog why`.
  */
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include "admin/format.h"
-#include "base/assert.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/log/datadir.h"
@@ -16,7 +14,8 @@ enum { PAUSE_MS = 100 };
 
 /* -- Text -- */
 
-static bool is_in_sync(const struct diagnosis *diagnosis, const struct view_partition *partition)
+static bool is_in_sync(const struct diagnosis *diagnosis,
+                       const struct snapshot_partition *partition)
 {
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
@@ -108,40 +107,27 @@ static void status_json(struct json *json, const struct view *view, const struct
 
 /* -- The command -- */
 
-static enum pyr_err print_status(struct cli_session *session,
-                                 struct diagnosis *diagnosis,
-                                 struct findings *findings,
-                                 struct pyr_error *reterr)
+static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    struct diagnosis *diagnosis = &session->diagnosis;
+    TRY(cli_connect(session, reterr));
     enum pyr_err err = diagnosis_open(session->client, PAUSE_MS, diagnosis, reterr);
     if (err == PYR_ERR_DENIED) {
-        findings = NULL; /* The user may not see the verdict. */
+        /* The user may not see the verdict. */
         TRY(view_open(session->client, NULL, &diagnosis->before, reterr));
         TRY(view_open(session->client, NULL, &diagnosis->now, reterr));
     } else {
         TRY(err);
-        TRY(diagnose(session->client, diagnosis, NULL, findings, reterr));
-        session->status = findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+        TRY(diagnose(session->client, diagnosis, NULL, reterr));
+        session->status = diagnosis->findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
     }
     diagnosis->now->hides_internal = !session->args.common.lists_internal;
     if (session->is_json) {
-        status_json(cli_json(session), diagnosis->now, findings);
+        status_json(cli_json(session), diagnosis->now, diagnosis->findings);
     } else {
-        status_text(diagnosis, findings);
+        status_text(diagnosis, diagnosis->findings);
     }
     return PYR_OK;
-}
-
-static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    struct diagnosis diagnosis = {.first = 0};
-    TRY(cli_connect(session, reterr));
-    struct findings *findings = calloc(1, sizeof *findings);
-    ASSERT(findings != NULL);
-    enum pyr_err err = print_status(session, &diagnosis, findings, reterr);
-    diagnosis_close(session->client, &diagnosis);
-    free(findings);
-    return err;
 }
 
 static const struct args_option status_table[] = {

@@ -20,10 +20,7 @@
 #include "io/io.h"
 #include "server/signals.h"
 
-enum {
-    KEY_MS = 50,           /* Poll interval for new snapshots and resizes. */
-    FRAME_BYTES = 1 << 18, /* Enough for the largest terminal. */
-};
+enum { KEY_MS = 50 }; /* Poll interval for new snapshots and resizes. */
 
 struct top_options {
     int64_t interval_ns;
@@ -101,27 +98,31 @@ static bool take_snapshot(struct sampler *sampler,
 
 static void draw(struct view *const views[2],
                  const struct pyr_error *error,
-                 struct terminal_extent extent,
-                 char *buffer)
+                 struct terminal_extent extent)
 {
-    struct strbuf text = strbuf_of(buffer, FRAME_BYTES);
-    struct terminal_extent inner = {.rows = extent.rows - 1, .columns = extent.columns};
+    char *page = NULL;
+    size_t bytes = 0;
+    FILE *out = open_memstream(&page, &bytes);
+    ASSERT(out != NULL);
     if (views[0]) {
-        top_put_frame(&(struct top){.before = views[0], .now = views[1]}, inner, &text);
+        top_print(&(struct top){.before = views[0], .now = views[1]}, out);
     } else {
-        strbuf_put(&text, "loading...");
+        (void)fputs("loading...", out);
     }
-    (void)fputs("\x1b[H", stdout);
-    for (const char *at = text.data; *at; at++) {
-        (void)fputs(*at == '\n' ? "\x1b[K\n" : (char[]){*at, '\0'}, stdout);
+    (void)fclose(out);
+    /* Cut the page to the screen, and keep the last row for the footer. */
+    char *rest = page;
+    for (int row = 0; row < extent.rows - 1 && rest && *rest != '\0'; row++) {
+        (void)printf("%s%.*s\x1b[K", row > 0 ? "\n" : "\x1b[H", extent.columns,
+                     strsep(&rest, "\n"));
     }
-    (void)fputs("\x1b[K\x1b[J", stdout);
+    free(page);
+    (void)fputs("\x1b[J", stdout);
     char foot[PYR_ERROR_MESSAGE_MAX + 64] = "press q to quit";
     if (error->code != PYR_OK) {
         (void)snprintf(foot, sizeof foot, "cluster unreachable, data is stale: %s", error->message);
     }
     (void)printf("\x1b[%d;1H%.*s\x1b[K", extent.rows, extent.columns, foot);
-    ASSERT(!text.is_truncated);
     (void)fflush(stdout);
 }
 
@@ -131,15 +132,13 @@ static void show(struct sampler *sampler, const struct signals *signals)
     struct view *views[2] = {NULL, NULL};
     struct pyr_error error = {.code = PYR_OK};
     struct terminal_extent extent = {.rows = 0};
-    char *buffer = malloc(FRAME_BYTES);
     int key = TERMINAL_NO_KEY;
-    ASSERT(buffer != NULL);
     while (key != 'q' && key != 'Q' && key != TERMINAL_CTRL_C && key != TERMINAL_END) {
         struct terminal_extent extent_now = terminal_extent();
         bool is_resized = extent_now.rows != extent.rows || extent_now.columns != extent.columns;
         extent = extent_now;
         if (take_snapshot(sampler, views, &error) || is_resized) {
-            draw(views, &error, extent, buffer);
+            draw(views, &error, extent);
         }
         key = terminal_key(signals->signals, KEY_MS);
     }
@@ -166,35 +165,6 @@ static _Noreturn void live_run(struct cli_session *session,
 
 /* -- The command -- */
 
-static enum pyr_err once_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    const struct top_options *options = session->options;
-    struct view *views[2] = {NULL, NULL};
-    enum pyr_err err = read_cluster(session, &views[0], reterr);
-    if (err == PYR_OK) {
-        sleep_ns(options->interval_ns);
-        err = read_cluster(session, &views[1], reterr);
-    }
-    if (err == PYR_OK) {
-        const struct top top = {.before = views[0], .now = views[1]};
-        const struct terminal_extent endless = {.rows = INT32_MAX,
-                                                .columns = 4 * TOPIC_NAME_BYTES_MAX};
-        if (session->is_json) {
-            top_print_json(&top);
-        } else {
-            char *buffer = malloc(FRAME_BYTES);
-            ASSERT(buffer != NULL);
-            struct strbuf text = strbuf_of(buffer, FRAME_BYTES);
-            top_put_frame(&top, endless, &text);
-            (void)puts(buffer);
-            free(buffer);
-        }
-    }
-    view_close(session->client, views[0]);
-    view_close(session->client, views[1]);
-    return err;
-}
-
 static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct top_options *options = session->options;
@@ -206,7 +176,16 @@ static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reter
         TRY(signals_open(&signals, reterr));
         live_run(session, options, &signals);
     }
-    return once_run(session, reterr);
+    TRY(read_cluster(session, &session->diagnosis.before, reterr));
+    sleep_ns(options->interval_ns);
+    TRY(read_cluster(session, &session->diagnosis.now, reterr));
+    const struct top top = {session->diagnosis.before, session->diagnosis.now};
+    if (session->is_json) {
+        top_print_json(&top);
+    } else {
+        top_print(&top, stdout);
+    }
+    return PYR_OK;
 }
 
 #define FIELD(name) .field = offsetof(struct top_options, name)

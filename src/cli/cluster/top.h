@@ -2,17 +2,14 @@
 /*
  * Renders `pyralog top`: rates, latencies and lag between two cluster snapshots.
  *
- * Nodes come first, then partitions, busiest first. Long lines are truncated, and partitions that
- * do not fit the frame are omitted.
+ * Nodes come first, then partitions, busiest first.
  *
  * Threads: no shared state.
  */
 #ifndef CLUSTER_TOP_H
 #define CLUSTER_TOP_H
 
-#include "base/strbuf.h"
 #include "cli/cluster/view.h"
-#include "cli/common/terminal.h"
 
 /* Two consecutive snapshots. */
 struct top {
@@ -20,8 +17,8 @@ struct top {
     const struct view *now;
 };
 
-/** Render one frame of at most @extent into @text, with newlines between the lines. */
-void top_put_frame(const struct top *top, struct terminal_extent extent, struct strbuf *text);
+/** Print the totals, nodes and partitions to @out. */
+void top_print(const struct top *top, FILE *out);
 
 /** Print the same data as one line of JSON. */
 void top_print_json(const struct top *top);

@@ -49,16 +49,16 @@ static struct node_rates node_rates_of(const struct top *top, const struct view_
 }
 
 struct partition_rates {
-    const struct view_partition *partition;
+    const struct snapshot_partition *partition;
     uint64_t records; /* Per second. */
     int64_t end;
     int64_t max_lag; /* Largest lag of any replica; -1 if unknown. */
 };
 
 static struct partition_rates partition_rates_of(const struct top *top,
-                                                 const struct view_partition *partition)
+                                                 const struct snapshot_partition *partition)
 {
-    const struct view_partition *then = view_partition(top->before, partition->name);
+    const struct snapshot_partition *then = view_find_partition(top->before, partition->name);
     const struct view_replica *leader = view_find_leader(partition);
     const struct view_replica *leader_then = then ? view_find_leader(then) : NULL;
     struct partition_rates rates = {.partition = partition,
@@ -208,23 +208,13 @@ static void list_partitions(const struct top *top, FILE *out, struct json *json)
     free(rows);
 }
 
-void top_put_frame(const struct top *top, struct terminal_extent extent, struct strbuf *text)
+void top_print(const struct top *top, FILE *out)
 {
-    char *page = NULL;
-    size_t bytes = 0;
-    FILE *out = open_memstream(&page, &bytes);
-    ASSERT(out != NULL);
     put_totals(top, out);
     (void)fputc('\n', out);
     list_nodes(top, out, NULL);
     (void)fputc('\n', out);
     list_partitions(top, out, NULL);
-    (void)fclose(out);
-    char *rest = page;
-    for (int row = 0; row < extent.rows && rest && *rest != '\0'; row++) {
-        strbuf_format(text, "%s%.*s", row > 0 ? "\n" : "", extent.columns, strsep(&rest, "\n"));
-    }
-    free(page);
 }
 
 void top_print_json(const struct top *top)

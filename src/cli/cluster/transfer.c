@@ -44,7 +44,8 @@ struct moves {
 /* -- Choosing -- */
 
 /* Return the best next leader of @partition, or node 0 if no replica qualifies. */
-static struct node_id successor_of(const struct view *view, const struct view_partition *partition)
+static struct node_id successor_of(const struct view *view,
+                                   const struct snapshot_partition *partition)
 {
     const struct view_node *best = NULL;
     int64_t best_lag = 0;
@@ -67,7 +68,7 @@ static struct node_id successor_of(const struct view *view, const struct view_pa
 
 /* Add a transfer for @partition to @moves if @options select it. */
 static void move_add(const struct view *view,
-                     const struct view_partition *partition,
+                     const struct snapshot_partition *partition,
                      const struct transfer_options *options,
                      struct moves *moves)
 {
@@ -108,7 +109,7 @@ static void request_transfer(struct cli_session *session,
                              const struct view *view,
                              struct move *move)
 {
-    const struct view_partition *partition = view_partition(view, move->name);
+    const struct snapshot_partition *partition = view_find_partition(view, move->name);
     struct pyr_error error;
     ASSERT(move->error.code == PYR_OK);
 
@@ -135,7 +136,7 @@ static bool poll_transfers(struct cli_session *session,
 
     for (uint32_t index = 0; index < moves->count; index++) {
         struct move *move = &moves->rows[index];
-        const struct view_partition *partition = view_partition(view, move->name);
+        const struct snapshot_partition *partition = view_find_partition(view, move->name);
         if (move->is_done || move->error.code != PYR_OK) {
             continue;
         }
@@ -206,50 +207,34 @@ static void moves_print(const struct moves *moves, struct json *json)
 
 /* -- The command -- */
 
-static enum pyr_err transfer(struct cli_session *session,
-                             const struct transfer_options *options,
-                             const char *name,
-                             bool *ret_is_done,
-                             struct pyr_error *reterr)
-{
-    struct view *view = NULL;
-    struct moves moves = {.count = 0};
-    uint32_t first = 0;
-    uint32_t count = 0;
-    TRY(view_open(session->client, NULL, &view, reterr));
-    count = view->partition_count;
-    enum pyr_err err = PYR_OK;
-    if (name) {
-        err = view_scope(view, name, &first, &count, reterr);
-    }
-    moves.rows = calloc((size_t)count + 1, sizeof *moves.rows);
-    for (uint32_t index = first; err == PYR_OK && index < first + count; index++) {
-        move_add(view, &view->partitions[index], options, &moves);
-    }
-    if (err == PYR_OK) {
-        moves_run(session, view, &moves);
-        moves_print(&moves, cli_json(session));
-    }
-    *ret_is_done = true;
-    for (uint32_t index = 0; index < moves.count; index++) {
-        *ret_is_done &= moves.rows[index].is_done;
-    }
-    free(moves.rows);
-    view_close(session->client, view);
-    return err;
-}
-
 static enum pyr_err transfer_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct transfer_options *options = session->options;
-    bool is_done = false;
+    const char *name = session->args.operands[0];
     if (session->args.operand_count == 0 && options->from == 0) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "nothing to transfer: name a topic, a partition, or --from=NODE");
     }
-    TRY(cli_connect(session, reterr));
-    TRY(transfer(session, options, session->args.operands[0], &is_done, reterr));
-    session->status = is_done ? 0 : 1;
+    TRY(cli_open_view(session, NULL, reterr));
+    const struct view *view = session->view;
+    uint32_t first = 0;
+    uint32_t count = view->partition_count;
+    if (name) {
+        TRY(view_scope(view, name, &first, &count, reterr));
+    }
+    struct moves moves = {.rows = calloc((size_t)count + 1, sizeof *moves.rows)};
+    ASSERT(moves.rows != NULL);
+    for (uint32_t index = first; index < first + count; index++) {
+        move_add(view, &view->partitions[index], options, &moves);
+    }
+    moves_run(session, view, &moves);
+    moves_print(&moves, cli_json(session));
+    for (uint32_t index = 0; index < moves.count; index++) {
+        if (!moves.rows[index].is_done) {
+            session->status = 1;
+        }
+    }
+    free(moves.rows);
     return PYR_OK;
 }
 

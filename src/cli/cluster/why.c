@@ -31,7 +31,7 @@ static void finding_print(const struct finding *finding)
 static void print_healthy(const struct diagnosis *diagnosis, const char *name)
 {
     const struct view *view = diagnosis->now;
-    const struct view_partition *partition = &view->partitions[diagnosis->first];
+    const struct snapshot_partition *partition = &view->partitions[diagnosis->first];
     const struct view_replica *leader = view_find_leader(partition);
     ASSERT(diagnosis->count > 0);
     if (diagnosis->count == 1 && leader && name) {
@@ -110,7 +110,7 @@ static int report_not_formed(const struct pyr_error *error, bool is_json)
 static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
-    struct diagnosis diagnosis;
+    struct diagnosis *diagnosis = &session->diagnosis;
     session->fails_if_not_formed = true;
     enum pyr_err err = cli_connect(session, reterr);
     if (err != PYR_OK && connect_is_not_formed(reterr)) {
@@ -118,19 +118,15 @@ static enum pyr_err why_run(struct cli_session *session, struct pyr_error *reter
         return PYR_OK;
     }
     TRY(err);
-    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr));
-    struct findings *findings = calloc(1, sizeof *findings);
-    ASSERT(findings != NULL);
-    err = diagnose(session->client, &diagnosis, name, findings, reterr);
-    if (err == PYR_OK && session->is_json) {
-        findings_put_json(stdout, findings, diagnosis_latency(&diagnosis));
-    } else if (err == PYR_OK) {
-        why_text(&diagnosis, findings, name);
+    TRY(diagnosis_open(session->client, DIAGNOSIS_PAUSE_MS, diagnosis, reterr));
+    TRY(diagnose(session->client, diagnosis, name, reterr));
+    if (session->is_json) {
+        findings_put_json(stdout, diagnosis->findings, diagnosis_latency(diagnosis));
+    } else {
+        why_text(diagnosis, diagnosis->findings, name);
     }
-    session->status = findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
-    diagnosis_close(session->client, &diagnosis);
-    free(findings);
-    return err;
+    session->status = diagnosis->findings->problem_count > 0 ? STATUS_PROBLEMS : 0;
+    return PYR_OK;
 }
 
 static const struct args_option why_table[] = {CONNECT_ROWS("print one JSON object")};

@@ -28,6 +28,8 @@ int cli_run(const struct args_command *command, int argc, char **argv)
     } else if (session.json.depth > 0) {
         json_finish(&session.json);
     }
+    view_close(session.client, session.view);
+    diagnosis_close(session.client, &session.diagnosis);
     pyr_client_close(session.api);
     if (session.interrupt.message) {
         interrupt_end(&session.interrupt);
@@ -63,6 +65,12 @@ enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr)
     session->client = session->api->client;
     session->io = session->api->io;
     return PYR_OK;
+}
+
+enum pyr_err cli_open_view(struct cli_session *session, const char *name, struct pyr_error *reterr)
+{
+    TRY(cli_connect(session, reterr));
+    return view_open(session->client, name, &session->view, reterr);
 }
 
 enum pyr_err cli_catch_interrupt(struct cli_session *session,

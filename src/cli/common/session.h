@@ -10,6 +10,7 @@
 #ifndef COMMON_SESSION_H
 #define COMMON_SESSION_H
 
+#include "admin/diagnosis.h"
 #include "base/json.h"
 #include "cli/common/connect.h"
 #include "cli/common/interrupt.h"
@@ -36,6 +37,10 @@ struct cli_session {
     struct pyr_client *api;
     struct client *client;
     struct io *io;
+
+    /* The driver closes these two. */
+    struct view *view;          /* Set by cli_open_view. */
+    struct diagnosis diagnosis; /* For commands that compare two snapshots. */
 };
 
 /** Run @command with @argv, the arguments after its name. Returns the exit status. */
@@ -47,6 +52,11 @@ struct json *cli_json(struct cli_session *session);
 
 /** Connect to the cluster that the command line names. The errors are those of connect_open. */
 MUST_CHECK enum pyr_err cli_connect(struct cli_session *session, struct pyr_error *reterr);
+
+/** Connect, and take a snapshot of the topic @name (NULL for all) as session->view. */
+MUST_CHECK enum pyr_err cli_open_view(struct cli_session *session,
+                                      const char *name,
+                                      struct pyr_error *reterr);
 
 /** Call interrupt_begin for session->interrupt. The driver calls interrupt_end. */
 MUST_CHECK enum pyr_err cli_catch_interrupt(struct cli_session *session,

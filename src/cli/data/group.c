@@ -75,7 +75,9 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
 
 /* -- Reset -- */
 
-static void print_new_offset(const struct view_partition *partition, int64_t offset, bool is_json)
+static void print_new_offset(const struct snapshot_partition *partition,
+                             int64_t offset,
+                             bool is_json)
 {
     if (is_json) {
         struct json json = json_start(stdout);
@@ -89,7 +91,7 @@ static void print_new_offset(const struct view_partition *partition, int64_t off
 
 /* Reset the group's offsets in @count @partitions of one topic to the --to position. */
 static enum pyr_err partitions_reset(struct cli_session *session,
-                                     const struct view_partition *partitions,
+                                     const struct snapshot_partition *partitions,
                                      uint32_t count,
                                      struct pyr_error *reterr)
 {
@@ -120,16 +122,11 @@ static enum pyr_err partitions_reset(struct cli_session *session,
 
 static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct view *view = NULL;
     uint32_t first = 0;
     uint32_t count = 0;
-    TRY(cli_connect(session, reterr));
-    TRY(view_open(session->client, NULL, &view, reterr));
-    enum pyr_err err = view_scope(view, session->args.operands[1], &first, &count, reterr);
-    if (err == PYR_OK) {
-        err = partitions_reset(session, &view->partitions[first], count, reterr);
-    }
-    view_close(session->client, view);
+    TRY(cli_open_view(session, NULL, reterr));
+    TRY(view_scope(session->view, session->args.operands[1], &first, &count, reterr));
+    enum pyr_err err = partitions_reset(session, &session->view->partitions[first], count, reterr);
     return with_hint(session, err, reterr);
 }
 

@@ -64,7 +64,7 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
 /* -- Describe -- */
 
 /* Print the nodes and lag of the replicas of @partition. */
-static void replicas_print(const struct view_partition *partition)
+static void replicas_print(const struct snapshot_partition *partition)
 {
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_replica *replica = &partition->replicas[index];
@@ -84,7 +84,7 @@ static void describe_text(const struct view *view)
     (void)printf("\n%9s %6s %8s %14s %14s  %s\n", "PARTITION", "LEADER", "EPOCH", "START",
                  "COMMITTED", "REPLICAS");
     for (uint32_t index = 0; index < view->partition_count; index++) {
-        const struct view_partition *partition = &view->partitions[index];
+        const struct snapshot_partition *partition = &view->partitions[index];
         const struct view_replica *leader = view_find_leader(partition);
         (void)printf("%9" PRIu32 " ", partition->row->number);
         if (partition->leader.value > 0) {

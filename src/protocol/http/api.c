@@ -113,22 +113,14 @@ static enum pyr_err get_cluster(struct http_request *request, struct pyr_error *
 
 static enum pyr_err get_why(struct http_request *request, struct pyr_error *reterr)
 {
-    const char *topic = http_query(request, "topic");
-    struct diagnosis diagnosis = {.first = 0};
-    struct findings *findings = malloc(sizeof *findings);
-    if (!findings) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the findings");
-    }
-    enum pyr_err err =
-        diagnosis_open(request->client->client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr);
+    struct client *client = request->client->client;
+    struct diagnosis diagnosis;
+    TRY(diagnosis_open(client, DIAGNOSIS_PAUSE_MS, &diagnosis, reterr));
+    enum pyr_err err = diagnose(client, &diagnosis, http_query(request, "topic"), reterr);
     if (err == PYR_OK) {
-        err = diagnose(request->client->client, &diagnosis, topic, findings, reterr);
+        findings_put_json(request->out, diagnosis.findings, diagnosis_latency(&diagnosis));
     }
-    if (err == PYR_OK) {
-        findings_put_json(request->out, findings, diagnosis_latency(&diagnosis));
-    }
-    diagnosis_close(request->client->client, &diagnosis);
-    free(findings);
+    diagnosis_close(client, &diagnosis);
     return err;
 }
 

@@ -21,11 +21,11 @@ static enum stop_impact impact_with(int32_t reporter, const char *more, const ch
         .settings = {.replication_factor = NODES, .write_quorum = 2, .read_quorum = 2}};
     const struct wire_partition row = {.replica_count = NODES};
     struct view_replica replicas[NODES];
-    struct view_partition partition = {.topic = &topic,
-                                       .row = &row,
-                                       .name = "orders-0",
-                                       .replicas = replicas,
-                                       .all_replica_count = NODES};
+    struct snapshot_partition partition = {.topic = &topic,
+                                           .row = &row,
+                                           .name = "orders-0",
+                                           .replicas = replicas,
+                                           .all_replica_count = NODES};
     uint32_t by_name = 0;
     struct view view = {.partitions = &partition, .by_name = &by_name};
     for (int32_t index = 0; index < NODES; index++) {

@@ -17,7 +17,7 @@ struct fixture {
     struct view_node nodes[NODES_MAX];
     struct wire_replica_node replicas[PARTITIONS_MAX][COPIES];
     struct wire_partition partitions[PARTITIONS_MAX];
-    struct view_partition views[PARTITIONS_MAX];
+    struct snapshot_partition views[PARTITIONS_MAX];
     struct view_replica sizes[PARTITIONS_MAX];
     struct wire_topic topics[PARTITIONS_MAX];
     struct wire_metadata_response response;
