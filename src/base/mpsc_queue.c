@@ -13,13 +13,12 @@ void mpsc_init(struct mpsc_queue *mpsc_queue, struct mpsc_cell *cells, size_t ce
         cells[index].item = NULL;
     }
     atomic_init(&mpsc_queue->tail, 0);
-    atomic_init(&mpsc_queue->is_armed, false);
     mpsc_queue->head = 0;
     mpsc_queue->cells = cells;
     mpsc_queue->cell_mask = cell_count - 1;
 }
 
-bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item, bool *ret_must_wake)
+bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item)
 {
     /* Retry if another producer claimed the position first or the loaded value was stale. */
     uint64_t position = atomic_load_explicit(&mpsc_queue->tail, memory_order_relaxed);
@@ -43,10 +42,7 @@ bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item, bool *ret_must_wake)
     }
 
     cell->item = item;
-    /* Sequentially consistent; pairs with mpsc_arm(). */
     atomic_store(&cell->sequence, position + 1);
-    *ret_must_wake =
-        atomic_load(&mpsc_queue->is_armed) && atomic_exchange(&mpsc_queue->is_armed, false);
     return true;
 }
 
@@ -66,22 +62,4 @@ void *mpsc_pop(struct mpsc_queue *mpsc_queue)
                           memory_order_release);
     mpsc_queue->head++;
     return item;
-}
-
-bool mpsc_arm(struct mpsc_queue *mpsc_queue)
-{
-    /* Sequentially consistent, so that either the check below sees a new item or mpsc_push() sees
-     * this flag. */
-    atomic_store(&mpsc_queue->is_armed, true);
-    const struct mpsc_cell *cell = &mpsc_queue->cells[mpsc_queue->head & mpsc_queue->cell_mask];
-    bool is_empty = atomic_load(&cell->sequence) == mpsc_queue->head;
-    if (!is_empty) {
-        mpsc_disarm(mpsc_queue);
-    }
-    return is_empty;
-}
-
-void mpsc_disarm(struct mpsc_queue *mpsc_queue)
-{
-    atomic_store_explicit(&mpsc_queue->is_armed, false, memory_order_relaxed);
 }

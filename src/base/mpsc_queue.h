@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A bounded multi-producer, single-consumer queue with a wakeup flag, based on Vyukov's bounded
- * queue.
+ * A bounded multi-producer, single-consumer queue, based on Vyukov's bounded queue.
  *
  * Each cell has a sequence number:
  *
@@ -9,14 +8,8 @@
  *   sequence == position + 1          filled, ready for the consumer
  *   sequence == position + capacity   free for the next lap
  *
- * To avoid needless wakeup system calls, the consumer arms the queue and rechecks it before
- * sleeping, and a producer checks the flag after publishing. Both use sequentially consistent
- * operations, so at least one sees the other. The consumer must tolerate spurious wakeups.
- *
  * Invariants:
  *   RNG-1  Every pushed item is popped exactly once, in FIFO order per producer.
- *   RNG-2  Once the queue's consumer has asked to be woken (mpsc_arm() returned true), the next
- *          push tells its caller to wake the consumer.
  *   RNG-3  The queue never holds more than its capacity.
  */
 #ifndef BASE_MPSC_QUEUE_H
@@ -39,8 +32,6 @@ struct mpsc_cell {
 /* A multi-producer, single-consumer queue. Fields are private. */
 struct mpsc_queue {
     alignas(MPSC_CACHE_LINE_BYTES) _Atomic uint64_t tail; /* The next position to fill. */
-    /* The consumer is asleep or about to sleep. */
-    alignas(MPSC_CACHE_LINE_BYTES) _Atomic bool is_armed;
     alignas(MPSC_CACHE_LINE_BYTES) uint64_t head; /* The next position to pop; consumer only. */
     struct mpsc_cell *cells;
     uint64_t cell_mask;
@@ -51,17 +42,10 @@ struct mpsc_queue {
 void mpsc_init(struct mpsc_queue *mpsc_queue, struct mpsc_cell *cells, size_t cell_count);
 
 /** Enqueue the non-NULL @item from any thread, without blocking. Returns false if the queue is
- * full. If *@ret_must_wake is set, the caller must wake the consumer. */
-bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item, bool *ret_must_wake);
+ * full. */
+bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item);
 
 /** Dequeue an item, or return NULL if the queue is empty. Consumer only. */
 void *mpsc_pop(struct mpsc_queue *mpsc_queue);
-
-/** Mark the consumer as about to sleep, so that the next push asks to wake it. Returns false
- * instead if an item is ready. Consumer only. */
-bool mpsc_arm(struct mpsc_queue *mpsc_queue);
-
-/** Mark the consumer as awake. Consumer only. */
-void mpsc_disarm(struct mpsc_queue *mpsc_queue);
 
 #endif /* BASE_MPSC_QUEUE_H */

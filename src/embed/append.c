@@ -65,9 +65,7 @@ enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
     enum pyr_err err =
         partition_append(log->partition, log->sealed_bytes, log->batch_opened_ns, &offset, reterr);
     log->seal_err = err;
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     ASSERT(offset == assigned_offset); /* EMB-4 */
     log->is_sealed = false;
     log->has_open_batch = false;
@@ -196,25 +194,21 @@ static enum pyr_err add_single_record(struct pyr_log *log,
     const struct pyr_record *record = request->records;
     int64_t now_ms = record->timestamp_ms == 0 ? io_now_wall_ms(log->store->io) : 0;
 
-    enum pyr_err err = shard_health(log->partition->shard, reterr);
-    if (err == PYR_OK && log->is_sealed) {
-        err = log_seal(log, reterr);
+    TRY(shard_health(log->partition->shard, reterr));
+    if (log->is_sealed) {
+        TRY(log_seal(log, reterr));
     }
-    if (err == PYR_OK && log->has_open_batch) {
-        err = public_record_add(&log->builder, record, now_ms, reterr);
+    if (log->has_open_batch) {
+        enum pyr_err err = public_record_add(&log->builder, record, now_ms, reterr);
         if (err != PYR_ERR_TOO_LARGE) {
             return err;
         }
         err = log_seal(log, reterr);
         shard_kick(log->partition->shard);
+        TRY(err);
     }
-    if (err == PYR_OK) {
-        err = open_batch(log, request->bytes_max, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
-    err = public_record_add(&log->builder, record, now_ms, reterr);
+    TRY(open_batch(log, request->bytes_max, reterr));
+    enum pyr_err err = public_record_add(&log->builder, record, now_ms, reterr);
     ASSERT(err == PYR_OK);
     open_batch_list_add(log);
     return PYR_OK;
@@ -405,12 +399,12 @@ static enum pyr_err log_append(struct pyr_log *log,
         return err;
     }
     bool is_always = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
-    err = log_wait_ack_unlock(log, offset_end, IO_TIME_NEVER, reterr);
-    if (err == PYR_OK && ret_receipt) {
+    TRY(log_wait_ack_unlock(log, offset_end, IO_TIME_NEVER, reterr));
+    if (ret_receipt) {
         receipt.replicas_durable = is_always ? 1 : receipt.replicas_durable;
         *ret_receipt = receipt;
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err pyr_log_append_batch(struct pyr_log *log,

@@ -32,8 +32,8 @@ static enum pyr_err claim_name(struct pyr_store *store,
     struct pyr_record record;
     bool is_own = false;
 
-    enum pyr_err err = pyr_store_log(store, SOURCES_LOG, 0, NULL, &sources, reterr);
-    err = err == PYR_OK ? pyr_reader_open(sources, PYR_READ_FIRST, &reader, reterr) : err;
+    TRY(pyr_store_log(store, SOURCES_LOG, 0, NULL, &sources, reterr));
+    enum pyr_err err = pyr_reader_open(sources, PYR_READ_FIRST, &reader, reterr);
     while (err == PYR_OK) {
         err = pyr_reader_next(reader, 0, &record, reterr);
         if (err == PYR_OK && record.key_bytes == own.key_bytes &&
@@ -43,12 +43,14 @@ static enum pyr_err claim_name(struct pyr_store *store,
         }
     }
     pyr_reader_close(reader);
-    if (err == PYR_ERR_TIMEOUT) { /* The end of the log. */
-        err = is_own ? PYR_OK
-              : is_empty
-                  ? pyr_log_append(sources, &own, NULL, reterr)
-                  : err_set(reterr, PYR_ERR_FOREIGN,
-                            "the backup has a different log of that name; use a new directory");
+    bool is_at_end = err == PYR_ERR_TIMEOUT;
+    if (is_at_end && is_own) {
+        err = PYR_OK;
+    } else if (is_at_end && is_empty) {
+        err = pyr_log_append(sources, &own, NULL, reterr);
+    } else if (is_at_end) {
+        err = err_set(reterr, PYR_ERR_FOREIGN,
+                      "the backup has a different log of that name; use a new directory");
     }
     pyr_log_close(sources);
     return err;
@@ -110,26 +112,25 @@ static enum pyr_err copy_batches(struct pyr_log *log,
     struct pyr_log_stat source;
     enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
     int64_t next = pyr_reader_position(reader).offset;
-    err = err == PYR_ERR_TIMEOUT ? PYR_OK : err; /* Compaction has removed the last batches. */
+    if (err != PYR_ERR_TIMEOUT) { /* A timeout means that compaction removed the last batches. */
+        TRY(err);
+    }
     pyr_log_stat(log, &source);
-    err = err == PYR_OK && source.offset_durable < next ? pyr_log_sync(log, reterr) : err;
-
-    for (struct bytes rest = {data, bytes}; err == PYR_OK && rest.count > 0;) {
-        struct batch_header header = {0};
-        err = batch_header_read(rest, &header, reterr);
-        if (err == PYR_OK && header.base_offset < *end) {
+    if (source.offset_durable < next) {
+        TRY(pyr_log_sync(log, reterr));
+    }
+    for (struct batch_iter iter = {.rest = {data, bytes}}; batch_iter_next(&iter);) {
+        if (iter.header.base_offset < *end) {
             return err_set(reterr, PYR_ERR_FOREIGN,
                            "the copy ends at offset %" PRId64
                            ", inside a batch of the log; use a new directory",
                            *end);
         }
-        err = err == PYR_OK ? skip_to(copy, end, header.base_offset, reterr) : err;
-        err = err == PYR_OK ? append_batch(copy, (struct bytes){rest.data, header.bytes}, reterr)
-                            : err;
-        *end += (int64_t)header.last_offset_delta + 1;
-        rest = bytes_after(rest, header.bytes);
+        TRY(skip_to(copy, end, iter.header.base_offset, reterr));
+        TRY(append_batch(copy, iter.data, reterr));
+        *end = batch_offset_end(&iter.header);
     }
-    return err == PYR_OK ? skip_to(copy, end, next, reterr) : err;
+    return skip_to(copy, end, next, reterr);
 }
 
 static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct pyr_error *reterr)
@@ -140,14 +141,15 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
 
     pyr_log_stat(copy, &found);
     int64_t end = found.offset_end;
-    enum pyr_err err = claim_name(copy->store, log, end == 0, reterr);
-    err = err == PYR_OK ? pyr_log_sync(log, reterr) : err;
+    TRY(claim_name(copy->store, log, end == 0, reterr));
+    TRY(pyr_log_sync(log, reterr));
     pyr_log_stat(log, &source);
     int64_t first = source.offset_first;
-    err = err == PYR_OK ? pyr_reader_open(log, MAX(end, first), &reader, reterr) : err;
-    if (err == PYR_OK && end > 0 && end >= first) {
+    TRY(pyr_reader_open(log, MAX(end, first), &reader, reterr));
+    if (end > 0 && end >= first) {
         log_reader_require_tombstones(reader);
     }
+    enum pyr_err err = PYR_OK;
     while (err == PYR_OK && pyr_reader_position(reader).offset < source.offset_committed) {
         /* Compaction may remove a record because of one that is appended during the backup. */
         if (log->options.is_compacted) {
@@ -156,16 +158,21 @@ static enum pyr_err copy_log(struct pyr_log *log, struct pyr_log *copy, struct p
         err = copy_batches(log, reader, copy, &end, reterr);
     }
     pyr_reader_close(reader);
-    err = err == PYR_OK ? skip_to(copy, &end, first, reterr) : err;
-    err = err == PYR_OK ? pyr_log_sync(copy, reterr) : err;
-    return err == PYR_OK && first > found.offset_first ? pyr_log_delete_before(copy, first, reterr)
-                                                       : err;
+    TRY(err);
+    TRY(skip_to(copy, &end, first, reterr));
+    TRY(pyr_log_sync(copy, reterr));
+    if (first > found.offset_first) {
+        TRY(pyr_log_delete_before(copy, first, reterr));
+    }
+    return PYR_OK;
 }
 
-enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_error *reterr)
+static enum pyr_err open_and_copy(struct pyr_log *log,
+                                  const char *path,
+                                  struct pyr_store **store,
+                                  struct pyr_log **copy,
+                                  struct pyr_error *reterr)
 {
-    struct pyr_store *store = NULL;
-    struct pyr_log *copy = NULL;
     struct pyr_log_options options;
     char topic[LOG_NAME_BYTES_MAX];
     const char *name = log->partition->name;
@@ -174,14 +181,21 @@ enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_er
     options.sync = PYR_SYNC_BATCH;
     options.segment_max_size = log->options.segment_max_size;
     (void)snprintf(topic, sizeof topic, "%.*s", (int)(strrchr(name, '-') - name), name);
-    enum pyr_err err = store_check_fork(log->store, reterr);
-    err = err == PYR_OK ? pyr_store_open(path, NULL, &store, reterr) : err;
-    err = err == PYR_OK ? pyr_store_log(store, topic, log->number, &options, &copy, reterr) : err;
-    err = err == PYR_OK ? copy_log(log, copy, reterr) : err;
+    TRY(store_check_fork(log->store, reterr));
+    TRY(pyr_store_open(path, NULL, store, reterr));
+    TRY(pyr_store_log(*store, topic, log->number, &options, copy, reterr));
+    return copy_log(log, *copy, reterr);
+}
+
+enum pyr_err pyr_log_backup(struct pyr_log *log, const char *path, struct pyr_error *reterr)
+{
+    struct pyr_store *store = NULL;
+    struct pyr_log *copy = NULL;
+    enum pyr_err err = open_and_copy(log, path, &store, &copy, reterr);
     pyr_log_close(copy);
     pyr_store_close(store);
     if (err != PYR_OK) {
-        err_wrap(reterr, "back up log '%s'", name);
+        err_wrap(reterr, "back up log '%s'", log->partition->name);
     }
     return err;
 }

@@ -8,26 +8,34 @@
 #include "embed/log.h"
 #include "partition/cleanup/trash.h"
 
+static enum pyr_err delete_before_locked(struct pyr_log *log,
+                                         int64_t offset,
+                                         struct pyr_error *reterr)
+{
+    struct pyr_store *store = log->store;
+    TRY(shard_health(log->partition->shard, reterr));
+    log_flush_for_readers(log);
+    TRY(partition_delete_before(log->partition, offset, reterr));
+    while (log->partition->checkpoint.durable.start < offset) {
+        shard_step(log->partition->shard);
+        struct waiter waiter = {.kind = WAITER_PROGRESS, .log = log};
+        enum pyr_err waited =
+            store_wait_unlock(store, &waiter, io_now_mono_ns(store->io) + SPACE_RETRY_NS);
+        store_lock(store);
+        if (waited != PYR_ERR_TIMEOUT) {
+            TRY(waited);
+        }
+        TRY(shard_health(log->partition->shard, reterr));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err pyr_log_delete_before(struct pyr_log *log, int64_t offset, struct pyr_error *reterr)
 {
     struct pyr_store *store = log->store;
     TRY(store_check_fork(store, reterr));
     store_lock(store);
-    enum pyr_err err = shard_health(log->partition->shard, reterr);
-    if (err == PYR_OK) {
-        log_flush_for_readers(log);
-        err = partition_delete_before(log->partition, offset, reterr);
-    }
-    while (err == PYR_OK && log->partition->checkpoint.durable.start < offset) {
-        shard_step(log->partition->shard);
-        struct waiter waiter = {.kind = WAITER_PROGRESS, .log = log};
-        err = store_wait_unlock(store, &waiter, io_now_mono_ns(store->io) + SPACE_RETRY_NS);
-        store_lock(store);
-        err = err == PYR_ERR_TIMEOUT ? PYR_OK : err;
-        if (err == PYR_OK) {
-            err = shard_health(log->partition->shard, reterr);
-        }
-    }
+    enum pyr_err err = delete_before_locked(log, offset, reterr);
     store_ensure_driver(store);
     store_unlock(store);
     return err;

@@ -61,7 +61,9 @@ static enum pyr_err replay_log(struct pyr_kv *view, struct replay *replay, struc
         const void *data = NULL;
         size_t bytes = 0;
         err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
-        err = err ? err : replay_batches(view, replay, (struct bytes){data, bytes}, reterr);
+        if (err == PYR_OK) {
+            err = replay_batches(view, replay, (struct bytes){data, bytes}, reterr);
+        }
     }
     pyr_reader_close(reader);
     /* A read timeout means that the reader reached the end of the log. */
@@ -82,7 +84,9 @@ static enum pyr_err replay_served(struct pyr_kv *view,
         struct bytes batches = {0};
         /* Each fetch ends with the client's timeout. */
         err = client_reader_batches(reader, UINT32_MAX, &batches, reterr);
-        err = err ? err : replay_batches(view, replay, batches, reterr);
+        if (err == PYR_OK) {
+            err = replay_batches(view, replay, batches, reterr);
+        }
     }
     client_reader_close(reader);
     return err;
@@ -186,7 +190,9 @@ enum pyr_err pyr_kv_partition_open_as_of(struct pyr_kv *kv,
     enum pyr_err err = kv_engine_init(&view->engine, &table_options, effective->indexes,
                                       effective->index_count, reterr);
     view->table = view->engine.table;
-    err = err ? err : view_fill(view, &replay, reterr);
+    if (err == PYR_OK) {
+        err = view_fill(view, &replay, reterr);
+    }
     if (err != PYR_OK) {
         pyr_kv_close(view);
         return err;

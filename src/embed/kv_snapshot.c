@@ -45,17 +45,13 @@ static enum pyr_err read_last_batch_id(struct pyr_log *log,
     struct pyr_reader *reader = NULL;
     const void *data = NULL;
     size_t bytes = 0;
-    struct batch_header header = {0};
-    enum pyr_err err = pyr_reader_open(log, position->offset_end - 1, &reader, reterr);
-    if (err == PYR_OK) {
-        err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
-    }
-    if (err == PYR_OK) {
-        err = batch_header_read((struct bytes){data, bytes}, &header, reterr);
-    }
-    bool is_found = err == PYR_OK && header.base_offset < position->offset_end;
-    position->epoch = is_found ? header.epoch : 0;
-    position->crc = is_found ? header.crc : 0;
+    TRY(pyr_reader_open(log, position->offset_end - 1, &reader, reterr));
+    enum pyr_err err = pyr_reader_next_bytes(reader, 0, &data, &bytes, reterr);
+    struct batch_iter iter = {.rest = {data, bytes}};
+    bool is_found =
+        err == PYR_OK && batch_iter_next(&iter) && iter.header.base_offset < position->offset_end;
+    position->epoch = is_found ? iter.header.epoch : 0;
+    position->crc = is_found ? iter.header.crc : 0;
     pyr_reader_close(reader);
     return err;
 }
@@ -116,25 +112,6 @@ bool kv_load_snapshot(struct pyr_kv *kv,
 
 /* -- Writing -- */
 
-static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr)
-{
-    struct kv_table_stat stat;
-    uint64_t space = 0;
-    kv_lock(kv);
-    kv_table_stat(kv->table, &stat);
-    kv_unlock(kv);
-    int error = io_space(kv->log->store->io, kv->log->store->dir.path, &space);
-    if (error == 0 && space < SPACE_FACTOR * stat.bytes) {
-        return err_set(
-            reterr, PYR_ERR_DISK_FULL,
-            "%" PRIu64
-            " bytes of disk space are free, too few for a snapshot: the table has %" PRIu64
-            " bytes, and %d times that much must be free",
-            space, stat.bytes, SPACE_FACTOR);
-    }
-    return err_check_errno(reterr, error, "check free disk space");
-}
-
 static enum pyr_err write_blocks(struct pyr_kv *kv,
                                  struct kv_snapshot_writer *writer,
                                  struct pyr_error *reterr)
@@ -159,23 +136,59 @@ static enum pyr_err finish_snapshot(struct pyr_kv *kv,
     struct pyr_log *log = kv->log;
     struct kv_snapshot_position position = {.log = log->partition->id, .offset = writer->offset};
     position.offset_end = kv_table_visible_end(kv->table);
-    enum pyr_err err = pyr_log_sync(log, reterr); /* KV-14 */
-    if (err == PYR_OK) {
-        err = read_last_batch_id(log, &position, reterr);
-    }
+    TRY(pyr_log_sync(log, reterr)); /* KV-14 */
+    TRY(read_last_batch_id(log, &position, reterr));
     store_lock(log->store);
     position.offset_start = log->partition->offset_start;
     store_unlock(log->store);
     kv_lock(kv);
     bool is_complete = kv->is_complete && position.offset_start == kv->offset_start;
     kv_unlock(kv);
-    if (err == PYR_OK && !is_complete) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED,
-                      "cannot write a snapshot: the table's log was appended to or trimmed without "
-                      "using the table API; "
-                      "reopen the table first");
+    if (!is_complete) {
+        return err_set(
+            reterr, PYR_ERR_UNSUPPORTED,
+            "cannot write a snapshot: the table's log was appended to or trimmed without "
+            "using the table API; reopen the table first");
     }
-    return err == PYR_OK ? kv_snapshot_writer_finish(writer, &position, reterr) : err;
+    return kv_snapshot_writer_finish(writer, &position, reterr);
+}
+
+static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr)
+{
+    struct kv_table_stat stat;
+    uint64_t space = 0;
+    kv_lock(kv);
+    kv_table_stat(kv->table, &stat);
+    kv_unlock(kv);
+    int error = io_space(kv->log->store->io, kv->log->store->dir.path, &space);
+    if (error == 0 && space < SPACE_FACTOR * stat.bytes) {
+        return err_set(
+            reterr, PYR_ERR_DISK_FULL,
+            "%" PRIu64
+            " bytes of disk space are free, too few for a snapshot: the table has %" PRIu64
+            " bytes, and %d times that much must be free",
+            space, stat.bytes, SPACE_FACTOR);
+    }
+    return err_check_errno(reterr, error, "check free disk space");
+}
+
+static enum pyr_err write_file(struct pyr_kv *kv,
+                               struct kv_snapshot_writer *writer,
+                               struct kv_reader_slot *slot,
+                               const char *path,
+                               struct pyr_error *reterr)
+{
+    TRY(kv_snapshot_writer_open(writer, kv->table, slot, path, reterr));
+    TRY(write_blocks(kv, writer, reterr));
+    TRY(finish_snapshot(kv, writer, reterr));
+    kv_lock(kv);
+    kv->snapshot_version = writer->offset;
+    kv->snapshot_bytes = (uint64_t)writer->bytes;
+    kv_unlock(kv);
+    store_lock(kv->log->store);
+    partition_purge_below(kv->log->partition, writer->offset);
+    store_unlock(kv->log->store);
+    return PYR_OK;
 }
 
 static enum pyr_err write_snapshot(struct pyr_kv *kv,
@@ -184,26 +197,12 @@ static enum pyr_err write_snapshot(struct pyr_kv *kv,
 {
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_writer writer;
+    TRY(check_disk_space(kv, reterr));
     if (!snapshot_path(kv, path)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "cannot write a snapshot: the store's path is too long");
     }
-    enum pyr_err err = kv_snapshot_writer_open(&writer, kv->table, slot, path, reterr);
-    if (err == PYR_OK) {
-        err = write_blocks(kv, &writer, reterr);
-    }
-    if (err == PYR_OK) {
-        err = finish_snapshot(kv, &writer, reterr);
-    }
-    if (err == PYR_OK) {
-        kv_lock(kv);
-        kv->snapshot_version = writer.offset;
-        kv->snapshot_bytes = (uint64_t)writer.bytes;
-        kv_unlock(kv);
-        store_lock(kv->log->store);
-        partition_purge_below(kv->log->partition, writer.offset);
-        store_unlock(kv->log->store);
-    }
+    enum pyr_err err = write_file(kv, &writer, slot, path, reterr);
     kv_snapshot_writer_close(&writer);
     return err;
 }
@@ -235,8 +234,7 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
             err_set(reterr, PYR_ERR_BUSY,
                     "cannot write a snapshot: the table has reached its maximum number of readers");
     } else if (has_changes) {
-        err = check_disk_space(kv, reterr);
-        err = err == PYR_OK ? write_snapshot(kv, slot, reterr) : err;
+        err = write_snapshot(kv, slot, reterr);
     }
     kv_lock(kv);
     if (slot) {

@@ -36,7 +36,6 @@ static enum pyr_err acquire_view(struct pyr_log *log,
                                  struct partition_view *ret_view,
                                  struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     store_lock(log->store);
     if (offset >= log->partition->offset_committed) {
         log_flush_for_readers(log);
@@ -44,13 +43,11 @@ static enum pyr_err acquire_view(struct pyr_log *log,
     if (offset >= log->partition->offset_committed) {
         /* The WAL is full, and the batch becomes readable only when the WAL has taken it. */
         store_unlock(log->store);
-        err = pyr_log_sync(log, reterr);
+        TRY(pyr_log_sync(log, reterr));
         store_lock(log->store);
     }
     struct cache_cursor cursor = {0};
-    if (err == PYR_OK) {
-        err = partition_view_acquire(log->partition, offset, &cursor, ret_view, reterr);
-    }
+    enum pyr_err err = partition_view_acquire(log->partition, offset, &cursor, ret_view, reterr);
     store_unlock(log->store);
     return err;
 }
@@ -70,7 +67,9 @@ static enum pyr_err read_value(struct pyr_log *log,
         batches = segments.run.data;
     }
     size_t count = 1;
-    err = err == PYR_OK ? kv_values_extract(log->store->io, batches, 0, read, &count, reterr) : err;
+    if (err == PYR_OK) {
+        err = kv_values_extract(log->store->io, batches, 0, read, &count, reterr);
+    }
     log_reader_deinit(&segments);
     store_lock(log->store);
     partition_view_release(log->partition, &view);

@@ -81,6 +81,27 @@ static inline void prefetch_key(const struct pyr_kv *kv,
     }
 }
 
+static enum pyr_err stage_writes(struct pyr_kv *kv,
+                                 const struct kv_write_call *call,
+                                 struct pyr_error *reterr)
+{
+    struct kv_engine *engine = &kv->engine;
+    TRY(kv_engine_begin(engine, call->count, io_now_wall_ms(engine->io), reterr));
+    if (call->reads) {
+        TRY(check_read_set(engine, call->reads, reterr));
+    }
+    for (size_t index = 0; index < call->count; index++) {
+        prefetch_key(kv, call, index + PREFETCH_DISTANCE);
+        const struct pyr_kv_write *write = &call->writes[index];
+        if (call->sum) {
+            TRY(kv_engine_stage_add(engine, write, call->amount, call->sum, reterr));
+        } else {
+            TRY(kv_engine_stage(engine, write, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err stage_and_append(struct pyr_kv *kv,
                                      const struct kv_write_call *call,
                                      struct pyr_receipt *ret_receipt,
@@ -98,23 +119,14 @@ static enum pyr_err stage_and_append(struct pyr_kv *kv,
                               memory_order_relaxed);
     }
     (void)sweep(kv);
-    enum pyr_err err = kv_engine_begin(engine, call->count, io_now_wall_ms(engine->io), reterr);
-    if (err == PYR_OK && call->reads) {
-        err = check_read_set(engine, call->reads, reterr);
-    }
-    for (size_t index = 0; index < call->count && err == PYR_OK; index++) {
-        prefetch_key(kv, call, index + PREFETCH_DISTANCE);
-        const struct pyr_kv_write *write = &call->writes[index];
-        err = call->sum ? kv_engine_stage_add(engine, write, call->amount, call->sum, reterr)
-                        : kv_engine_stage(engine, write, reterr);
-    }
+    enum pyr_err err = stage_writes(kv, call, reterr);
     if (err != PYR_OK || engine->write.record_count == 0) {
         kv_engine_rollback(engine);
         return err;
     }
-    err = append_staged(kv, ret_receipt, reterr);
-    kv->accepted += err == PYR_OK ? (uint64_t)(ret_receipt->offset_end - ret_receipt->offset) : 0;
-    return err;
+    TRY(append_staged(kv, ret_receipt, reterr));
+    kv->accepted += (uint64_t)(ret_receipt->offset_end - ret_receipt->offset);
+    return PYR_OK;
 }
 
 /* -- Waiting and retrying -- */
@@ -219,11 +231,12 @@ enum pyr_err kv_write_checked(struct pyr_kv *kv,
     if (kv->served) {
         return served_write(kv->served, call, ret_receipt, reterr);
     }
-    enum pyr_err err = kv_check_fork(kv, reterr);
-    if (err == PYR_OK && kv->base) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
+    TRY(kv_check_fork(kv, reterr));
+    if (kv->base) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED, "a historical view of a table is read-only");
     }
-    if (err == PYR_OK && kv->is_cache) {
+    enum pyr_err err = PYR_OK;
+    if (kv->is_cache) {
         err = check_cache_write_limit(kv, call->writes, call->count, reterr);
     }
     int waits = 0;

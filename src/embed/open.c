@@ -273,6 +273,17 @@ static void store_free(struct pyr_store *store)
     free(store);
 }
 
+static enum pyr_err store_start(struct pyr_store *store,
+                                const char *path,
+                                const struct pyr_store_options *options,
+                                struct pyr_error *reterr)
+{
+    TRY(store_locks_init(store, reterr));
+    TRY(store_io_open(store, options, reterr));
+    TRY(store_shards_open(store, path, options, reterr));
+    return housekeeper_start(store, reterr);
+}
+
 enum pyr_err pyr_store_open(const char *path,
                             const struct pyr_store_options *options,
                             struct pyr_store **ret_store,
@@ -291,16 +302,7 @@ enum pyr_err pyr_store_open(const char *path,
     }
     store->linger_timer.deadline_ns = IO_TIME_NEVER;
     store->is_cached = effective->cache_enabled;
-    enum pyr_err err = store_locks_init(store, reterr);
-    if (err == PYR_OK) {
-        err = store_io_open(store, effective, reterr);
-    }
-    if (err == PYR_OK) {
-        err = store_shards_open(store, path, effective, reterr);
-    }
-    if (err == PYR_OK) {
-        err = housekeeper_start(store, reterr);
-    }
+    enum pyr_err err = store_start(store, path, effective, reterr);
     if (err != PYR_OK) {
         store_free(store);
         err_wrap(reterr, "open store '%s'", path);

@@ -117,9 +117,7 @@ static enum pyr_err run_from_segment(struct pyr_reader *reader, struct pyr_error
     store_lock(reader->log->store);
     partition_view_release(reader->log->partition, &reader->view);
     store_unlock(reader->log->store);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     size_t grown = reader->read_bytes * READ_BYTES_GROWTH;
     reader->read_bytes = MIN(grown, READ_BYTES_DEFAULT);
     reader->run = reader->segments.run.data;
@@ -195,22 +193,22 @@ static enum pyr_err run_fetch(struct pyr_reader *reader,
                               uint64_t deadline_ns,
                               struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     run_release(reader);
-    while (err == PYR_OK && reader->run.count == 0) {
+    while (reader->run.count == 0) {
         store_lock(reader->log->store);
         if (reader->offset >= reader->log->partition->offset_committed) {
             log_flush_for_readers(reader->log);
         }
-        err = partition_view_continue(reader->log->partition, reader->offset, &reader->place,
-                                      &reader->cleaned_to, &reader->view, reterr);
+        enum pyr_err err =
+            partition_view_continue(reader->log->partition, reader->offset, &reader->place,
+                                    &reader->cleaned_to, &reader->view, reterr);
         if (err != PYR_OK) {
             store_unlock(reader->log->store);
             return err;
         }
-        err = run_from_view_unlock(reader, deadline_ns, reterr);
+        TRY(run_from_view_unlock(reader, deadline_ns, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Return the records of a batch, decompressing them if necessary. */
@@ -229,31 +227,13 @@ static enum pyr_err batch_decompress(struct pyr_reader *reader,
     struct bytes compressed = batch_records(batch, header);
     size_t bytes_max = 0;
     size_t bytes = 0;
-    enum pyr_err err = PYR_OK;
-    if (!compress_is_built_in(codec)) {
-        err = err_set(reterr, PYR_ERR_UNSUPPORTED, "this build does not support %s decompression",
-                      batch_codec_name(codec));
-    }
-    if (err == PYR_OK) {
-        err = compress_decoded_bytes_max(codec, compressed, &bytes_max, reterr);
-    }
-    if (err == PYR_OK) {
-        err = buffer_grow(&reader->decompressed, &reader->decompressed_bytes, bytes_max, reterr);
-    }
-    if (err == PYR_OK) {
-        size_t workspace_bytes = compress_decode_workspace_bytes(codec);
-        err = buffer_grow(&reader->workspace, &reader->workspace_bytes, workspace_bytes, reterr);
-    }
-    if (err == PYR_OK) {
-        struct bytes_mut workspace = {reader->workspace, reader->workspace_bytes};
-        struct bytes_mut out = {reader->decompressed, bytes_max};
-        err = compress_decode(codec, compressed, workspace, out, &bytes, reterr);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s', batch at offset %" PRId64, reader->log->partition->name,
-                 header->base_offset);
-        return err;
-    }
+    TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, reterr));
+    TRY(buffer_grow(&reader->decompressed, &reader->decompressed_bytes, bytes_max, reterr));
+    size_t workspace_bytes = compress_decode_workspace_bytes(codec);
+    TRY(buffer_grow(&reader->workspace, &reader->workspace_bytes, workspace_bytes, reterr));
+    struct bytes_mut workspace = {reader->workspace, reader->workspace_bytes};
+    struct bytes_mut out = {reader->decompressed, bytes_max};
+    TRY(compress_decode(codec, compressed, workspace, out, &bytes, reterr));
     *ret_records = (struct bytes){reader->decompressed, bytes};
     return PYR_OK;
 }
@@ -270,7 +250,12 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
     reader->run_position += header.bytes;
     reader->is_in_batch = true;
     struct bytes records = {NULL, 0};
-    TRY(batch_decompress(reader, rest, &header, &records, reterr));
+    enum pyr_err err = batch_decompress(reader, rest, &header, &records, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "log '%s', batch at offset %" PRId64, reader->log->partition->name,
+                 header.base_offset);
+        return err;
+    }
     record_iter_init(&reader->iter, &header, records);
     return PYR_OK;
 }
@@ -321,25 +306,22 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
                              struct pyr_error *reterr)
 {
     struct record_view view;
-    enum pyr_err err = store_check_fork(reader->log->store, reterr);
-    if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
-        reader->offset = view.offset + 1;
-        *ret_record = public_record_from_view(&view, reader->headers, RECORD_HEADERS_MAX);
-        return PYR_OK;
-    }
-    uint64_t deadline_ns = timeout_ms == 0 ? 0 : store_deadline_ns(reader->log->store, timeout_ms);
-    while (err == PYR_OK) {
+    uint64_t deadline_ns = 0;
+    enum pyr_err err = PYR_OK;
+    TRY(store_check_fork(reader->log->store, reterr));
+    while (!run_next_record(reader, &view, &err, reterr)) {
+        TRY(err);
+        if (timeout_ms != 0 && deadline_ns == 0) {
+            deadline_ns = store_deadline_ns(reader->log->store, timeout_ms);
+        }
         if (reader->run.count > 0) {
             reader->offset = MAX(reader->run_next, reader->offset);
         }
-        err = run_fetch(reader, deadline_ns, reterr);
-        if (err == PYR_OK && run_next_record(reader, &view, &err, reterr)) {
-            reader->offset = view.offset + 1;
-            *ret_record = public_record_from_view(&view, reader->headers, RECORD_HEADERS_MAX);
-            return PYR_OK;
-        }
+        TRY(run_fetch(reader, deadline_ns, reterr));
     }
-    return err;
+    reader->offset = view.offset + 1;
+    *ret_record = public_record_from_view(&view, reader->headers, RECORD_HEADERS_MAX);
+    return PYR_OK;
 }
 
 enum pyr_err pyr_reader_next_bytes(struct pyr_reader *reader,

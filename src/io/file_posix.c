@@ -307,14 +307,14 @@ int file_posix_write_back_error(int error)
 int file_posix_sync(struct io *io, struct io_file *file)
 {
     int64_t bytes = 0;
-    int error = file_posix_bytes(io, file, &bytes);
+    TRY_ERRNO(file_posix_bytes(io, file, &bytes));
 
     /* The write-back loop skips the file's last SYNC_PIECE_BYTES, which fdatasync writes. */
     int64_t pieces_end = bytes - SYNC_PIECE_BYTES;
-    for (int64_t position = 0; error == 0 && position < pieces_end; position += SYNC_PIECE_BYTES) {
-        error = file_posix_write_back(io, file, position, SYNC_PIECE_BYTES);
+    for (int64_t position = 0; position < pieces_end; position += SYNC_PIECE_BYTES) {
+        TRY_ERRNO(file_posix_write_back(io, file, position, SYNC_PIECE_BYTES));
     }
-    return error != 0 ? error : sync_once(file_posix_fd(file));
+    return sync_once(file_posix_fd(file));
 }
 
 /* -- File length -- */
@@ -336,10 +336,7 @@ int file_posix_allocate(struct io *io, struct io_file *file, int64_t bytes)
 int file_posix_truncate(struct io *io, struct io_file *file, int64_t bytes)
 {
     int64_t bytes_before = 0;
-    int error = file_posix_bytes(io, file, &bytes_before);
-    if (error != 0) {
-        return error;
-    }
+    TRY_ERRNO(file_posix_bytes(io, file, &bytes_before));
     file_posix_limit_refresh(io);
     if (bytes > bytes_before && file_posix_is_above_limit(io, bytes)) {
         return EFBIG;

@@ -64,10 +64,7 @@ static int step_after(const struct io_transfer *transfer,
     }
     if (transfer->kind == IO_OP_READ) {
         int64_t bytes = 0;
-        int error = io_bytes(transfer->file->io, transfer->file, &bytes);
-        if (error != 0) {
-            return error;
-        }
+        TRY_ERRNO(io_bytes(transfer->file->io, transfer->file, &bytes));
         if (transfer->position + (int64_t)reached >= bytes) {
             *ret_step = STEP_DONE;
             return 0;

@@ -280,10 +280,9 @@ struct io_op {
      * operations need. The loop must have job threads. */
     bool is_background;
     struct io_file *file; /* Stays open until completion. */
-    uint8_t *
-        /* The buffer. Aligned to BLOCK_BYTES if the file is open for direct I/O. A write does not
-         * modify it. */
-        data;
+    /* The buffer. Aligned to BLOCK_BYTES if the file is open for direct I/O. A write does not
+     * modify it. */
+    uint8_t *data;
     size_t count;      /* Bytes wanted. */
     int64_t position;  /* Byte position in the file. */
     int error;         /* Result: 0 or an errno value. */

@@ -51,13 +51,12 @@ void io_mailbox_deinit(struct io_mailbox *mailbox)
 bool io_mailbox_post(struct io_mailbox *mailbox, void *msg)
 {
     struct io_loop *loop = mailbox->loop;
-    bool must_wake = false;
 
     if (atomic_load_explicit(&mailbox->oldest_ns, memory_order_relaxed) == 0) {
         atomic_store_explicit(&mailbox->oldest_ns, io_now_mono_ns(loop->io), memory_order_relaxed);
     }
     loop_pin(loop);
-    bool has_space = mpsc_push(&mailbox->ring, msg, &must_wake); /* IO-8 */
+    bool has_space = mpsc_push(&mailbox->ring, msg); /* IO-8 */
     /* The receiver may already have taken @msg and freed @mailbox, so do not touch @mailbox
      * again. */
     if (has_space) {

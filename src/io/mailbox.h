@@ -3,9 +3,8 @@
  * A bounded queue from many threads into one event loop.
  *
  * An item is an opaque pointer whose ownership passes from the sender to receive(). A full mailbox
- * rejects the post (backpressure); nothing is dropped. Items are stored in a base/mpsc_queue. That
- * queue's wake-up mechanism is not used: a post sets the event loop's `has_mail` flag (io/loop.h)
- * and wakes the loop.
+ * rejects the post (backpressure); nothing is dropped. Items are stored in a base/mpsc_queue. A
+ * post sets the event loop's `has_mail` flag (io/loop.h) and wakes the loop.
  *
  * Invariants:
  *   IO-7  Each item posted to a mailbox (a queue between threads) is received exactly once, and one

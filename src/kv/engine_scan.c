@@ -81,11 +81,10 @@ static enum pyr_err resolve_bounds(struct kv_scan *scan,
     if (!at) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while starting a scan");
     }
-    enum pyr_err err = PYR_OK;
     struct bytes *bounds[] = {&prefix, &scan->first, &scan->end};
     size_t count = scan->index ? COUNT_OF(bounds) : 0;
-    for (size_t index = 0; index < count && err == PYR_OK; index++) {
-        err = encode_bound(scan, bounds[index], bounds[index] == &prefix, &at, reterr);
+    for (size_t index = 0; index < count; index++) {
+        TRY(encode_bound(scan, bounds[index], bounds[index] == &prefix, &at, reterr));
     }
     /* Copy the resume position: it may point into an index entry that the previous scan is about to
      * release. */
@@ -94,10 +93,8 @@ static enum pyr_err resolve_bounds(struct kv_scan *scan,
         scan->after.data = at;
         at += scan->after.count;
     }
-    if (err == PYR_OK) {
-        kv_bounds_apply_prefix(&scan->first, &scan->end, prefix, at);
-    }
-    return err;
+    kv_bounds_apply_prefix(&scan->first, &scan->end, prefix, at);
+    return PYR_OK;
 }
 
 /* Register with the secondary index, and pin the index and the table to the same version. */

@@ -35,34 +35,26 @@ static enum pyr_err decompress_records(struct kv_replay *replay,
 
     size_t bytes = 0;
     size_t bytes_max = 0;
-    enum pyr_err err = compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error);
+    TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, &replay->error));
+    size_t workspace_bytes =
+        align_up(compress_decode_workspace_bytes(codec), COMPRESS_WORKSPACE_ALIGNMENT);
+    uint8_t *memory =
+        io_alloc_raw(replay->io, workspace_bytes + bytes_max, COMPRESS_WORKSPACE_ALIGNMENT);
+    if (!memory) {
+        return err_set(&replay->error, PYR_ERR_NO_MEMORY,
+                       "out of memory while decompressing a batch");
+    }
+    struct bytes_mut out = {memory + workspace_bytes, bytes_max};
+    enum pyr_err err =
+        compress_decode(codec, compressed, (struct bytes_mut){memory, workspace_bytes}, out, &bytes,
+                        &replay->error);
     if (err != PYR_OK) {
+        io_free(replay->io, memory);
         return err;
     }
-    struct bytes_mut workspace = {.count = compress_decode_workspace_bytes(codec)};
-    uint8_t *out = io_alloc_raw(replay->io, bytes_max, COMPRESS_WORKSPACE_ALIGNMENT);
-    if (workspace.count > 0) {
-        workspace.data = io_alloc_raw(replay->io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
-    }
-    if (!out || (workspace.count > 0 && !workspace.data)) {
-        err =
-            err_set(&replay->error, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
-        goto fail_free;
-    }
-    err = compress_decode(codec, compressed, workspace, (struct bytes_mut){out, bytes_max}, &bytes,
-                          &replay->error);
-    if (err != PYR_OK) {
-        goto fail_free;
-    }
-    io_free(replay->io, workspace.data);
-    replay->decompressed = out;
-    *ret_records = (struct bytes){.data = out, .count = bytes};
+    replay->decompressed = memory;
+    *ret_records = (struct bytes){out.data, bytes};
     return PYR_OK;
-
-fail_free:
-    io_free(replay->io, workspace.data);
-    io_free(replay->io, out);
-    return err;
 }
 
 /* Consume the next batch, and start iterating over it if it has data records not yet seen. */

@@ -111,20 +111,43 @@ enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
                                       int64_t offset)
 {
     ASSERT(offset >= 0);
-    enum pyr_err err = PYR_OK;
     struct row rows[KV_GROUP];
-    for (uint32_t done = 0; done < count && err == PYR_OK; done += KV_GROUP) {
+    for (uint32_t done = 0; done < count; done += KV_GROUP) {
         uint32_t group = MIN(count - done, KV_GROUP);
-        err = decode_group(table, &data, group, offset, rows) ? PYR_OK : PYR_ERR_CORRUPT;
-        for (uint32_t index = 0; index < group && err == PYR_OK; index++) {
+        if (!decode_group(table, &data, group, offset, rows)) {
+            return PYR_ERR_CORRUPT;
+        }
+        for (uint32_t index = 0; index < group; index++) {
             const struct row *row = &rows[index];
-            err = kv_table_restore(table, row->hash, &row->change, row->version);
+            TRY(kv_table_restore(table, row->hash, &row->change, row->version));
         }
     }
-    return err == PYR_OK && data.count > 0 ? PYR_ERR_CORRUPT : err;
+    return data.count > 0 ? PYR_ERR_CORRUPT : PYR_OK;
 }
 
 /* -- File I/O -- */
+
+static enum pyr_err read_header(struct kv_snapshot_reader *reader,
+                                const char *path,
+                                struct pyr_error *reterr)
+{
+    uint8_t data[KV_SNAPSHOT_HEADER_BYTES];
+    int64_t bytes = 0;
+    enum pyr_err err = PYR_ERR_CORRUPT;
+    TRY(err_check_errno(reterr, io_bytes(reader->io, reader->file, &bytes), "read '%s'", path));
+    if (bytes >= KV_SNAPSHOT_HEADER_BYTES) {
+        int error =
+            io_read_exact(reader->io, reader->file, (struct bytes_mut){data, sizeof data}, 0);
+        TRY(err_check_errno(reterr, error, "read '%s'", path));
+        err = kv_snapshot_header_decode(data, &reader->header);
+    }
+    if (err == PYR_OK && reader->header.bytes == bytes) {
+        return PYR_OK;
+    }
+    return err_set(reterr, err == PYR_OK ? PYR_ERR_CORRUPT : err,
+                   "'%s' is not a valid table snapshot, or has an unsupported format version",
+                   path);
+}
 
 enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
                                      struct io *io,
@@ -134,29 +157,11 @@ enum pyr_err kv_snapshot_reader_open(struct kv_snapshot_reader *reader,
     *reader = (struct kv_snapshot_reader){.io = io};
     int error = io_open(io, path, IO_OPEN_READ, &reader->file);
     TRY(err_check_errno(reterr, error, "open '%s'", path));
-    uint8_t data[KV_SNAPSHOT_HEADER_BYTES];
-    size_t count = 0;
-    int64_t bytes = 0;
-    error = io_read_whole(io, reader->file, (struct bytes_mut){data, sizeof data}, 0, &count);
-    error = error == 0 ? io_bytes(io, reader->file, &bytes) : error;
-    enum pyr_err err =
-        error == 0 ? PYR_ERR_CORRUPT : err_set_errno(reterr, error, "read '%s'", path);
-    if (error == 0 && count == sizeof data) {
-        err = kv_snapshot_header_decode(data, &reader->header);
-    }
-    if (err == PYR_OK && reader->header.bytes != bytes) {
-        err = PYR_ERR_CORRUPT;
-    }
+    enum pyr_err err = read_header(reader, path, reterr);
     if (err != PYR_OK) {
         kv_snapshot_reader_close(reader);
-        return error == 0
-                   ? err_set(
-                         reterr, err,
-                         "'%s' is not a valid table snapshot, or has an unsupported format version",
-                         path)
-                   : err;
     }
-    return PYR_OK;
+    return err;
 }
 
 /* Read the block at @position into *@buffer, growing the buffer if needed. Verify the block's

@@ -6,7 +6,7 @@
 
 ASSERT_STATIC((int)QUORUM_RESPONSE_UNREADABLE < (int)QUORUM_RESPONSE_GRANTED,
               "a definite response must override UNREADABLE");
-ASSERT_STATIC((int)QUORUM_RESPONSE_NEVER_HAD_IT < (int)QUORUM_RESPONSE_REFUSED,
+ASSERT_STATIC((int)QUORUM_RESPONSE_GRANTED < (int)QUORUM_RESPONSE_REFUSED,
               "a negative response must override a positive one");
 
 static bool is_definite(enum quorum_response response)
@@ -22,7 +22,7 @@ bool quorum_record_response(const struct quorum_set *set,
     ASSERT(member >= 0); /* QUO-8: only voters are counted. */
     ASSERT(member < set->member_count);
     ASSERT(response != QUORUM_RESPONSE_NONE);
-    ASSERT(response <= QUORUM_RESPONSE_MAY_HAVE_HAD);
+    ASSERT(response <= QUORUM_RESPONSE_REFUSED);
 
     enum quorum_response before = responses[member];
     if (response > before) {
@@ -32,23 +32,21 @@ bool quorum_record_response(const struct quorum_set *set,
     return !is_definite(before) || !is_definite(response) || before == response;
 }
 
-static bool is_positive(enum quorum_response response, enum quorum_response positive)
+static bool is_positive(enum quorum_response response)
 {
-    ASSERT(positive == QUORUM_RESPONSE_GRANTED || positive == QUORUM_RESPONSE_NEVER_HAD_IT);
-
     if (MUTANT(refusal_is_positive) && response >= QUORUM_RESPONSE_REFUSED) {
         return true;
     }
     if (MUTANT(unreadable_is_denial) && response == QUORUM_RESPONSE_UNREADABLE) {
         return true;
     }
-    return response == positive; /* QUO-11 */
+    return response == QUORUM_RESPONSE_GRANTED; /* QUO-11 */
 }
 
-struct quorum_tally quorum_tally_of(const struct quorum_set *set,
-                                    int32_t half,
-                                    const enum quorum_response *responses,
-                                    enum quorum_response positive)
+/* Count the @responses of configuration @half, which is 1 only during joint consensus. */
+static struct quorum_tally quorum_tally_of(const struct quorum_set *set,
+                                           int32_t half,
+                                           const enum quorum_response *responses)
 {
     ASSERT(half >= 0);
     ASSERT(half < set->half_count);
@@ -57,7 +55,7 @@ struct quorum_tally quorum_tally_of(const struct quorum_set *set,
     struct quorum_tally tally = {0};
     for (int32_t voter = 0; voter < voters->voter_count; voter++) {
         enum quorum_response response = responses[voters->members[voter]];
-        if (is_positive(response, positive)) {
+        if (is_positive(response)) {
             tally.positive++;
         } else if (response == QUORUM_RESPONSE_NONE) {
             tally.open++;
@@ -113,18 +111,17 @@ static enum quorum_decision combine_decisions(enum quorum_decision left, enum qu
 }
 
 /* Decide a vote from @responses. In each configuration of @set (two during joint consensus), an
- * election quorum must have answered @positive. If @is_prevote, the voters that answered at all
+ * election quorum must have granted its vote. If @is_prevote, the voters that answered at all
  * must also be enough for a write quorum. */
 static enum quorum_decision decide(const struct quorum_set *set,
                                    const enum quorum_response *responses,
-                                   enum quorum_response positive,
                                    bool is_prevote)
 {
     ASSERT(set->half_count >= 1);
 
     enum quorum_decision decision = QUORUM_DECISION_YES;
     for (int32_t half = 0; half < set->half_count; half++) {
-        struct quorum_tally tally = quorum_tally_of(set, half, responses, positive);
+        struct quorum_tally tally = quorum_tally_of(set, half, responses);
         int32_t election = set->halves[half].election;
         int32_t needed = is_prevote ? set->halves[half].prevote : election;
         decision = combine_decisions(decision, decide_half(tally, election, needed));
@@ -135,19 +132,13 @@ static enum quorum_decision decide(const struct quorum_set *set,
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
                                            const enum quorum_response *responses)
 {
-    return decide(set, responses, QUORUM_RESPONSE_GRANTED, true);
+    return decide(set, responses, true);
 }
 
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_response *responses)
 {
-    return decide(set, responses, QUORUM_RESPONSE_GRANTED, false);
-}
-
-enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
-                                           const enum quorum_response *responses)
-{
-    return decide(set, responses, QUORUM_RESPONSE_NEVER_HAD_IT, false);
+    return decide(set, responses, false);
 }
 
 bool quorum_all_responded(const struct quorum_set *set, const enum quorum_response *responses)

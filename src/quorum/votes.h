@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Tallies the responses to a pre-vote, a vote, or an entry query ("did you ever have this entry?").
+ * Tallies the responses to a pre-vote or a vote.
  *
  * The request goes to all voters of all configurations. Responses may arrive in any order, twice or
  * never, and are stored in an array indexed by voter. After each one, the caller asks for the
@@ -18,13 +18,12 @@
  *     request       positive responses   responses in total
  *     pre-vote      E grants             max(E, W)
  *     election      E grants             E
- *     entry query   E "never had it"     E
  *
  * A pre-vote also needs W responses, because a leader that reaches fewer voters cannot commit.
  *
- * Any E voters include at least one of the W that stored a committed entry. So if E voters say
- * "never had it", the entry was not committed and can be dropped. A voter that cannot read its
- * disk, or has lost unsynced writes, must not count toward those E: it may have stored the entry.
+ * Any E voters include at least one of the W that stored a committed entry. A voter that cannot
+ * read its disk, or has lost unsynced writes, must not count toward those E: it may have stored the
+ * entry.
  *
  * If a voter responds more than once, the response with the highest precedence counts: negative,
  * then positive, then "unreadable". So "unreadable" can be superseded, a duplicate changes nothing,
@@ -32,8 +31,7 @@
  * zeroed array.
  *
  * Invariants:
- *   QUO-11  In an election, only the response GRANTED counts as yes. When voters are asked whether
- *           they lack an entry, only the response NEVER_HAD_IT counts as yes. Each voter is counted
+ *   QUO-11  In an election, only the response GRANTED counts as yes. Each voter is counted
  *           once in each configuration that it belongs to.
  *   QUO-12  When voters are polled (for example in an election) and their responses have decided
  *           the result as YES or NO, further responses do not change it, unless a voter contradicts
@@ -54,11 +52,8 @@ enum quorum_response {
     QUORUM_RESPONSE_NONE = 0,
     /* The voter cannot answer, because its log is damaged or it is still recovering. */
     QUORUM_RESPONSE_UNREADABLE,
-    QUORUM_RESPONSE_GRANTED,      /* For votes. */
-    QUORUM_RESPONSE_NEVER_HAD_IT, /* The voter never had the log entry that it was asked about. */
-    QUORUM_RESPONSE_REFUSED,      /* For votes. */
-    /* The voter has, or may have had, the log entry that it was asked about. */
-    QUORUM_RESPONSE_MAY_HAVE_HAD,
+    QUORUM_RESPONSE_GRANTED,
+    QUORUM_RESPONSE_REFUSED,
 };
 
 /* The result of a tally. */
@@ -84,13 +79,6 @@ bool quorum_record_response(const struct quorum_set *set,
                             int32_t member,
                             enum quorum_response response);
 
-/** Count the voters' @responses, treating @positive as yes. During joint consensus @set has two
- * configurations, and @half (0 or 1) selects the one to count. Otherwise @half must be 0. */
-struct quorum_tally quorum_tally_of(const struct quorum_set *set,
-                                    int32_t half,
-                                    const enum quorum_response *responses,
-                                    enum quorum_response positive);
-
 /** Return the result of a pre-vote: whether the candidate may start a real election. */
 enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
                                            const enum quorum_response *responses);
@@ -99,10 +87,6 @@ enum quorum_decision quorum_decide_prevote(const struct quorum_set *set,
  * but only after it has written its new epoch (Raft's currentTerm) to disk. */
 enum quorum_decision quorum_decide_election(const struct quorum_set *set,
                                             const enum quorum_response *responses);
-
-/** Decide whether @responses prove that an entry was never committed and may be dropped. */
-enum quorum_decision quorum_decide_absence(const struct quorum_set *set,
-                                           const enum quorum_response *responses);
 
 /** Return whether every voter of @set has responded. */
 bool quorum_all_responded(const struct quorum_set *set, const enum quorum_response *responses);

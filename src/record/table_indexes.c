@@ -31,20 +31,18 @@ static enum pyr_err parse_definition(char *name,
         return err_set(reterr, PYR_ERR_INVALID,
                        "a name must consist of letters, digits, '_', '-' and '.'");
     }
-    enum pyr_err err = parse_choice(kind, kinds, COUNT_OF(kinds), &choice, reterr);
-    if (err == PYR_OK && choice == PYR_KV_INDEX_BYTES) {
+    TRY(parse_choice(kind, kinds, COUNT_OF(kinds), &choice, reterr));
+    if (choice == PYR_KV_INDEX_BYTES) {
         const char *count = split_at(field, ':');
-        err = parse_number(field, (struct parse_range){0, BATCH_BYTES_MAX}, &first, reterr);
-        if (err == PYR_OK) {
-            err = parse_number(count, (struct parse_range){1, KV_TEXT_BYTES_MAX}, &bytes, reterr);
-        }
+        TRY(parse_number(field, (struct parse_range){0, BATCH_BYTES_MAX}, &first, reterr));
+        TRY(parse_number(count, (struct parse_range){1, KV_TEXT_BYTES_MAX}, &bytes, reterr));
     }
     *index = (struct pyr_kv_index){name, (enum pyr_kv_index_kind)choice, NULL, (size_t)first,
                                    (size_t)bytes};
     if (choice != PYR_KV_INDEX_BYTES) {
         index->field = field[0] ? field : name;
     }
-    return err;
+    return PYR_OK;
 }
 
 static bool has_index(const struct table_indexes *indexes, const char *name)

@@ -232,37 +232,39 @@ enum pyr_err batch_validate_records(struct batch_validation *validation,
 {
     enum batch_codec codec = batch_codec(&validation->header);
     struct bytes records = validation->records;
-    enum pyr_err err = PYR_OK;
     if (codec != BATCH_CODEC_NONE) {
         struct bytes_mut workspace = {.count = workspace_bytes(codec)};
         workspace.data = scratch;
         struct bytes_mut out = {scratch + workspace.count,
                                 validation->scratch_bytes - workspace.count};
         records.data = out.data;
-        err = compress_decode(codec, validation->records, workspace, out, &records.count, reterr);
+        TRY(blame_producer(
+            compress_decode(codec, validation->records, workspace, out, &records.count, reterr),
+            reterr));
     }
     /* Compaction may rewrite the batch uncompressed, so that size must fit the batch limit too. */
     size_t bytes = BATCH_HEADER_BYTES + records.count;
-    if (err == PYR_OK && validation->is_compacted && bytes > BATCH_BYTES_MAX) {
+    if (validation->is_compacted && bytes > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "the batch has %zu bytes when decompressed, but a compacted topic allows "
                        "at most %zu; send smaller batches",
                        bytes, (size_t)BATCH_BYTES_MAX);
     }
-    if (err == PYR_OK && validation->is_restored) {
-        err = check_restored_records(validation, records, reterr);
-    } else if (err == PYR_OK) {
-        err =
-            records_check_produced(&validation->header, records, validation->is_compacted, reterr);
+    if (validation->is_restored) {
+        TRY(blame_producer(check_restored_records(validation, records, reterr), reterr));
+    } else {
+        TRY(blame_producer(
+            records_check_produced(&validation->header, records, validation->is_compacted, reterr),
+            reterr));
     }
-    if (err == PYR_OK && validation->table.count > 0) {
-        err = check_table_keys(validation, records, reterr);
+    if (validation->table.count > 0) {
+        TRY(blame_producer(check_table_keys(validation, records, reterr), reterr));
     }
-    if (err == PYR_OK && validation->visit) {
+    if (validation->visit) {
         visit_records(validation, records);
     }
-    if (err == PYR_OK && validation->has_time_limits) {
+    if (validation->has_time_limits) {
         return check_timestamps(validation, records, reterr);
     }
-    return blame_producer(err, reterr);
+    return PYR_OK;
 }

@@ -53,7 +53,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     ASSERT(parts || part_count == 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_appending || log->is_truncating) {
+    if (log->is_appending || log->is_switching) {
         return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
     }
     enum pyr_err err = segment_log_reserve(log, 1);
@@ -131,16 +131,17 @@ static enum pyr_err create_segment_files(struct segment_append *job)
     bool is_prepared = had_prepared && !job->has_prepared;
     int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     TRY(err_check_errno(&job->error, errnum, "open '%s'", path));
-    errnum = is_prepared ? io_bytes(job->io, file, &job->info.bytes_allocated)
-                         : io_truncate(job->io, file, 0);
+    if (is_prepared) {
+        errnum = io_bytes(job->io, file, &job->info.bytes_allocated);
+    } else {
+        errnum = io_truncate(job->io, file, 0);
+    }
     io_close(job->io, file);
     TRY(err_check_errno(&job->error, errnum, "truncate '%s'", path));
     struct segment_writer index_writer = {0};
-    enum pyr_err err = segment_writer_open(&index_writer, job->io, job->dir, SEGMENT_SUFFIX_NONE,
-                                           &job->info, &job->error);
-    if (err == PYR_OK) {
-        err = segment_writer_create_files(&index_writer, &job->error);
-    }
+    TRY(segment_writer_open(&index_writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->info,
+                            &job->error));
+    enum pyr_err err = segment_writer_create_files(&index_writer, &job->error);
     segment_writer_close(&index_writer);
     return err;
 }
@@ -204,9 +205,7 @@ static enum pyr_err add_part(struct segment_append *job,
         if (err == PYR_ERR_CORRUPT && why) {
             return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
         }
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(err);
         job->bytes_taken += batch.bytes;
         part = bytes_after(part, batch.bytes);
     }
@@ -226,6 +225,15 @@ static struct io_file *open_direct(struct segment_append *job)
     return errnum == 0 ? file : NULL;
 }
 
+static enum pyr_err add_parts(struct segment_append *job, struct segment_writer *writer)
+{
+    bool is_done = false;
+    for (size_t index = 0; index < job->part_count && !is_done; index++) {
+        TRY(add_part(job, writer, job->parts[index], &is_done));
+    }
+    return segment_writer_flush(writer, &job->error);
+}
+
 /* Select the batches that fit in the segment, allocate their space and index them. */
 static enum pyr_err index_parts(struct segment_append *job)
 {
@@ -233,7 +241,6 @@ static enum pyr_err index_parts(struct segment_append *job)
     ASSERT(job->bytes_taken == 0);
 
     struct segment_writer writer = {0};
-    bool is_done = false;
     TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->info,
                             &job->error));
     writer.allocates = true;
@@ -242,18 +249,12 @@ static enum pyr_err index_parts(struct segment_append *job)
     writer.bytes_max = job->bytes_max;
     segment_writer_set_file(&writer, SEGMENT_KIND_LOG, job->handle->log);
     segment_writer_set_file(&writer, SEGMENT_KIND_DIGEST, job->handle->digest);
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < job->part_count && !is_done && err == PYR_OK; index++) {
-        err = add_part(job, &writer, job->parts[index], &is_done);
-    }
-    if (err == PYR_OK) {
-        err = segment_writer_flush(&writer, &job->error);
-    }
+    enum pyr_err err = add_parts(job, &writer);
     segment_writer_close(&writer);
     return err;
 }
 
-static void start(struct segment_append *job)
+static enum pyr_err start(struct segment_append *job)
 {
     ASSERT(job->epoch_count == 0);
 
@@ -264,17 +265,15 @@ static void start(struct segment_append *job)
     };
     ASSERT(!job->new_segment || !job->handle);
 
-    job->err = job->new_segment ? create_segment_files(job) : PYR_OK;
-    if (job->err == PYR_OK && !job->handle) {
-        job->err = segment_handle_open(job->io, &options, &job->handle, &job->error);
-    }
-    if (job->err == PYR_OK) {
-        job->err = index_parts(job);
-    }
     job->offset_end = job->info.end.offset;
-    if (job->err != PYR_OK) {
-        return;
+    if (job->new_segment) {
+        TRY(create_segment_files(job));
     }
+    if (!job->handle) {
+        TRY(segment_handle_open(job->io, &options, &job->handle, &job->error));
+    }
+    TRY(index_parts(job));
+    job->offset_end = job->info.end.offset;
     job->direct = open_direct(job);
     job->data = (struct data_writer){
         .io = job->io,
@@ -289,6 +288,7 @@ static void start(struct segment_append *job)
         .skips = job->skips,
         .skip_count = job->skip_count,
     };
+    return PYR_OK;
 }
 
 enum segment_step segment_append_step(struct segment_append *job,
@@ -298,7 +298,7 @@ enum segment_step segment_append_step(struct segment_append *job,
     if (!job->is_started) {
         ASSERT(may_block);
         job->is_started = true;
-        start(job);
+        job->err = start(job);
     }
     if (job->err != PYR_OK) {
         return SEGMENT_STEP_DONE;
@@ -367,7 +367,7 @@ enum pyr_err segment_append_apply(struct segment_log *log,
                                   struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(!log->is_truncating);
+    ASSERT(!log->is_switching);
     ASSERT(log->is_appending);
     log->is_appending = false;
     log->has_prepared = job->has_prepared;
@@ -404,7 +404,7 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
     bool is_due = step > 0 && last && last->state == SEGMENT_STATE_OPEN &&
                   (int64_t)last->info.end.position > log->bytes_max / 2;
     if (!is_due || log->has_prepared || log->is_preparing || log->is_appending ||
-        log->is_truncating || log->has_failed) {
+        log->is_switching || log->has_failed) {
         return false;
     }
     int64_t bytes = log->bytes_max;

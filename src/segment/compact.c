@@ -11,6 +11,8 @@
  */
 #include "segment/compact.h"
 
+#include <errno.h>
+
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/full_io.h"
@@ -164,17 +166,15 @@ static enum pyr_err build_map(struct segment_compact *compact)
     ASSERT(compact->phase == PHASE_BUILD_MAP);
     ASSERT(compact->has_view);
 
-    enum pyr_err err = PYR_OK;
     int64_t end = compact->view.info.end.offset;
-    while (err == PYR_OK && has_budget(compact) && compact->mapped_end < end && !compact->is_full) {
+    while (has_budget(compact) && compact->mapped_end < end && !compact->is_full) {
         struct segment_run run = {0};
-        err = read_run(compact, &compact->view, compact->mapped_end, &compact->cursor, &run);
-        if (err == PYR_OK) {
-            err = map_run(compact, &run);
-            segment_handle_release(run.handle);
-        }
+        TRY(read_run(compact, &compact->view, compact->mapped_end, &compact->cursor, &run));
+        enum pyr_err err = map_run(compact, &run);
+        segment_handle_release(run.handle);
+        TRY(err);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Opening a group of segments to merge -- */
@@ -263,18 +263,15 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
 
     struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
     for (uint32_t slot = 0; slot < view->info.history_count; slot++) {
-        uint8_t data[DIGEST_ENTRY_BYTES];
         struct digest_entry point;
-        size_t count = 0;
-        int errnum = io_read_whole(compact->io, view->handle->digest,
-                                   (struct bytes_mut){.data = data, .count = sizeof data},
-                                   digest_entry_position(slot), &count);
-        TRY(err_check_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
-                            compact->dir));
-        if (count < sizeof data || !digest_entry_get(data, &view->info.identity, slot, &point)) {
+        int errnum = digest_entry_read(compact->io, view->handle->digest, &view->info.identity,
+                                       slot, &point);
+        if (errnum == ENOMSG) {
             return err_set(&compact->error, PYR_ERR_CORRUPT, "'%s': a .digest file is corrupt",
                            compact->dir);
         }
+        TRY(err_check_errno(&compact->error, errnum, "cannot read a .digest file in '%s'",
+                            compact->dir));
         visit_history(&history.visit, &point);
     }
     return history.err;
@@ -290,11 +287,10 @@ static enum pyr_err open_group(struct segment_compact *compact)
     ASSERT(compact->group.count <= SEGMENT_COMPACT_INPUTS_MAX);
 
     struct group *group = &compact->group;
-    enum pyr_err err = PYR_OK;
     compact->history_count = 0;
-    for (uint32_t index = 0; index < group->count && err == PYR_OK; index++) {
+    for (uint32_t index = 0; index < group->count; index++) {
         struct segment_view *view = &group->views[index];
-        err = segment_view_open(view, &compact->error);
+        enum pyr_err err = segment_view_open(view, &compact->error);
         if (err == PYR_OK) {
             err = view->info.is_cleaned ? copy_history(compact, view)
                                         : collect_history(compact, view);
@@ -303,20 +299,19 @@ static enum pyr_err open_group(struct segment_compact *compact)
         if (segment_error_is_damage(err)) {
             compact->report.offset_damaged = view->info.end.offset - 1;
         }
+        TRY(err);
     }
     const struct segment_info *last = &group->views[group->count - 1].info;
     struct digest_entry end = last->end;
     end.digest = last->history_digest;
-    if (err == PYR_OK) {
-        err = add_history_entry(compact, &end, DIGEST_ENTRY_END);
-    }
+    TRY(add_history_entry(compact, &end, DIGEST_ENTRY_END));
     const struct segment_info *first = &group->views[0].info;
     group->info = segment_info_after(&first->identity.log, &first->start, first->start.clock_ms);
     group->info.is_cleaned = true;
     group->info.history_digest = last->history_digest;
     group->info.history_count = compact->history_count;
     group->info.entry_count = compact->history_count + 1;
-    return err;
+    return PYR_OK;
 }
 
 /* -- Writing the merged segment -- */
@@ -345,8 +340,7 @@ static enum pyr_err write_run(struct segment_compact *compact, struct segment_ru
     ASSERT(compact->group.input < compact->group.count);
 
     struct group *group = &compact->group;
-    enum pyr_err err = PYR_OK;
-    while (run->data.count > 0 && err == PYR_OK && has_budget(compact)) {
+    while (run->data.count > 0 && has_budget(compact)) {
         struct segment_batch batch = {0};
         struct bytes kept = {0};
         const char *why = NULL;
@@ -356,15 +350,13 @@ static enum pyr_err write_run(struct segment_compact *compact, struct segment_ru
             run->internal_count += batch_internal_count(one.data);
             continue;
         }
-        err = segment_rewrite_batch(&compact->rewrite, one, &kept);
+        enum pyr_err err = segment_rewrite_batch(&compact->rewrite, one, &kept);
         if (err != PYR_OK) {
             return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
         }
         if (kept.count > 0) {
-            err = segment_writer_pad(&group->writer, batch.offset_base, run->internal_count,
-                                     &compact->error);
-        }
-        if (kept.count > 0 && err == PYR_OK) {
+            TRY(segment_writer_pad(&group->writer, batch.offset_base, run->internal_count,
+                                   &compact->error));
             int64_t clock_ms = group->views[group->input].info.end.clock_ms;
             err = segment_writer_add(&group->writer, kept, clock_ms, &batch, &why, &compact->error);
         }
@@ -372,11 +364,25 @@ static enum pyr_err write_run(struct segment_compact *compact, struct segment_ru
             return err_set(&compact->error, PYR_ERR_TOO_LARGE, "cannot compact '%s': %s",
                            compact->dir, why);
         }
+        TRY(err);
     }
     if (run->data.count == 0) {
         group->offset = run->offset_next;
     }
-    return err;
+    return PYR_OK;
+}
+
+static enum pyr_err seal_output(struct group *group,
+                                const struct segment_info *last,
+                                struct pyr_error *reterr)
+{
+    TRY(segment_writer_pad(&group->writer, last->end.offset, last->end.internal_count, reterr));
+    ASSERT(group->info.end.offset <= last->end.offset);
+    group->info.end.offset = last->end.offset;
+    group->info.end.epoch = last->end.epoch;
+    group->info.end.clock_ms = last->end.clock_ms;
+    TRY(segment_writer_seal(&group->writer, reterr));
+    return segment_writer_sync(&group->writer, reterr);
 }
 
 /* Seal and sync the output and swap it in, or discard it if nothing changed. */
@@ -397,28 +403,39 @@ static enum pyr_err finish_output(struct segment_compact *compact)
         group->is_writing = false;
         return segment_cleaned_remove(compact->io, compact->dir, offset_base, &compact->error);
     }
-    enum pyr_err err = segment_writer_pad(&group->writer, last->end.offset,
-                                          last->end.internal_count, &compact->error);
-    ASSERT(group->info.end.offset <= last->end.offset);
-    group->info.end.offset = last->end.offset;
-    group->info.end.epoch = last->end.epoch;
-    group->info.end.clock_ms = last->end.clock_ms;
-    err = err == PYR_OK ? segment_writer_seal(&group->writer, &compact->error) : err;
-    if (err == PYR_OK) {
-        err = segment_writer_sync(&group->writer, &compact->error);
-    }
+    enum pyr_err err = seal_output(group, last, &compact->error);
     segment_writer_close(&group->writer);
     group->is_writing = false;
-    if (err == PYR_OK) {
-        group->is_swapping = true;
-        err = segment_swap_commit(compact->io, compact->dir, offset_base, &compact->error);
+    TRY(err);
+    group->is_swapping = true;
+    TRY(segment_swap_commit(compact->io, compact->dir, offset_base, &compact->error));
+    TRY(segment_swap_finish(compact->io, compact->dir, offset_base, last->end.offset,
+                            &compact->error));
+    group->is_swapping = false;
+    return PYR_OK;
+}
+
+static enum pyr_err write_inputs(struct segment_compact *compact, struct group *group)
+{
+    if (!group->is_writing) {
+        TRY(start_output(compact));
     }
-    if (err == PYR_OK) {
-        err = segment_swap_finish(compact->io, compact->dir, offset_base, last->end.offset,
-                                  &compact->error);
+    while (has_budget(compact) && group->input < group->count) {
+        struct segment_view *view = &group->views[group->input];
+        if (group->offset >= view->info.end.offset) {
+            group->input++;
+            continue;
+        }
+        struct segment_run run = {0};
+        TRY(read_run(compact, view, group->offset, &group->cursor, &run));
+        enum pyr_err err = write_run(compact, &run);
+        segment_handle_release(run.handle);
+        TRY(err);
     }
-    group->is_swapping = err != PYR_OK && group->is_swapping;
-    return err;
+    if (group->input == group->count) {
+        TRY(finish_output(compact));
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err write_group(struct segment_compact *compact)
@@ -429,24 +446,7 @@ static enum pyr_err write_group(struct segment_compact *compact)
     ASSERT(!compact->group.is_done);
 
     struct group *group = &compact->group;
-    enum pyr_err err = group->is_writing ? PYR_OK : start_output(compact);
-    while (err == PYR_OK && has_budget(compact) && group->input < group->count) {
-        struct segment_view *view = &group->views[group->input];
-        if (group->offset >= view->info.end.offset) {
-            group->input++;
-            continue;
-        }
-        struct segment_run run = {0};
-        err = read_run(compact, view, group->offset, &group->cursor, &run);
-        if (err != PYR_OK) {
-            break;
-        }
-        err = write_run(compact, &run);
-        segment_handle_release(run.handle);
-    }
-    if (err == PYR_OK && group->input == group->count) {
-        err = finish_output(compact);
-    }
+    enum pyr_err err = write_inputs(compact, group);
     if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
         segment_writer_close(&group->writer);
         group->is_writing = false;
@@ -673,7 +673,6 @@ static void install_output(struct segment_compact *compact)
     struct segment_log *log = compact->log;
     struct group *group = &compact->group;
     uint32_t count = group->count;
-    compact->report.segments_read += count;
     for (uint32_t index = 0; index < count; index++) {
         compact->report.bytes_before += group->views[index].info.end.position;
     }
@@ -690,7 +689,6 @@ static void install_output(struct segment_compact *compact)
         }
         group->output->info = group->info;
         segment_log_replace(log, first, first + count, group->output);
-        compact->report.segments_made++;
         compact->report.bytes_after += group->info.end.position;
     }
     group->output = NULL;
@@ -767,7 +765,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     ASSERT(options->offset_limit >= 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_compacting || log->is_truncating) {
+    if (log->is_compacting || log->is_switching) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
     struct segment_compact *compact =

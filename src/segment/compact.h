@@ -54,9 +54,7 @@ struct segment_compact_report {
     int64_t offset_end;     /* Compaction scanned all keys below this offset. */
     int64_t tombstones_end; /* The offset after the last tombstone that remains, or 0. */
     uint64_t work_bytes;    /* Bytes read plus bytes decompressed. */
-    uint64_t segments_read;
-    uint64_t segments_made;
-    uint64_t bytes_before; /* Size of the input segments. */
+    uint64_t bytes_before;  /* Size of the input segments. */
     uint64_t bytes_after;
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
@@ -82,7 +80,7 @@ struct segment_dirty segment_compact_dirty(const struct segment_log *log,
                                            int64_t offset_limit);
 
 /** Start a compaction; free it with segment_compact_destroy. *@ret_compact is NULL if there is
- * nothing to do. Returns PYR_ERR_BUSY during another compaction or a truncation. */
+ * nothing to do. Returns PYR_ERR_BUSY during another compaction or an install. */
 MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
                                                const struct segment_compact_options *options,
                                                struct segment_compact **ret_compact,

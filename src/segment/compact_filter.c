@@ -265,20 +265,20 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
     struct bytes records = {0};
     struct builder builder;
     bool must_keep = false;
-    enum pyr_err err = decode_batch(rewrite, data, &header, &records, &must_keep);
-    if (err != PYR_OK || must_keep) {
+    TRY(decode_batch(rewrite, data, &header, &records, &must_keep));
+    if (must_keep) {
         rewrite->batches_undecodable += !batch_is_control(&header);
-        *ret_data = data;
-        return err;
-    }
-    err = build(rewrite, &header, records, &builder);
-    if (err == PYR_OK && builder.record_count == header.record_count && header.record_count > 0) {
         *ret_data = data;
         return PYR_OK;
     }
-    if (err == PYR_OK && builder.record_count == 0 && !is_last_of_producer(rewrite, &header)) {
+    TRY(build(rewrite, &header, records, &builder));
+    if (builder.record_count == header.record_count && header.record_count > 0) {
+        *ret_data = data;
+        return PYR_OK;
+    }
+    if (builder.record_count == 0 && !is_last_of_producer(rewrite, &header)) {
         *ret_data = (struct bytes){0};
         return PYR_OK;
     }
-    return err == PYR_OK ? seal(rewrite, &header, &builder, ret_data) : err;
+    return seal(rewrite, &header, &builder, ret_data);
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/digest_index.h"
 
+#include <errno.h>
+
 #include "base/assert.h"
 #include "io/full_io.h"
 
@@ -94,10 +96,9 @@ struct search {
     /* The last valid index entry seen at or below `low`, the binary search's lower bound. */
     struct digest_entry point;
     uint32_t slot; /* Slot of that entry. */
-    struct digest_entry
-        /* The search's upper bound: the first valid index entry seen at or above `high`, or else
-         * the segment's end. */
-        after;
+    /* The search's upper bound: the first valid index entry seen at or above `high`, or else
+     * the segment's end. */
+    struct digest_entry after;
     uint32_t after_slot;
     uint32_t bad_count;
 };
@@ -442,4 +443,17 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
     ASSERT(restored.info.end.offset >= restored.info.start.offset);
     ASSERT(restored.info.entry_count > restored.info.history_count);
     return PYR_OK;
+}
+
+int digest_entry_read(struct io *io,
+                      struct io_file *digest,
+                      const struct segment_identity *identity,
+                      uint32_t slot,
+                      struct digest_entry *ret_entry)
+{
+    uint8_t data[DIGEST_ENTRY_BYTES];
+    size_t count = 0;
+    TRY_ERRNO(io_read_whole(io, digest, (struct bytes_mut){data, sizeof data},
+                            digest_entry_position(slot), &count));
+    return count == sizeof data && digest_entry_get(data, identity, slot, ret_entry) ? 0 : ENOMSG;
 }

@@ -89,4 +89,12 @@ MUST_CHECK enum pyr_err digest_index_restore(const struct digest_index *points,
                                              struct segment_restored *ret_restored,
                                              struct pyr_error *reterr);
 
+/** Read entry @slot of the file @digest. Returns 0, ENOMSG if the entry is missing or corrupt, or
+ * the errno value of a failed read. */
+MUST_CHECK int digest_entry_read(struct io *io,
+                                 struct io_file *digest,
+                                 const struct segment_identity *identity,
+                                 uint32_t slot,
+                                 struct digest_entry *ret_entry);
+
 #endif /* SEGMENT_DIGEST_INDEX_H */

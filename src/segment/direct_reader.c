@@ -52,10 +52,7 @@ static int fill_buffer(struct direct_reader *stage, struct io *io, int64_t posit
     span.count = wanted < span.count ? (size_t)wanted : span.count;
     size_t got = 0;
     stage->count = 0;
-    int errnum = io_read_whole(io, stage->file, span, (int64_t)first, &got);
-    if (errnum != 0) {
-        return errnum;
-    }
+    TRY_ERRNO(io_read_whole(io, stage->file, span, (int64_t)first, &got));
     uint64_t true_bytes = (uint64_t)stage->position_end - first;
     stage->position = (int64_t)first;
     stage->count = got < true_bytes ? got : (size_t)true_bytes;

@@ -45,6 +45,18 @@ static enum pyr_err map_log(struct segment_handle *handle, struct pyr_error *ret
     return PYR_OK;
 }
 
+static enum pyr_err open_files(struct segment_handle *handle,
+                               const struct segment_handle_options *options,
+                               struct pyr_error *reterr)
+{
+    TRY(open_one(handle->io, options, SEGMENT_KIND_LOG, &handle->log, reterr));
+    TRY(open_one(handle->io, options, SEGMENT_KIND_DIGEST, &handle->digest, reterr));
+    if (options->use_mmap) {
+        TRY(map_log(handle, reterr));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err segment_handle_open(struct io *io,
                                  const struct segment_handle_options *options,
                                  struct segment_handle **ret_handle,
@@ -60,30 +72,13 @@ enum pyr_err segment_handle_open(struct io *io,
     handle->is_writable = options->is_writable;
     atomic_init(&handle->references, 1);
 
-    enum pyr_err err = open_one(io, options, SEGMENT_KIND_LOG, &handle->log, reterr);
+    enum pyr_err err = open_files(handle, options, reterr);
     if (err != PYR_OK) {
-        goto fail_free;
-    }
-    err = open_one(io, options, SEGMENT_KIND_DIGEST, &handle->digest, reterr);
-    if (err != PYR_OK) {
-        goto fail_close_log;
-    }
-    if (options->use_mmap) {
-        err = map_log(handle, reterr);
-    }
-    if (err != PYR_OK) {
-        goto fail_close_digest;
+        segment_handle_release(handle);
+        return err;
     }
     *ret_handle = handle;
     return PYR_OK;
-
-fail_close_digest:
-    io_close(io, handle->digest);
-fail_close_log:
-    io_close(io, handle->log);
-fail_free:
-    io_free(io, handle);
-    return err;
 }
 
 void segment_handle_acquire(struct segment_handle *handle)

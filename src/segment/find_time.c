@@ -52,20 +52,22 @@ static enum pyr_err scan_for_timestamp(struct segment_view *view,
             io_free(view->io, buffer->data);
             *buffer = (struct bytes_mut){.data = io_alloc(view->io, run.bytes_needed, 1),
                                          .count = run.bytes_needed};
-            err = buffer->data ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to search");
+            if (!buffer->data) {
+                return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to search '%s' by time",
+                               view->dir);
+            }
+            continue;
         }
         if (err == PYR_ERR_CORRUPT) {
             *ret_offset = offset;
         }
-        if (err != PYR_OK) {
-            return err;
-        }
+        TRY(err);
         bool is_found = find_in_batches(run.data, timestamp_ms, ret_offset);
         segment_handle_release(run.handle);
         if (is_found) {
             return PYR_OK;
         }
-        offset = run.bytes_needed > 0 ? offset : run.offset_next;
+        offset = run.offset_next;
     }
     return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "no record has a timestamp at or after %" PRId64,
                    timestamp_ms);

@@ -406,7 +406,7 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the segments of '%s'", log->dir);
     }
     log->is_installing = true;
-    log->is_truncating = true; /* Excludes all other jobs. */
+    log->is_switching = true; /* Excludes all other jobs. */
     return PYR_OK;
 }
 
@@ -418,7 +418,7 @@ void segment_install_apply(struct segment_install *install,
     int64_t end = manifest->end.offset;
     bool replaces_all = segment_log_end(log).offset < end;
     log->is_installing = false;
-    log->is_truncating = false;
+    log->is_switching = false;
     if (!is_renamed) {
         log->has_failed = true; /* SEG-6: only recovery can finish the install. */
         return;

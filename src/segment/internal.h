@@ -26,7 +26,6 @@ struct segment_log {
     char *dir;
     struct log_id log;
     int64_t bytes_max; /* Maximum segment size. */
-    bool is_capped;    /* The configured size exceeded SEGMENT_BYTES_MAX. */
     int64_t age_max_ms;
     bool use_mmap;
     const struct segment_guard *guard;
@@ -73,7 +72,7 @@ struct segment_log {
     bool is_appending;
     bool is_syncing;
     bool is_preparing;
-    bool is_truncating;
+    bool is_switching; /* An install is replacing the segments, which excludes all other jobs. */
     bool is_removing;
     bool is_compacting;
     bool is_installing; /* Files are being replaced, so no read may start. */
@@ -130,9 +129,6 @@ void segment_log_take_view(struct segment_log *log,
 
 /** Free the deleted @segment if no reader still holds it. */
 void segment_log_reap(struct segment_log *log, struct segment *segment);
-
-/** Drop the epochs that start at or past @offset. */
-void segment_log_truncate_epochs(struct segment_log *log, int64_t offset);
 
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);

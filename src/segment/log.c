@@ -166,17 +166,6 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     }
 }
 
-void segment_log_truncate_epochs(struct segment_log *log, int64_t offset)
-{
-    ASSERT(offset >= 0);
-    ASSERT(log->epoch_count <= log->epoch_capacity);
-
-    while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {
-        log->epoch_count--;
-        log->epochs_dirty = true;
-    }
-}
-
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset)
 {
     ASSERT(offset >= 0);
@@ -286,7 +275,7 @@ void segment_log_close(struct segment_log *log)
         return;
     }
     ASSERT(!log->is_appending && !log->is_syncing && !log->is_preparing);
-    ASSERT(!log->is_truncating && !log->is_removing && !log->is_compacting);
+    ASSERT(!log->is_switching && !log->is_removing && !log->is_compacting);
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed && !log->bypass.is_unknown) {
         (void)!segment_log_trim(log, NULL); /* Recovery also does it. */
@@ -301,7 +290,7 @@ bool segment_log_is_idle(const struct segment_log *log)
         unopened += log->rows[index]->views_unopened;
     }
     return unopened == 0 && !log->is_appending && !log->is_syncing && !log->is_preparing &&
-           !log->is_truncating && !log->is_removing;
+           !log->is_switching && !log->is_removing;
 }
 
 void segment_log_detach(struct segment_log *log)
@@ -312,13 +301,6 @@ void segment_log_detach(struct segment_log *log)
 }
 
 /* -- State -- */
-
-int64_t segment_log_start(const struct segment_log *log)
-{
-    ASSERT(log->offset_start <= segment_log_end_entry(log).offset);
-
-    return log->offset_start;
-}
 
 void segment_log_set_start(struct segment_log *log, int64_t offset)
 {
@@ -351,11 +333,6 @@ struct segment_end segment_log_synced(const struct segment_log *log)
 {
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     return log->synced;
-}
-
-bool segment_log_has_failed(const struct segment_log *log)
-{
-    return log->has_failed;
 }
 
 int64_t segment_log_cleaned_end(const struct segment_log *log)
@@ -442,12 +419,6 @@ int64_t segment_log_raw_floor(const struct segment_log *log, struct record_offse
     }
     return low < log->count ? record_offset.value + log->rows[low]->info.start.internal_count
                             : segment_log_end_entry(log).offset;
-}
-
-int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped)
-{
-    *ret_is_capped = log->is_capped;
-    return log->bytes_max;
 }
 
 const struct segment_epoch *segment_log_epochs(const struct segment_log *log, size_t *ret_count)
@@ -640,9 +611,8 @@ void segment_log_configure(struct segment_log *log,
     ASSERT(segment_age_max_ms >= 0);
 
     log->bypass.is_append_compatible = false; /* The running append has the old limits. */
-    log->is_capped = segment_bytes_max > SEGMENT_BYTES_MAX;
     log->bytes_max =
-        segment_bytes_max == 0 || log->is_capped ? SEGMENT_BYTES_MAX : segment_bytes_max;
+        segment_bytes_max == 0 ? SEGMENT_BYTES_MAX : MIN(segment_bytes_max, SEGMENT_BYTES_MAX);
     log->age_max_ms = segment_age_max_ms;
     log->use_mmap = use_mmap;
 }

@@ -13,7 +13,7 @@
  * active segment to the caller's event loop.
  *
  * One job of each kind (append, sync, preallocation, removal, compaction) may run at the same time,
- * along with any number of readers. A truncation cannot run together with any other job.
+ * along with any number of readers. An install cannot run together with any other job.
  *
  * The log end is what has been written to the files; the synced end is what is durable and goes
  * into the next checkpoint as the recovery point. After a crash, opening the log truncates to the
@@ -23,7 +23,7 @@
  * is reported as PYR_ERR_CORRUPT, never returned as data. See docs/internals/segment.md.
  *
  * Invariants:
- *   SEG-6  After a failed write or sync, the log rejects all appends, syncs and truncations. Reads
+ *   SEG-6  After a failed write or sync, the log rejects all appends and syncs. Reads
  *          continue.
  *   SEG-7  Each segment starts at the offset where the previous one ends, and continues that
  *          segment's running hash of the log's batches.
@@ -87,12 +87,8 @@ struct recovery_point {
     /* If a sealed segment's .log file is short or missing, extend it to its expected size, so that
      * it can be repaired from another replica. */
     bool may_repair;
-    bool
-        /* Quarantine segments past the recovery point instead of deleting them. */
-        quarantines_tail;
-    /* Keep valid batches past the checkpointed end of the log. If false, they are truncated, and
-     * WAL replay restores them. */
-    bool may_scan;
+    /* Quarantine segments past the recovery point instead of deleting them. */
+    bool quarantines_tail;
     /* Leave the bytes past the recovery point in the file, because WAL replay may need them
      * (segment/bypass.h). The caller calls segment_log_trim() afterward. */
     bool keeps_tail;
@@ -149,8 +145,8 @@ MUST_CHECK enum pyr_err segment_log_identify(struct io *io,
 
 /**
  * Open and recover a log: finish or undo interrupted operations, verify the data up to
- * @recovery_point, and rebuild bad indexes. Data past that point is truncated, except that valid
- * batches are kept if `may_scan` is set. Blocks. @ret_report may be NULL. Close the log with
+ * @recovery_point, and rebuild bad indexes. Data past that point is truncated.
+ * Blocks. @ret_report may be NULL. Close the log with
  * segment_log_close.
  *
  * Returns PYR_ERR_FOREIGN or PYR_ERR_NOT_FOUND if this is not the log's directory, and
@@ -183,9 +179,6 @@ bool segment_log_is_idle(const struct segment_log *log);
  * remain readable. */
 void segment_log_detach(struct segment_log *log);
 
-/** Return the log start offset. */
-int64_t segment_log_start(const struct segment_log *log);
-
 /** Advance the log start offset to @offset, at most the log end. The caller must persist the new
  * start offset before it begins to delete the segments below that offset. */
 void segment_log_set_start(struct segment_log *log, int64_t offset);
@@ -199,9 +192,6 @@ struct segment_end segment_log_end(const struct segment_log *log);
 
 /** Return the end of the durable batches. */
 struct segment_end segment_log_synced(const struct segment_log *log);
-
-/** Return whether a write or sync failed (SEG-6). */
-bool segment_log_has_failed(const struct segment_log *log);
 
 /** Return the end of the last segment that compaction has rewritten, or 0. All later batches are
  * as they were appended. */
@@ -248,9 +238,6 @@ MUST_CHECK enum pyr_err segment_log_reset_check(struct segment_log *log, struct 
  * The old files are deleted only after the caller has advanced and persisted the log start offset.
  */
 void segment_log_reset(struct segment_log *log, const struct segment_end *new_start);
-
-/** Return the maximum segment size. *@ret_is_capped is set if the configured size was larger. */
-int64_t segment_log_bytes_max(const struct segment_log *log, bool *ret_is_capped);
 
 /** Return the epoch table, in ascending order. It is valid until the log next changes. */
 const struct segment_epoch *segment_log_epochs(const struct segment_log *log, size_t *ret_count);
@@ -387,50 +374,11 @@ MUST_CHECK enum pyr_err segment_sync_apply(struct segment_log *log,
                                            struct segment_sync *job,
                                            struct pyr_error *reterr);
 
-/* -- Truncate -- */
-
-/* A truncation job. All fields are private. */
-struct segment_truncate {
-    struct io *io;
-    const char *dir; /* Owned by the log. */
-    int64_t offset;
-    struct segment_info info; /* Metadata of the partially truncated segment. */
-    /* The log's last, partly filled disk block is backed up in case of a torn write, alternating
-     * between two locations. This counter selects the location. */
-    uint32_t tail_sequence;
-    /* The truncation cuts into a segment, rather than only deleting whole ones. */
-    bool has_partial_segment;
-    int64_t *bases; /* Base offsets of segments to delete, newest first. */
-    size_t base_count;
-    struct segment_epoch *epochs;
-    size_t epoch_count;
-    enum pyr_err err;
-    struct pyr_error error;
-};
-
-/** Plan to truncate the log to @offset, which must be a batch boundary, not below the log start and
- * not in a compacted segment. Returns PYR_ERR_BUSY during any other job, or while a reader
- * references an affected segment but has not opened its files yet. */
-MUST_CHECK enum pyr_err segment_truncate_plan(struct segment_log *log,
-                                              struct segment_truncate *job,
-                                              int64_t offset,
-                                              struct pyr_error *reterr);
-
-/** Truncate and sync the files. Blocks; any thread. */
-void segment_truncate_run(struct segment_truncate *job);
-
-/** Update the end offset, the synced offset and the epoch table of @log after the truncation @job.
- * PYR_ERR_INVALID means that the offset was inside a batch and nothing changed. After any other
- * error, the log rejects all further writes (SEG-6). */
-MUST_CHECK enum pyr_err segment_truncate_apply(struct segment_log *log,
-                                               struct segment_truncate *job,
-                                               struct pyr_error *reterr);
-
 /* -- Reader views -- */
 
 /* A view is a reference to a segment, with a copy of its metadata, for reading on another thread.
  * Release it promptly. A view taken while the segment's files are closed must open them by name, so
- * truncation and compaction of the segment wait until that view is released. To keep data longer,
+ * compaction of the segment waits until that view is released. To keep data longer,
  * keep the file handle that a read returns instead. */
 struct segment_view {
     struct segment *segment; /* Accessed only on the owner's thread. */

@@ -535,9 +535,7 @@ enum pyr_err segment_view_read(struct segment_view *view,
     } else if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
         *ret_run = (struct segment_run){.offset_next = run.offset_next};
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     if (is_zero_copy(view) && run.data.count > 0) {
         segment_handle_acquire(view->handle);
         run.handle = view->handle;

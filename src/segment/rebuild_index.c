@@ -10,6 +10,7 @@
 #include "io/full_io.h"
 #include "record/batch.h"
 #include "record/control.h"
+#include "segment/digest_index.h"
 #include "segment/writer.h"
 
 enum {
@@ -107,6 +108,7 @@ struct index_check {
     struct digest_visitor visit;
     const struct segment_info *info;
     int64_t time_last;
+    struct io_file *digest;
     struct index_file index;
     struct index_file times;
 };
@@ -168,42 +170,21 @@ static enum pyr_err index_open(struct index_file *index,
                              &index->file, reterr);
 }
 
-static enum pyr_err check_open(struct index_check *check,
-                               struct io *io,
-                               const char *dir,
-                               const struct segment_info *info,
-                               bool is_dry,
-                               struct pyr_error *reterr)
-{
-    ASSERT(!check->index.file);
-    ASSERT(!check->times.file);
-
-    check->visit.on_entry = check_entry;
-    check->info = info;
-    check->time_last = -1;
-    check->index.is_dry = is_dry;
-    check->times.is_dry = is_dry;
-    int64_t offset_base = info->identity.offset_base;
-    TRY(index_open(&check->index, io, dir, offset_base, SEGMENT_KIND_INDEX, reterr));
-    return index_open(&check->times, io, dir, offset_base, SEGMENT_KIND_TIMEINDEX, reterr);
-}
-
-static void check_close(struct index_check *check, struct io *io)
-{
-    io_close(io, check->index.file);
-    io_close(io, check->times.file);
-    io_free(io, check);
-}
-
-/* Check the segment's .index and .timeindex files against all entries of @digest, the segment's
+/* Check the segment's .index and .timeindex files against all entries of the segment's
  * checksum index file. */
 static enum pyr_err check_entries(struct index_check *check,
                                   struct io *io,
-                                  struct io_file *digest,
+                                  const char *dir,
                                   struct pyr_error *reterr)
 {
-    ASSERT(check->index.count == 0);
-    ASSERT(check->times.count == 0);
+    int64_t base = check->info->identity.offset_base;
+    TRY(index_open(&check->index, io, dir, base, SEGMENT_KIND_INDEX, reterr));
+    TRY(index_open(&check->times, io, dir, base, SEGMENT_KIND_TIMEINDEX, reterr));
+    TRY(segment_file_open(io, &(struct segment_file_name){dir, base, SEGMENT_KIND_DIGEST},
+                          IO_OPEN_READ, &check->digest, reterr));
+    if (!check->digest) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest is missing", base);
+    }
 
     struct segment_restored restored;
     struct segment_info start = *check->info;
@@ -211,7 +192,7 @@ static enum pyr_err check_entries(struct index_check *check,
     start.time_count = 0;
     start.index_position = 0;
     start.time_last = -1;
-    struct digest_index points = {.io = io, .digest = digest, .info = &start};
+    struct digest_index points = {.io = io, .digest = check->digest, .info = &start};
     TRY(digest_index_restore(&points, INT64_MAX, &check->visit, &restored, reterr));
     if (!restored.is_valid) {
         return err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest: an entry is corrupt",
@@ -231,30 +212,23 @@ enum pyr_err segment_rebuild_index(struct io *io,
                                    uint32_t *ret_rebuilt,
                                    struct pyr_error *reterr)
 {
-    struct io_file *digest = NULL;
     struct index_check *check = io_alloc(io, sizeof *check, _Alignof(struct index_check));
     if (!check) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to check an index");
     }
-    enum pyr_err err = check_open(check, io, dir, info, is_dry_run, reterr);
+    check->visit.on_entry = check_entry;
+    check->info = info;
+    check->time_last = -1;
+    check->index.is_dry = is_dry_run;
+    check->times.is_dry = is_dry_run;
+    enum pyr_err err = check_entries(check, io, dir, reterr);
     if (err == PYR_OK) {
-        err = segment_file_open(
-            io, &(struct segment_file_name){dir, info->identity.offset_base, SEGMENT_KIND_DIGEST},
-            IO_OPEN_READ, &digest, reterr);
-    }
-    if (err == PYR_OK && !digest) {
-        err = err_set(reterr, PYR_ERR_CORRUPT, "%020" PRId64 ".digest is missing",
-                      info->identity.offset_base);
-    }
-    if (err == PYR_OK) {
-        err = check_entries(check, io, digest, reterr);
-    }
-    if (err == PYR_OK) {
-        ASSERT(check->index.expected_count == 0 && check->times.expected_count == 0);
         *ret_rebuilt = (uint32_t)check->index.is_wrong + (uint32_t)check->times.is_wrong;
     }
-    io_close(io, digest);
-    check_close(check, io);
+    io_close(io, check->digest);
+    io_close(io, check->index.file);
+    io_close(io, check->times.file);
+    io_free(io, check);
     return err;
 }
 
@@ -340,14 +314,14 @@ static enum pyr_err scan_next(struct walk *walk,
     if (!why) {
         TRY(scan_fill(walk, ret_batch->bytes, &data, reterr));
     }
-    if (!why && (batch_read_verified(data, &header, &why_error) != PYR_OK)) {
+    if (!why && batch_read_verified(data, &header, &why_error) != PYR_OK) {
         why = why_error.message;
     }
     struct digest_entry point = rebuild->info.end;
     struct segment_batch batch;
-    enum pyr_err err = PYR_OK;
     if (!why) {
-        err = segment_chain_step(&rebuild->info, data.data, left, &point, &batch, &why);
+        enum pyr_err err =
+            segment_chain_step(&rebuild->info, data.data, left, &point, &batch, &why);
         ASSERT(err == PYR_OK || why);
     }
     (void)snprintf(rebuild->why, sizeof rebuild->why, "%s", why ? why : "");
@@ -405,15 +379,9 @@ static bool entry_matches(const struct walk *walk, const struct digest_entry *po
     ASSERT(walk->rebuild->is_dry_run);
 
     const struct segment_info *info = &walk->rebuild->info;
-    uint8_t data[DIGEST_ENTRY_BYTES];
     struct digest_entry on_disk;
-    size_t count = 0;
-    if (!walk->digest ||
-        io_read_whole(walk->rebuild->io, walk->digest,
-                      (struct bytes_mut){.data = data, .count = sizeof data},
-                      digest_entry_position(info->entry_count), &count) != 0 ||
-        count < sizeof data ||
-        !digest_entry_get(data, &info->identity, info->entry_count, &on_disk)) {
+    if (!walk->digest || digest_entry_read(walk->rebuild->io, walk->digest, &info->identity,
+                                           info->entry_count, &on_disk) != 0) {
         return true;
     }
     return on_disk.digest == point->digest && on_disk.position == point->position &&
@@ -568,85 +536,68 @@ static enum pyr_err scan_and_index(struct segment_rebuild *rebuild,
     ASSERT(!rebuild->is_dry_run);
     ASSERT(walk->rebuild == rebuild);
 
-    enum pyr_err err = segment_writer_open(&walk->writer, rebuild->io, rebuild->dir,
-                                           SEGMENT_SUFFIX_NONE, &rebuild->info, reterr);
-    if (err == PYR_OK && is_new) {
+    TRY(segment_writer_open(&walk->writer, rebuild->io, rebuild->dir, SEGMENT_SUFFIX_NONE,
+                            &rebuild->info, reterr));
+    if (is_new) {
         rebuild->rebuilt++;
-        err = segment_writer_create_files(&walk->writer, reterr);
+        TRY(segment_writer_create_files(&walk->writer, reterr));
     }
-    if (err == PYR_OK && !walk->writer.files[SEGMENT_KIND_DIGEST]) {
-        err = segment_file_open(
+    if (!walk->writer.files[SEGMENT_KIND_DIGEST]) {
+        TRY(segment_file_open(
             rebuild->io,
             &(struct segment_file_name){rebuild->dir, rebuild->info.identity.offset_base,
                                         SEGMENT_KIND_DIGEST},
-            IO_OPEN_READ | IO_OPEN_WRITE, &walk->writer.files[SEGMENT_KIND_DIGEST], reterr);
+            IO_OPEN_READ | IO_OPEN_WRITE, &walk->writer.files[SEGMENT_KIND_DIGEST], reterr));
     }
-    if (err == PYR_OK) {
-        err = scan_batches(walk, reterr);
+    TRY(scan_batches(walk, reterr));
+    return finish(rebuild, &walk->writer, reterr);
+}
+
+/* Open and scan the segment. The caller releases what @walk holds, even after an error. */
+static enum pyr_err scan_segment(struct walk *walk, bool *ret_is_new, struct pyr_error *reterr)
+{
+    struct segment_rebuild *rebuild = walk->rebuild;
+    struct segment_file_name name = {rebuild->dir, rebuild->info.identity.offset_base,
+                                     SEGMENT_KIND_LOG};
+    TRY(segment_file_open(rebuild->io, &name, IO_OPEN_READ, &walk->log, reterr));
+    if (!walk->log) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing", name.dir,
+                       name.offset_base);
     }
-    if (err == PYR_OK) {
-        err = finish(rebuild, &walk->writer, reterr);
+    int errnum = io_bytes(rebuild->io, walk->log, &walk->log_bytes);
+    TRY(err_check_errno(reterr, errnum, "cannot get the size of a segment of '%s'", name.dir));
+    TRY(scan_grow(walk, (size_t)MIN(walk->log_bytes + 1, SCAN_BYTES), reterr));
+    name.kind = SEGMENT_KIND_DIGEST;
+    TRY(segment_file_open(rebuild->io, &name, IO_OPEN_READ, &walk->digest, reterr));
+    if (rebuild->is_dry_run) {
+        return scan_batches(walk, reterr);
     }
+    TRY(restore(rebuild, walk->digest, ret_is_new, reterr));
+    enum pyr_err err = scan_and_index(rebuild, walk, *ret_is_new, reterr);
     segment_writer_close(&walk->writer);
     return err;
 }
 
 enum pyr_err segment_rebuild(struct segment_rebuild *rebuild, struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_sealed || !rebuild->may_scan_past_end);
+    ASSERT(!rebuild->is_sealed || (!rebuild->may_scan_past_end && !rebuild->is_dry_run));
+    ASSERT(rebuild->offset_end >= rebuild->info.identity.offset_base);
+    ASSERT(!rebuild->info.is_cleaned);
 
     struct walk walk = {.rebuild = rebuild};
-    struct io_file *digest = NULL;
-    int64_t offset_base = rebuild->info.identity.offset_base;
     bool is_new = true;
-
-    ASSERT(rebuild->offset_end >= offset_base);
-    ASSERT(!rebuild->info.is_cleaned);
-    TRY(segment_file_open(rebuild->io,
-                          &(struct segment_file_name){rebuild->dir, offset_base, SEGMENT_KIND_LOG},
-                          IO_OPEN_READ, &walk.log, reterr));
-    if (!walk.log) {
-        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/%020" PRId64 ".log' is missing", rebuild->dir,
-                       offset_base);
-    }
-    int errnum = io_bytes(rebuild->io, walk.log, &walk.log_bytes);
-    size_t space = walk.log_bytes < SCAN_BYTES ? (size_t)walk.log_bytes + 1 : (size_t)SCAN_BYTES;
-    walk.buffer =
-        (struct bytes_mut){.data = io_alloc(rebuild->io, space, BLOCK_BYTES), .count = space};
-    enum pyr_err err = PYR_OK;
-    if (errnum != 0) {
-        err =
-            err_set_errno(reterr, errnum, "cannot get the size of a segment of '%s'", rebuild->dir);
-    } else if (!walk.buffer.data) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
-    } else {
-        err = segment_file_open(
-            rebuild->io,
-            &(struct segment_file_name){rebuild->dir, offset_base, SEGMENT_KIND_DIGEST},
-            IO_OPEN_READ, &digest, reterr);
-    }
-    if (err == PYR_OK && !rebuild->is_dry_run) {
-        err = restore(rebuild, digest, &is_new, reterr);
-    }
-    if (err == PYR_OK && rebuild->is_dry_run) {
-        walk.digest = digest;
-        err = scan_batches(&walk, reterr);
-    }
-    io_close(rebuild->io, digest);
-    if (rebuild->is_dry_run) {
-        ASSERT(!rebuild->is_sealed);
-    } else if (err == PYR_OK) {
-        err = scan_and_index(rebuild, &walk, is_new, reterr);
-    }
+    enum pyr_err err = scan_segment(&walk, &is_new, reterr);
     io_free(rebuild->io, walk.buffer.data);
+    io_close(rebuild->io, walk.digest);
     io_close(rebuild->io, walk.log);
-    if (err == PYR_OK && !rebuild->is_dry_run && !MUTANT(stale_index_trusted)) {
+    TRY(err);
+    if (!rebuild->is_dry_run && !MUTANT(stale_index_trusted)) {
         uint32_t rebuilt = 0;
-        err = segment_rebuild_index(rebuild->io, rebuild->dir, &rebuild->info, false, &rebuilt,
-                                    reterr);
+        TRY(segment_rebuild_index(rebuild->io, rebuild->dir, &rebuild->info, false, &rebuilt,
+                                  reterr));
         rebuild->rebuilt += is_new ? 0 : rebuilt;
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Quick check -- */
@@ -780,10 +731,8 @@ enum pyr_err segment_probe(struct io *io,
     struct probe probe = {.io = io, .file = digest};
     enum segment_status status = digest ? probe_digest(&probe, &info) : SEGMENT_STATUS_BAD;
     io_close(io, digest);
-    if (probe.error != 0) {
-        return err_set_errno(reterr, probe.error, "read '%s/%020" PRId64 ".digest'", dir,
-                             identity->offset_base);
-    }
+    TRY(err_check_errno(reterr, probe.error, "read '%s/%020" PRId64 ".digest'", dir,
+                        identity->offset_base));
     TRY(segment_file_open(io,
                           &(struct segment_file_name){dir, identity->offset_base, SEGMENT_KIND_LOG},
                           IO_OPEN_READ, &log, reterr));

@@ -3,7 +3,7 @@
  * Creates a log directory, and recovers a log at startup.
  *
  * Recovery first cleans up interrupted operations, then verifies the files up to the recovery point
- * (the end of the synced data), and only then truncates or scans what lies beyond. Closed segments
+ * (the end of the synced data), and only then truncates what lies beyond. Closed segments
  * get only a quick check. In the last segment, recovery uses the sparse index (.digest file) to
  * skip ahead, and reads batches from the last valid index entry before the recovery point. If the
  * valid data ends before the recovery point, recovery returns PYR_ERR_CORRUPT. See
@@ -11,8 +11,7 @@
  *
  * Invariants:
  *   SEG-10  Recovery keeps every batch below the recovery point, which is the end of the synced
- *           segment data according to the checkpoint. It discards all later batches, unless the
- *           caller asks to keep the valid ones (may_scan).
+ *           segment data according to the checkpoint. It discards all later batches.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -22,6 +21,7 @@
 #include "base/mutant.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
+#include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/read.h"
 #include "segment/rebuild_index.h"
@@ -180,6 +180,33 @@ static enum pyr_err check_contiguous(struct recovery *recovery, const struct seg
         recovery->log->dir, seen->identity.offset_base, recovery->end.offset);
 }
 
+/* Get the log's running hash (digest) and leader epoch at a segment's start. They come from the
+ * previous segment's end, or from the START entry of this segment's index (.digest file). */
+static enum pyr_err start_of(struct recovery *recovery,
+                             int64_t offset_base,
+                             const struct segment_info *seen,
+                             struct digest_entry *ret_start)
+{
+    if (recovery->has_end) {
+        *ret_start = recovery->end;
+    } else if (seen->start.kind & DIGEST_ENTRY_START) {
+        *ret_start = seen->start;
+    } else if (offset_base == 0) {
+        *ret_start = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
+    } else {
+        return err_set(
+            recovery->reterr, PYR_ERR_CORRUPT,
+            "'%s/%020" PRId64
+            ".digest' is missing or damaged, and there is no previous segment to rebuild it from",
+            recovery->log->dir, offset_base);
+    }
+    if (ret_start->offset != offset_base) {
+        return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
+                       recovery->log->dir, ret_start->offset);
+    }
+    return PYR_OK;
+}
+
 /* -- Sealed segments -- */
 
 /* Rebuild the indexes of a segment that is no longer appended to. The segment is expected to end at
@@ -193,21 +220,13 @@ static enum pyr_err rebuild_sealed(struct recovery *recovery,
     ASSERT(offset_end > offset_base);
 
     struct segment_log *log = recovery->log;
-    struct digest_entry start = recovery->has_end ? recovery->end : seen->start;
-    bool is_known =
-        recovery->has_end || (seen->start.kind & DIGEST_ENTRY_START) != 0 || offset_base == 0;
-    if (seen->is_cleaned || !is_known) {
+    struct digest_entry start = {0};
+    if (seen->is_cleaned) {
         return err_set(recovery->reterr, PYR_ERR_CORRUPT,
                        "'%s/%020" PRId64 ".digest' is missing or damaged and cannot be rebuilt",
                        log->dir, offset_base);
     }
-    if (!recovery->has_end && !(seen->start.kind & DIGEST_ENTRY_START)) {
-        start = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
-    }
-    if (start.offset != offset_base) {
-        return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
-                       log->dir, start.offset);
-    }
+    TRY(start_of(recovery, offset_base, seen, &start));
     struct segment_rebuild rebuild = {
         .io = log->io,
         .dir = log->dir,
@@ -276,23 +295,19 @@ static enum pyr_err recover_sealed(struct recovery *recovery,
     TRY(check_contiguous(recovery, &info));
     bool is_whole = (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) &&
                     info.end.offset == offset_next;
-    enum pyr_err err = PYR_OK;
     if (!is_whole) {
-        err = rebuild_sealed(recovery, offset_base, offset_next, &info, &info);
+        TRY(rebuild_sealed(recovery, offset_base, offset_next, &info, &info));
     } else if (status == SEGMENT_STATUS_INDEX_BAD) {
         uint32_t rebuilt = 0;
-        err = segment_rebuild_index(log->io, log->dir, &info, false, &rebuilt, recovery->reterr);
+        TRY(segment_rebuild_index(log->io, log->dir, &info, false, &rebuilt, recovery->reterr));
         recovery->report->indexes_rebuilt += rebuilt;
-    }
-    if (err != PYR_OK) {
-        return err;
     }
     ASSERT(info.end.offset == offset_next);
     return add_segment(recovery, &info,
                        info.is_cleaned ? SEGMENT_STATE_CLEANED : SEGMENT_STATE_SEALED);
 }
 
-/* -- The segment at the recovery point, and later ones -- */
+/* -- The segment at the recovery point -- */
 
 static enum pyr_err check_recovery_point(struct recovery *recovery,
                                          const struct segment_rebuild *rebuild)
@@ -350,33 +365,6 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
     return PYR_OK;
 }
 
-/* Get the log's running hash (digest) and leader epoch at a segment's start. They come from the
- * previous segment's end, or from the START entry of this segment's index (.digest file). */
-static enum pyr_err start_of(struct recovery *recovery,
-                             int64_t offset_base,
-                             const struct segment_info *seen,
-                             struct digest_entry *ret_start)
-{
-    if (recovery->has_end) {
-        *ret_start = recovery->end;
-    } else if (seen->start.kind & DIGEST_ENTRY_START) {
-        *ret_start = seen->start;
-    } else if (offset_base == 0) {
-        *ret_start = (struct digest_entry){.digest = SEGMENT_DIGEST_FIRST, .epoch = -1};
-    } else {
-        return err_set(
-            recovery->reterr, PYR_ERR_CORRUPT,
-            "'%s/%020" PRId64
-            ".digest' is missing or damaged, and there is no previous segment to rebuild it from",
-            recovery->log->dir, offset_base);
-    }
-    if (ret_start->offset != offset_base) {
-        return err_set(recovery->reterr, PYR_ERR_CORRUPT, "'%s': no segment holds offset %" PRId64,
-                       recovery->log->dir, ret_start->offset);
-    }
-    return PYR_OK;
-}
-
 /* Rebuild the last segment up to the recovery point. A crash may have torn its last, partly filled
  * disk block, so on corruption, retry with each of the two backups of that block. */
 static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
@@ -406,7 +394,7 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     return err;
 }
 
-/* Recover a segment that may be the last. */
+/* Recover the last segment. */
 static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
@@ -434,30 +422,19 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
         .offset_trusted =
             recovery_point->offset_end > offset_base ? recovery_point->offset_end : offset_base + 1,
         .offset_end = MAX(recovery_point->offset_end, offset_base),
-        .may_scan_past_end = recovery_point->may_scan,
         .clock_ms = recovery_point->clock_ms,
     };
     TRY(rebuild_tail(recovery, &rebuild));
     TRY(segment_tail_last_sequence(log->io, log->dir, &identity, &log->tail_sequence,
                                    recovery->reterr));
-    ASSERT(rebuild.info.end.offset >= recovery_point->offset_end); /* SEG-10 */
-    if (!recovery_point->may_scan) {
-        ASSERT(rebuild.info.end.offset <= recovery_point->offset_end ||
-               offset_base > recovery_point->offset_end);
-    }
+    ASSERT(rebuild.info.end.offset == recovery_point->offset_end); /* SEG-10 */
     recovery->report->batches += rebuild.batches;
     recovery->report->records += rebuild.records;
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt;
-    bool has_successor = recovery->next < recovery->bases.count &&
-                         recovery->bases.rows[recovery->next] == rebuild.info.end.offset &&
-                         recovery_point->may_scan && rebuild.bytes_trailing == 0;
-    if (!has_successor) {
-        recovery->found_end = true;
-        TRY(truncate_tail(recovery, &rebuild));
-    }
-    return add_segment(recovery, &rebuild.info,
-                       has_successor ? SEGMENT_STATE_FULL : SEGMENT_STATE_OPEN);
+    recovery->found_end = true;
+    TRY(truncate_tail(recovery, &rebuild));
+    return add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN);
 }
 
 /* Return whether the segment is sealed and ends exactly at the recovery point. */
@@ -514,7 +491,6 @@ static enum pyr_err drop_below_start(struct recovery *recovery)
 static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
 {
     ASSERT(offset_base >= recovery->recovery_point->offset_end); /* SEG-10 */
-    ASSERT(!recovery->recovery_point->may_scan);
 
     struct segment_log *log = recovery->log;
     if (log->retired_count == SEGMENT_REMOVE_MAX) {
@@ -525,21 +501,20 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
 }
 
 /* Delete the segments past the log end; WAL replay restores their data. If the recovery option
- * `may_scan` or `quarantines_tail` is set, the WAL may not have that data, so move the segments to
+ * `quarantines_tail` is set, the WAL may not have that data, so move the segments to
  * the quarantine directory instead. */
 static enum pyr_err drop_beyond(struct recovery *recovery)
 {
     ASSERT(recovery->next <= recovery->bases.count);
 
     struct segment_log *log = recovery->log;
-    enum pyr_err err = PYR_OK;
-    for (; recovery->next < recovery->bases.count && err == PYR_OK; recovery->next++) {
+    for (; recovery->next < recovery->bases.count; recovery->next++) {
         int64_t base = recovery->bases.rows[recovery->next];
         char name[PATH_BYTES_MAX];
         ASSERT(base >= recovery->recovery_point->offset_end); /* SEG-10 */
-        if (!recovery->recovery_point->may_scan && !recovery->recovery_point->quarantines_tail) {
+        if (!recovery->recovery_point->quarantines_tail) {
             recovery->report->files_removed++;
-            err = drop_segment(recovery, base);
+            TRY(drop_segment(recovery, base));
             continue;
         }
         (void)snprintf(name, sizeof name, "%020" PRId64 ".log", base);
@@ -547,12 +522,10 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
             (void)snprintf(recovery->report->quarantined_name,
                            sizeof recovery->report->quarantined_name, "%.60s", name);
         }
-        err = segment_quarantine(log->io, log->dir, name, recovery->reterr);
-        if (err == PYR_OK) {
-            err = segment_files_remove(log->io, log->dir, base, recovery->reterr);
-        }
+        TRY(segment_quarantine(log->io, log->dir, name, recovery->reterr));
+        TRY(segment_files_remove(log->io, log->dir, base, recovery->reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err recover_segments(struct recovery *recovery)
@@ -565,7 +538,7 @@ static enum pyr_err recover_segments(struct recovery *recovery)
     while (recovery->next < recovery->bases.count && !recovery->found_end) {
         int64_t base = recovery->bases.rows[recovery->next];
         bool is_beyond = base >= recovery_point->offset_end + recovery_point->has_empty_segment;
-        if (is_beyond && !recovery_point->may_scan) {
+        if (is_beyond) {
             break;
         }
         /* If this segment does not continue the previous one, either may be the damaged one. */
@@ -666,17 +639,12 @@ static enum pyr_err visit_history(struct segment_log *log,
     ASSERT(epochs->log == log);
 
     for (uint32_t slot = 0; slot < info->history_count; slot++) {
-        uint8_t data[DIGEST_ENTRY_BYTES];
         struct digest_entry point;
-        size_t count = 0;
-        int errnum =
-            io_read_whole(log->io, digest, (struct bytes_mut){.data = data, .count = sizeof data},
-                          digest_entry_position(slot), &count);
-        if (errnum != 0) {
-            return err_from_errno(errnum);
-        }
-        if (count == sizeof data && digest_entry_get(data, &info->identity, slot, &point)) {
+        int errnum = digest_entry_read(log->io, digest, &info->identity, slot, &point);
+        if (errnum == 0) {
             visit_epoch(&epochs->visit, &point);
+        } else if (errnum != ENOMSG) {
+            return err_from_errno(errnum);
         } else if (epochs->must_be_complete && !MUTANT(damaged_epoch_skipped)) {
             /* This index entry is corrupt, and the leader epoch that it recorded cannot be
              * recovered from the log: compaction may have removed every batch of that epoch. */
@@ -728,6 +696,24 @@ static enum pyr_err rebuild_indexes(struct segment_log *log,
     return segment_rebuild(&rebuild, reterr);
 }
 
+static enum pyr_err visit_segment(struct segment_log *log,
+                                  const struct segment_info *info,
+                                  struct io_file *digest,
+                                  struct epoch_visit *epochs,
+                                  struct pyr_error *reterr)
+{
+    bool is_whole = true;
+    if (info->is_cleaned) {
+        return visit_history(log, info, digest, epochs);
+    }
+    TRY(visit_entries(log, info, digest, epochs, &is_whole, reterr));
+    if (is_whole) {
+        return PYR_OK;
+    }
+    TRY(rebuild_indexes(log, info, reterr));
+    return visit_entries(log, info, digest, epochs, &is_whole, reterr);
+}
+
 static enum pyr_err epochs_of_segment(struct segment_log *log,
                                       const struct segment_info *info,
                                       struct epoch_visit *epochs,
@@ -737,7 +723,6 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
     ASSERT(epochs->log == log);
 
     struct io_file *digest = NULL;
-    bool is_whole = true;
     if (info->start.epoch == info->end.epoch) {
         return PYR_OK;
     }
@@ -748,15 +733,10 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
     if (!digest) {
         return PYR_OK;
     }
-    enum pyr_err err = info->is_cleaned
-                           ? visit_history(log, info, digest, epochs)
-                           : visit_entries(log, info, digest, epochs, &is_whole, reterr);
-    if (err == PYR_OK && !is_whole) {
-        err = rebuild_indexes(log, info, reterr);
-        err = err == PYR_OK ? visit_entries(log, info, digest, epochs, &is_whole, reterr) : err;
-    }
+    enum pyr_err err = visit_segment(log, info, digest, epochs, reterr);
     io_close(log->io, digest);
-    return err == PYR_OK ? epochs->err : err;
+    TRY(err);
+    return epochs->err;
 }
 
 /* Return whether the epoch file matches the in-memory table. An empty table needs no file. */
@@ -864,8 +844,7 @@ static struct segment_log *make_log(const struct segment_log_options *options,
     log->io = io;
     log->files = options->files;
     log->log = options->log;
-    log->is_capped = bytes_max > SEGMENT_BYTES_MAX;
-    log->bytes_max = bytes_max <= 0 || log->is_capped ? SEGMENT_BYTES_MAX : bytes_max;
+    log->bytes_max = bytes_max <= 0 ? SEGMENT_BYTES_MAX : MIN(bytes_max, SEGMENT_BYTES_MAX);
     log->age_max_ms = options->segment_age_max_ms;
     log->use_mmap = options->use_mmap;
     log->guard = options->guard;
@@ -881,22 +860,12 @@ static enum pyr_err recover(struct recovery *recovery)
     ASSERT(recovery->next == 0);
 
     struct segment_log *log = recovery->log;
-    enum pyr_err err = segment_dir_cleanup(log, recovery->recovery_point, recovery->report,
-                                           &recovery->bases, recovery->reterr);
-    if (err == PYR_OK) {
-        err = recover_segments(recovery);
-    }
-    if (err == PYR_OK) {
-        err = check_ends(recovery);
-    }
-    if (err == PYR_OK) {
-        err = drop_beyond(recovery);
-    }
-    if (err == PYR_OK) {
-        err = recover_epochs(recovery);
-    }
-    io_free(log->io, recovery->bases.rows);
-    return err;
+    TRY(segment_dir_cleanup(log, recovery->recovery_point, recovery->report, &recovery->bases,
+                            recovery->reterr));
+    TRY(recover_segments(recovery));
+    TRY(check_ends(recovery));
+    TRY(drop_beyond(recovery));
+    return recover_epochs(recovery);
 }
 
 enum pyr_err segment_log_open(const struct segment_log_options *options,
@@ -918,6 +887,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                                 .report = &report,
                                 .reterr = reterr};
     enum pyr_err err = recovery_point->has_no_dir ? check_ends(&recovery) : recover(&recovery);
+    io_free(log->io, recovery.bases.rows);
     if (ret_report) {
         *ret_report = report;
     }
@@ -925,21 +895,10 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
         segment_log_free(log);
         return err;
     }
-    /* Count the log as synced up to its end or the recovery point, whichever is lower. Data past
-     * the recovery point may not be durable until the first sync. */
     log->synced = segment_log_end(log);
-    if (log->synced.offset > recovery_point->offset_end) {
-        log->synced = (struct segment_end){
-            .segment = segment_log_segment_of(log, recovery_point->offset_end),
-            .offset = recovery_point->offset_end,
-            .digest = recovery_point->digest,
-            .epoch = recovery_point->epoch,
-            .internal_count = recovery_point->internal_count,
-        };
-    }
     log->dir_dirty = true;
     *ret_log = log;
-    ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
+    ASSERT(log->synced.offset <= recovery_point->offset_end); /* SEG-8 */
     ASSERT(log->offset_start <= segment_log_end_entry(log).offset);
     return PYR_OK;
 }

@@ -472,9 +472,7 @@ enum pyr_err segment_dir_cleanup(const struct segment_log *log,
         err = recreate_missing_logs(io, dir, recovery_point, &entries, reterr);
     }
     io_entries_free(io, &entries);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     TRY(io_dir_list(io, dir, &entries, reterr));
     for (size_t index = 0; index < entries.count && err == PYR_OK; index++) {
         const struct io_entry *entry = &entries.rows[index];

@@ -38,26 +38,23 @@ enum pyr_err segment_repair_find(struct segment_view *view,
     struct digest_range range;
     TRY(digest_index_floor(&points, SEGMENT_KEY_OFFSET, offset, &range, reterr));
     struct segment_repair repair = {.before = range.before, .after = range.after};
-    enum pyr_err err = PYR_OK;
     if (!range.has_after) {
         uint32_t slot = range.slot;
-        err =
-            digest_index_ceiling(&points, repair.before.position + 1, &slot, &repair.after, reterr);
+        TRY(digest_index_ceiling(&points, repair.before.position + 1, &slot, &repair.after,
+                                 reterr));
     }
     uint32_t limit = is_active ? (uint32_t)align_down(info->end.position, BLOCK_BYTES) : UINT32_MAX;
     repair.position_end = MIN(repair.after.position, limit);
     bool has_any = MUTANT(repair_waits_for_appends) ? repair.after.position <= limit
                                                     : repair.before.position < repair.position_end;
-    if (err == PYR_OK && (info->is_cleaned || !has_any || repair.after.offset <= offset)) {
-        err =
-            err_set(reterr, PYR_ERR_UNSUPPORTED,
-                    "'%s/%020" PRId64 ".log': offset %" PRId64 " cannot be fetched from a replica",
-                    view->dir, info->identity.offset_base, offset);
+    if (info->is_cleaned || !has_any || repair.after.offset <= offset) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "'%s/%020" PRId64 ".log': offset %" PRId64
+                       " cannot be fetched from a replica",
+                       view->dir, info->identity.offset_base, offset);
     }
-    if (err == PYR_OK) {
-        *ret_repair = repair;
-    }
-    return err;
+    *ret_repair = repair;
+    return PYR_OK;
 }
 
 /* Return NULL if the replacement @batches are the ones originally written to the damaged range of
@@ -133,12 +130,7 @@ static bool find_entry_before(struct io *io,
     uint32_t slot = io_bytes(io, digest, &bytes) == 0 ? digest_entry_slots(bytes) : 0;
     bool is_found = false;
     for (; slot > 0 && !is_found; slot--) {
-        uint8_t data[DIGEST_ENTRY_BYTES];
-        size_t count = 0;
-        int error = io_read_whole(io, digest, (struct bytes_mut){data, sizeof data},
-                                  digest_entry_position(slot - 1), &count);
-        is_found = error == 0 && count == sizeof data &&
-                   digest_entry_get(data, identity, slot - 1, ret_point) &&
+        is_found = digest_entry_read(io, digest, identity, slot - 1, ret_point) == 0 &&
                    ret_point->position <= position;
     }
     return is_found;

@@ -49,16 +49,16 @@ static enum pyr_err reserve_pre_reset(struct segment_log *log)
 
 enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr)
 {
-    enum pyr_err err = segment_log_check(log, reterr);
-    bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
-                   log->is_truncating || log->is_removing || log->is_compacting;
-    if (err != PYR_OK || is_busy) {
-        return err != PYR_OK ? err
-                             : err_set(reterr, PYR_ERR_BUSY,
-                                       "another operation on '%s' is in progress", log->dir);
+    TRY(segment_log_check(log, reterr));
+    bool is_busy = log->is_appending || log->is_syncing || log->is_preparing || log->is_switching ||
+                   log->is_removing || log->is_compacting;
+    if (is_busy) {
+        return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
-    err = reserve_pre_reset(log);
-    return err == PYR_OK ? err : err_set(reterr, err, "no memory to empty '%s'", log->dir);
+    if (reserve_pre_reset(log) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to empty '%s'", log->dir);
+    }
+    return PYR_OK;
 }
 
 void segment_log_reset(struct segment_log *log, const struct segment_end *new_start)
@@ -71,7 +71,8 @@ void segment_log_reset(struct segment_log *log, const struct segment_end *new_st
         log->pre_reset[log->pre_reset_count++] = log->rows[index]->info.identity.offset_base;
     }
     segment_log_drop(log, 0, log->count);
-    segment_log_truncate_epochs(log, 0);
+    log->epochs_dirty |= log->epoch_count > 0;
+    log->epoch_count = 0;
     log->pre_reset_end = new_start->offset;
     log->first = (struct digest_entry){.offset = new_start->offset,
                                        .digest = new_start->digest,

@@ -113,13 +113,11 @@ static enum pyr_err verify_batches(struct segment_scrub *scrub,
     };
     enum pyr_err err = segment_view_read(&scrub->view, &want, &run, reterr);
     if (err == PYR_ERR_TOO_LARGE) {
-        err = grow_buffer(scrub, run.bytes_needed, reterr);
+        TRY(grow_buffer(scrub, run.bytes_needed, reterr));
         want.buffer = scrub->buffer;
-        err = err == PYR_OK ? segment_view_read(&scrub->view, &want, &run, reterr) : err;
+        err = segment_view_read(&scrub->view, &want, &run, reterr);
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     *ret_is_finished = run.offset_next <= scrub->offset || run.offset_next >= scrub->offset_end;
     scrub->offset = *ret_is_finished ? scrub->offset_end : run.offset_next;
     scrub->bytes += run.data.count;
@@ -157,21 +155,22 @@ static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
     TRY(direct_reader_open(&scrub->direct_reader, &scrub->view, reterr));
     bool is_finished = false;
     uint64_t bytes_max = scrub->direct_reader.buffer.count;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && !is_finished && scrub->bytes < scrub->bytes_max) {
+    while (!is_finished && scrub->bytes < scrub->bytes_max) {
         uint64_t left = scrub->bytes_max - scrub->bytes;
-        err = verify_batches(scrub, (size_t)MIN(left, bytes_max), &is_finished, reterr);
+        enum pyr_err err =
+            verify_batches(scrub, (size_t)MIN(left, bytes_max), &is_finished, reterr);
         if (err == PYR_ERR_CORRUPT && bytes_max > 1) {
             /* Reread batch by batch, to rule out a memory error and to locate the corruption. */
             bytes_max = 1;
             scrub->direct_reader.count = 0;
-            err = PYR_OK;
+            continue;
         }
+        TRY(err);
     }
-    if (err == PYR_OK && is_finished && scrub->checks_index) {
-        err = verify_indexes(scrub, reterr);
+    if (is_finished && scrub->checks_index) {
+        TRY(verify_indexes(scrub, reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 void segment_scrub_run(struct segment_scrub *scrub)

@@ -7,23 +7,15 @@
 /* For each state, a bitmask of the states that it may change to. */
 static const uint8_t state_edges[SEGMENT_STATE_COUNT] = {
     [SEGMENT_STATE_OPEN] = 1 << SEGMENT_STATE_FULL | 1 << SEGMENT_STATE_DELETED,
-    [SEGMENT_STATE_FULL] =
-        1 << SEGMENT_STATE_SEALED | 1 << SEGMENT_STATE_OPEN | 1 << SEGMENT_STATE_DELETED,
-    [SEGMENT_STATE_SEALED] = 1 << SEGMENT_STATE_OPEN | 1 << SEGMENT_STATE_DELETED,
+    [SEGMENT_STATE_FULL] = 1 << SEGMENT_STATE_SEALED | 1 << SEGMENT_STATE_DELETED,
+    [SEGMENT_STATE_SEALED] = 1 << SEGMENT_STATE_DELETED,
     [SEGMENT_STATE_CLEANED] = 1 << SEGMENT_STATE_DELETED,
     [SEGMENT_STATE_DELETED] = 0,
 };
 
-bool segment_transition_is_valid(enum segment_state from, enum segment_state to)
-{
-    ASSERT(from < SEGMENT_STATE_COUNT);
-    ASSERT(to < SEGMENT_STATE_COUNT);
-    return (state_edges[from] & 1U << to) != 0;
-}
-
 void segment_state_set(struct segment *segment, enum segment_state state)
 {
-    ASSERT(segment_transition_is_valid(segment->state, state)); /* SEG-2 */
+    ASSERT(state_edges[segment->state] & 1U << state); /* SEG-2 */
     segment->state = state;
 }
 

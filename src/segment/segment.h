@@ -12,11 +12,11 @@
  *   CLEANED  created by compaction; like SEALED, but offsets may have gaps
  *   DELETED  files are being removed; only open handles remain
  *
- * Truncation reopens a FULL or SEALED segment. Any segment can be deleted.
+ * Any segment can be deleted.
  *
  * Invariants:
  *   SEG-2  A segment makes only the state transitions listed above.
- *   SEG-3  A segment's files are not replaced or truncated while a read in progress still needs to
+ *   SEG-3  A segment's files are not replaced while a read in progress still needs to
  *          open them.
  */
 #ifndef SEGMENT_SEGMENT_H
@@ -80,9 +80,6 @@ struct segment {
     struct segment_handle *handle; /* Cached handle, or NULL. */
     struct list_node lru_link;     /* In the handle cache's LRU list. */
 };
-
-/** Return whether a segment may go from @from to @to (SEG-2). */
-bool segment_transition_is_valid(enum segment_state from, enum segment_state to);
 
 /** Change the state of @segment. The transition must be valid. */
 void segment_state_set(struct segment *segment, enum segment_state state);

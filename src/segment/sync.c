@@ -69,7 +69,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    if (log->is_syncing || log->is_truncating) {
+    if (log->is_syncing || log->is_switching) {
         return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
     }
     *job = (struct segment_sync){
@@ -220,7 +220,7 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
                                 struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(!log->is_truncating);
+    ASSERT(!log->is_switching);
     ASSERT(log->is_syncing);
     log->is_syncing = false;
     if (job->err == PYR_OK) {

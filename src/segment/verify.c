@@ -21,21 +21,20 @@ struct pass {
     struct digest_entry end;
     bool has_end;
     struct bytes_mut buffer;
-    int64_t offset_end; /* The log is known to be durable below this offset; -1 if unknown. */
+    const struct recovery_point *expected;
+    bool is_interrupted; /* A crash interrupted an install or the swap of a compacted segment. */
 };
 
-static void add_finding(struct pass *pass, enum pyr_err err, int64_t segment, const char *text)
+static void add_finding(struct pass *pass, bool is_in_index, int64_t segment, const char *text)
 {
-    ASSERT(err != PYR_OK);
-
     struct segment_verify_result *result = pass->result;
-    if (pass->offset_end >= 0 && segment >= pass->offset_end) {
+    if (pass->expected->offset_end >= 0 && segment >= pass->expected->offset_end) {
         /* Not a problem: recovery discards segments past the recovery point and replays the WAL. */
         return;
     }
     if (result->finding_count < SEGMENT_FINDINGS_MAX) {
         struct segment_finding *finding = &result->findings[result->finding_count];
-        finding->err = err;
+        finding->is_recoverable = is_in_index || pass->is_interrupted;
         finding->segment = segment;
         (void)snprintf(finding->text, sizeof finding->text, "%.255s", text);
     }
@@ -44,6 +43,7 @@ static void add_finding(struct pass *pass, enum pyr_err err, int64_t segment, co
 
 /* Report the problem @what in the file of segment @base with the extension @extension. */
 static void add_file_finding(struct pass *pass,
+                             bool is_in_index,
                              int64_t base,
                              const char *extension,
                              const char *what)
@@ -52,7 +52,7 @@ static void add_file_finding(struct pass *pass,
 
     (void)snprintf(text, sizeof text, "'%s/%020" PRId64 "%s': %s", pass->dir, base, extension,
                    what);
-    add_finding(pass, PYR_ERR_CORRUPT, base, text);
+    add_finding(pass, is_in_index, base, text);
 }
 
 static void classify_file(struct pass *pass, const char *name)
@@ -61,20 +61,23 @@ static void classify_file(struct pass *pass, const char *name)
     enum segment_kind kind = SEGMENT_KIND_LOG;
     enum segment_suffix suffix = SEGMENT_SUFFIX_NONE;
     bool is_segment = segment_name_parse(name, &base, &kind, &suffix);
-    bool is_own = strcmp(name, SEGMENT_EPOCH_FILE_NAME) == 0 ||
+    bool is_own = strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0 ||
+                  strcmp(name, SEGMENT_EPOCH_FILE_NAME) == 0 ||
                   strcmp(name, SEGMENT_METADATA_FILE_NAME) == 0 ||
                   strcmp(name, SEGMENT_DELETED_FILE_NAME) == 0 ||
                   strcmp(name, SEGMENT_STATE_FILE_NAME) == 0 ||
                   strcmp(name, SEGMENT_TABLE_FILE_NAME) == 0 ||
                   strcmp(name, SEGMENT_QUARANTINE_NAME) == 0;
+    pass->is_interrupted |=
+        suffix == SEGMENT_SUFFIX_SWAP || strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0;
     if (is_segment && suffix == SEGMENT_SUFFIX_NONE) {
         if (kind == SEGMENT_KIND_LOG) {
+            /* Names are sorted, so this drops the segments that lie below the log start. */
+            pass->count = base <= pass->expected->offset_start ? 0 : pass->count;
             pass->bases[pass->count++] = base;
         }
-    } else if (is_segment || strcmp(name, SEGMENT_PREPARED_FILE_NAME) == 0 ||
-               strcmp(name, SEGMENT_INSTALL_FILE_NAME) == 0) {
-        pass->result->unfinished++;
-    } else if (!is_own) {
+    } else if (!is_segment && !is_own) {
         pass->result->unknown++;
     }
 }
@@ -92,7 +95,8 @@ static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
         classify_file(pass, entries.rows[index].name);
     }
     io_entries_free(pass->io, &entries);
-    return pass->bases ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify");
+    return pass->bases ? PYR_OK
+                       : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify '%s'", pass->dir);
 }
 
 /* Read and verify every batch of a segment. */
@@ -123,7 +127,7 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
         }
     }
     if (err != PYR_OK) {
-        add_finding(pass, err, view->info.identity.offset_base, error.message);
+        add_finding(pass, false, view->info.identity.offset_base, error.message);
     }
     return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
 }
@@ -139,9 +143,9 @@ static void check_continuity(struct pass *pass, const struct segment_info *info)
         (void)snprintf(text, sizeof text,
                        "offsets %" PRId64 " to %" PRId64 " are missing before this segment",
                        pass->end.offset, info->start.offset - 1);
-        add_file_finding(pass, info->identity.offset_base, ".log", text);
+        add_file_finding(pass, false, info->identity.offset_base, ".log", text);
     } else if (info->start.digest != pass->end.digest || info->start.epoch != pass->end.epoch) {
-        add_file_finding(pass, info->identity.offset_base, ".digest",
+        add_file_finding(pass, false, info->identity.offset_base, ".digest",
                          "does not continue from the end of the previous segment");
     }
 }
@@ -153,17 +157,15 @@ static enum pyr_err verify_sealed(struct pass *pass, const struct segment_info *
     uint32_t wrong = 0;
     enum pyr_err err = verify_batches(pass, &view);
     segment_handle_release(view.handle);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     err = segment_rebuild_index(pass->io, pass->dir, info, true, &wrong, &error);
     if (err == PYR_ERR_NO_MEMORY) {
         return err;
     }
     if (err != PYR_OK) {
-        add_finding(pass, PYR_ERR_CORRUPT, info->identity.offset_base, error.message);
+        add_finding(pass, true, info->identity.offset_base, error.message);
     } else if (wrong > 0) {
-        add_file_finding(pass, info->identity.offset_base, "",
+        add_file_finding(pass, true, info->identity.offset_base, "",
                          "an index file is missing or wrong (opening the log rebuilds it)");
     }
     pass->result->cleaned += info->is_cleaned;
@@ -180,7 +182,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
     struct digest_entry start = pass->has_end ? pass->end : seen->start;
     int64_t offset_base = seen->identity.offset_base;
     if (seen->is_cleaned || (!pass->has_end && !(seen->start.kind & DIGEST_ENTRY_START))) {
-        add_file_finding(pass, offset_base, ".digest", "it is missing or damaged");
+        add_file_finding(pass, false, offset_base, ".digest", "it is missing or damaged");
         pass->has_end = false;
         return PYR_OK;
     }
@@ -202,7 +204,7 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
         return err;
     }
     if (err != PYR_OK) {
-        add_finding(pass, err, offset_base, error.message);
+        add_finding(pass, false, offset_base, error.message);
         pass->has_end = false;
         return PYR_OK;
     }
@@ -211,12 +213,46 @@ static enum pyr_err verify_open(struct pass *pass, const struct segment_info *se
     pass->result->bytes += rebuild.bytes_scanned;
     pass->result->bytes_trailing = rebuild.bytes_trailing;
     /* A segment that ends below the recovery point must already have been sealed. */
-    bool must_be_sealed = pass->offset_end < 0 || rebuild.info.end.offset < pass->offset_end;
+    bool must_be_sealed =
+        pass->expected->offset_end < 0 || rebuild.info.end.offset < pass->expected->offset_end;
     if (!is_last && must_be_sealed) {
-        add_file_finding(pass, offset_base, ".digest", "it is missing or damaged");
+        add_file_finding(pass, true, offset_base, ".digest", "it is missing or damaged");
     }
     pass->end = rebuild.info.end;
     pass->has_end = true;
+    return PYR_OK;
+}
+
+/* If the recovery point lies in the segment that was just verified, which starts at @start, check
+ * the running hash there. Nothing else protects the offsets and epochs of the last batches. */
+static enum pyr_err check_end_digest(struct pass *pass,
+                                     const struct digest_entry *start,
+                                     bool is_cleaned,
+                                     struct pyr_error *reterr)
+{
+    int64_t offset = pass->expected->offset_end;
+    uint64_t digest = pass->end.digest;
+    if (!pass->expected->has_end_digest || !pass->has_end || is_cleaned ||
+        offset <= start->offset || offset > pass->end.offset) {
+        return PYR_OK;
+    }
+    if (offset < pass->end.offset) {
+        struct segment_rebuild rebuild = {
+            .io = pass->io,
+            .dir = pass->dir,
+            .info = segment_info_after(&pass->result->metadata.log, start, 0),
+            .offset_end = offset,
+            .is_dry_run = true};
+        enum pyr_err err = segment_rebuild(&rebuild, reterr);
+        if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO) {
+            return err;
+        }
+        digest = rebuild.info.end.digest;
+    }
+    if (digest != pass->expected->digest) {
+        add_file_finding(pass, false, start->offset, ".log",
+                         "the hash of the batches differs from the checkpoint's hash");
+    }
     return PYR_OK;
 }
 
@@ -233,10 +269,13 @@ static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_e
     if (info.start.kind & DIGEST_ENTRY_START) {
         check_continuity(pass, &info);
     }
+    const struct digest_entry start = pass->has_end ? pass->end : info.start;
     if (status == SEGMENT_STATUS_GOOD || status == SEGMENT_STATUS_INDEX_BAD) {
-        return verify_sealed(pass, &info);
+        TRY(verify_sealed(pass, &info));
+    } else {
+        TRY(verify_open(pass, &info, index + 1 == pass->count));
     }
-    return verify_open(pass, &info, index + 1 == pass->count);
+    return check_end_digest(pass, &start, info.is_cleaned, reterr);
 }
 
 /* Check that the log covers the expected range. */
@@ -250,39 +289,35 @@ static void check_ends(struct pass *pass, int64_t offset_start, int64_t offset_e
         (void)snprintf(text, sizeof text,
                        "'%s' begins at offset %" PRId64 ", but must include offset %" PRId64,
                        pass->dir, result->offset_start, offset_start);
-        add_finding(pass, PYR_ERR_CORRUPT, -1, text);
+        add_finding(pass, false, -1, text);
     }
-    if (result->offset_end < offset_end) {
+    /* A log that was reset is empty, and need not have a segment yet. */
+    if (result->offset_end < offset_end && offset_start < offset_end) {
         (void)snprintf(text, sizeof text,
                        "'%s': the good batches end at offset %" PRId64
                        ", but should reach %" PRId64,
                        pass->dir, result->offset_end, offset_end);
-        add_finding(pass, PYR_ERR_CORRUPT, -1, text);
+        add_finding(pass, false, -1, text);
     }
 }
 
 enum pyr_err segment_verify_dir(struct io *io,
                                 const char *dir,
-                                int64_t offset_start,
-                                int64_t offset_end,
+                                const struct recovery_point *expected,
                                 struct segment_verify_result *ret_result,
                                 struct pyr_error *reterr)
 {
     char text[PATH_BYTES_MAX + 64];
-    struct pass pass = {.io = io, .dir = dir, .result = ret_result, .offset_end = offset_end};
+    struct pass pass = {.io = io, .dir = dir, .result = ret_result, .expected = expected};
     *ret_result = (struct segment_verify_result){.offset_start = -1};
     enum pyr_err err = segment_log_identify(io, dir, &ret_result->metadata, reterr);
     if (err == PYR_ERR_CORRUPT) {
         (void)snprintf(text, sizeof text, "'%s/%s' is damaged", dir, SEGMENT_METADATA_FILE_NAME);
-        add_finding(&pass, err, -1, text);
+        add_finding(&pass, false, -1, text);
         return PYR_OK;
     }
-    if (err == PYR_OK) {
-        err = list_files(&pass, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
+    TRY(list_files(&pass, reterr));
     pass.buffer = (struct bytes_mut){.data = io_alloc(io, BATCH_BYTES_MAX, BLOCK_BYTES),
                                      .count = BATCH_BYTES_MAX};
     if (!pass.buffer.data) {
@@ -293,11 +328,12 @@ enum pyr_err segment_verify_dir(struct io *io,
     }
     ret_result->offset_start = pass.count ? pass.bases[0] : 0;
     /* A crash can leave a gap past the recovery point. The batches before the gap still count. */
-    bool has_end = pass.has_end || (offset_end > 0 && pass.end.offset >= offset_end);
+    bool has_end =
+        pass.has_end || (expected->offset_end > 0 && pass.end.offset >= expected->offset_end);
     ret_result->offset_end = has_end ? pass.end.offset : ret_result->offset_start;
     ret_result->digest = pass.end.digest;
     if (err == PYR_OK) {
-        check_ends(&pass, offset_start, offset_end);
+        check_ends(&pass, expected->offset_start, expected->offset_end);
     }
     io_free(io, pass.buffer.data);
     io_free(io, pass.bases);

@@ -12,7 +12,8 @@
 
 /* One problem found. */
 struct segment_finding {
-    enum pyr_err err;
+    /* Recovery may fix it: only an index is affected, or segments were being replaced. */
+    bool is_recoverable;
     int64_t segment; /* Base offset, or -1 for the directory as a whole. */
     char text[256];  /* File, position, offset and description. */
 };
@@ -30,7 +31,6 @@ struct segment_verify_result {
     int64_t offset_end;      /* Offset at which the log ends. */
     uint64_t digest;         /* Digest at offset_end. */
     uint64_t unknown;        /* Unrecognized files. */
-    uint64_t unfinished;     /* Leftovers of interrupted jobs, which recovery cleans up. */
     uint64_t finding_count;
     struct segment_finding findings[SEGMENT_FINDINGS_MAX]; /* The first problems found. */
 };
@@ -40,13 +40,13 @@ struct segment_verify_result {
  * batches. This call blocks.
  *
  * Corruption is reported in @ret_result; the call itself fails only if it cannot read
- * (PYR_ERR_NOT_FOUND, PYR_ERR_IO, PYR_ERR_NO_MEMORY). @offset_start and @offset_end give the range
- * that must exist, or are negative if unknown. Corruption in segments past that range is ignored.
+ * (PYR_ERR_NOT_FOUND, PYR_ERR_IO, PYR_ERR_NO_MEMORY). The offsets in @expected give the range
+ * that must exist, or are negative if unknown. Segments outside that range are ignored, because
+ * recovery deletes them.
  */
 MUST_CHECK enum pyr_err segment_verify_dir(struct io *io,
                                            const char *dir,
-                                           int64_t offset_start,
-                                           int64_t offset_end,
+                                           const struct recovery_point *expected,
                                            struct segment_verify_result *ret_result,
                                            struct pyr_error *reterr);
 

@@ -21,10 +21,7 @@ void write_buffer_init(struct write_buffer *stream,
 /* Write @data, and write back each SEGMENT_WRITE_BACK_BYTES range that it completes. */
 static int write_out(struct write_buffer *stream, struct bytes data)
 {
-    int errnum = io_write_whole(stream->io, stream->file, data, stream->position, false);
-    if (errnum != 0) {
-        return errnum;
-    }
+    TRY_ERRNO(io_write_whole(stream->io, stream->file, data, stream->position, false));
     const int64_t bytes = SEGMENT_WRITE_BACK_BYTES;
     int64_t chunk = stream->position / bytes * bytes;
     stream->position += (int64_t)data.count;

@@ -385,12 +385,11 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
                  (struct bytes){.data = data, .count = DIGEST_ENTRY_BYTES},
                  digest_entry_position(info->entry_count), reterr));
     info->entry_count++;
-    enum pyr_err err = PYR_OK;
     if (end.timestamp_max > info->time_last) {
         segment_time_entry_put(data, &end);
-        err = write_at(writer, SEGMENT_KIND_TIMEINDEX,
-                       (struct bytes){.data = data, .count = SEGMENT_TIME_ENTRY_BYTES},
-                       (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES, reterr);
+        TRY(write_at(writer, SEGMENT_KIND_TIMEINDEX,
+                     (struct bytes){.data = data, .count = SEGMENT_TIME_ENTRY_BYTES},
+                     (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES, reterr));
         info->time_last = end.timestamp_max;
         info->time_count++;
     }
@@ -400,11 +399,11 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
         [SEGMENT_KIND_TIMEINDEX] = (int64_t)info->time_count * SEGMENT_TIME_ENTRY_BYTES,
         [SEGMENT_KIND_DIGEST] = digest_entry_position(info->entry_count),
     };
-    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT && err == PYR_OK; kind++) {
-        err = truncate_file(writer, kind, bytes[kind], reterr);
+    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+        TRY(truncate_file(writer, kind, bytes[kind], reterr));
     }
     info->bytes_allocated = info->end.position;
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error *reterr)

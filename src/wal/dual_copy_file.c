@@ -88,15 +88,12 @@ static int write_copies(struct io *io, struct io_file *file, struct bytes image)
     ASSERT(image.count % BLOCK_BYTES == 0);
 
     int64_t bytes = (int64_t)(COPIES * image.count);
-    int error = 0;
-    for (size_t copy = 0; copy < COPIES && error == 0; copy++) {
-        error = io_write_whole(io, file, image, (int64_t)(copy * image.count), false);
+    for (size_t copy = 0; copy < COPIES; copy++) {
+        TRY_ERRNO(io_write_whole(io, file, image, (int64_t)(copy * image.count), false));
     }
-    if (error == 0) {
-        /* The space reserved for the file may be longer than its new contents. */
-        error = io_truncate(io, file, bytes);
-    }
-    return error != 0 ? error : io_sync(io, file);
+    /* The space reserved for the file may be longer than its new contents. */
+    TRY_ERRNO(io_truncate(io, file, bytes));
+    return io_sync(io, file);
 }
 
 static int write_new_file(struct io *io, const char *path, struct bytes image)

@@ -204,9 +204,7 @@ static enum pyr_err file_add(struct wal_files *files,
         file->state = WAL_FILE_DAMAGED;
         return PYR_OK;
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     files->short_count += file->bytes < files->identity.file_bytes ? 1 : 0;
     bool is_duplicate = false;
     for (uint32_t index = 0; index + 1 < files->count; index++) {
@@ -217,8 +215,7 @@ static enum pyr_err file_add(struct wal_files *files,
                        "'%s' has the same generation (%llu) as another WAL file", path,
                        (unsigned long long)file->generation);
     }
-    files->generation_next =
-        file->generation >= files->generation_next ? file->generation + 1 : files->generation_next;
+    files->generation_next = MAX(files->generation_next, file->generation + 1);
     return PYR_OK;
 }
 
@@ -363,12 +360,9 @@ static int headers_write(const struct wal_prepare *prepare, bool is_durable)
 
     wal_file_header_encode(&prepare->header, prepare->block);
     for (int64_t copy = 0; copy < WAL_FILE_HEADER_COPIES; copy++) {
-        int error =
-            io_write_whole(prepare->io, prepare->file, (struct bytes){prepare->block, BLOCK_BYTES},
-                           copy * BLOCK_BYTES, is_durable);
-        if (error != 0) {
-            return error;
-        }
+        TRY_ERRNO(io_write_whole(prepare->io, prepare->file,
+                                 (struct bytes){prepare->block, BLOCK_BYTES}, copy * BLOCK_BYTES,
+                                 is_durable));
     }
     return 0;
 }
@@ -408,17 +402,13 @@ static int file_finish(struct wal_prepare *prepare, const char *path_new)
 
     char path[PATH_BYTES_MAX];
     prepare_path(prepare, ".wal", path);
-    int error = headers_write(prepare, false);
-    if (error == 0) {
-        error = io_sync(prepare->io, prepare->file);
+    TRY_ERRNO(headers_write(prepare, false));
+    TRY_ERRNO(io_sync(prepare->io, prepare->file));
+    TRY_ERRNO(io_rename(prepare->io, path_new, path));
+    if (!MUTANT(no_dir_sync)) {
+        TRY_ERRNO(io_sync_dir(prepare->io, prepare->dir)); /* WALX-1 */
     }
-    if (error == 0) {
-        error = io_rename(prepare->io, path_new, path);
-    }
-    if (error == 0 && !MUTANT(no_dir_sync)) {
-        error = io_sync_dir(prepare->io, prepare->dir); /* WALX-1 */
-    }
-    return error;
+    return 0;
 }
 
 void wal_prepare_abort(struct wal_prepare *prepare)
@@ -558,9 +548,10 @@ static int file_extend(struct wal_prepare *prepare)
     ASSERT(old_bytes > 0 && old_bytes < new_bytes); /* WAL-2 */
 
     int error = io_allocate(prepare->io, prepare->file, new_bytes);
-    error = error == EOPNOTSUPP ? 0 : error;
     prepare->zeros_end = new_bytes;
-    error = error == 0 ? zeros_write(prepare) : error;
+    if (error == 0 || error == EOPNOTSUPP) {
+        error = zeros_write(prepare);
+    }
     if (error == 0) {
         /* Use a synchronous write, because fsync would also flush the file's buffered appends. */
         error =
@@ -582,9 +573,13 @@ void wal_prepare_grow(struct wal_prepare *prepare)
     /* Open a separate descriptor. Linux reports a writeback error once per descriptor, so with a
      * shared one this job could consume an error that a concurrent WAL write must see. */
     int error = file_open(prepare->io, path, IO_OPEN_WRITE, &prepare->is_direct, &prepare->file);
-    error = error == 0 ? file_extend(prepare) : error;
+    if (error == 0) {
+        error = file_extend(prepare);
+    }
     bool is_extended = error == 0;
-    error = is_extended ? headers_write(prepare, true) : error;
+    if (is_extended) {
+        error = headers_write(prepare, true);
+    }
     io_close(prepare->io, prepare->file);
     prepare->file = NULL;
     if (error == 0) {

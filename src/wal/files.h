@@ -78,10 +78,9 @@ struct wal_files {
 struct wal_files_options {
     struct io *io;
     const char *dir;
-    const struct wal_identity
-        /* The WAL that the files must belong to, or NULL for any. Its file_bytes may be 0 if
-         * unknown. */
-        *identity;
+    /* The WAL that the files must belong to, or NULL for any. Its file_bytes may be 0 if
+     * unknown. */
+    const struct wal_identity *identity;
     uint32_t rows_max; /* Capacity of the table of WAL files; raised if more files exist. */
     bool is_read_only; /* For offline inspection: never sync or modify a file. */
     bool without_direct;

@@ -59,9 +59,7 @@ static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", inspect->dir);
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     err = wal_run_read(inspect->io, inspect->dir, NULL, &inspect->run, reterr);
     inspect->is_run_readable = err == PYR_OK;
     if (err != PYR_OK && err != PYR_ERR_CORRUPT && err != PYR_ERR_NOT_FOUND) {
@@ -69,18 +67,16 @@ static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *
     }
     struct wal_identity identity = inspect->checkpoint_file.identity;
     identity.file_bytes = inspect->checkpoint.file_bytes;
-    err = wal_files_open(&inspect->files,
-                         &(struct wal_files_options){
-                             .io = inspect->io,
-                             .dir = inspect->dir,
-                             .identity = &identity,
-                             .is_read_only = true,
-                         },
-                         reterr);
-    if (err == PYR_OK) {
-        files_classify(inspect);
-    }
-    return err;
+    TRY(wal_files_open(&inspect->files,
+                       &(struct wal_files_options){
+                           .io = inspect->io,
+                           .dir = inspect->dir,
+                           .identity = &identity,
+                           .is_read_only = true,
+                       },
+                       reterr));
+    files_classify(inspect);
+    return PYR_OK;
 }
 
 enum pyr_err wal_inspect_open(struct io *io,

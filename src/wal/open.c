@@ -261,7 +261,7 @@ static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
     return io_dir_sync_parent(wal->io, wal->dir, reterr);
 }
 
-/* Create the WAL. Leaves wal->files closed. */
+/* Create the WAL. The caller must close wal->files, even after an error. */
 static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->options.may_create);
@@ -269,35 +269,29 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 
     wal->identity.file_bytes = wal->options.file_bytes;
     TRY(create_dir(wal, reterr));
-    enum pyr_err err = wal_files_open(&wal->files,
-                                      &(struct wal_files_options){
-                                          .io = wal->io,
-                                          .dir = wal->dir,
-                                          .identity = &wal->identity,
-                                          .rows_max = WAL_FILES_MIN,
-                                          .without_direct = wal->options.without_direct,
-                                      },
-                                      reterr);
-    if (err == PYR_OK) {
-        err = create_check(wal, reterr);
+    TRY(wal_files_open(&wal->files,
+                       &(struct wal_files_options){
+                           .io = wal->io,
+                           .dir = wal->dir,
+                           .identity = &wal->identity,
+                           .rows_max = WAL_FILES_MIN,
+                           .without_direct = wal->options.without_direct,
+                       },
+                       reterr));
+    TRY(create_check(wal, reterr));
+    if (wal->files.count == 0) {
+        TRY(create_first_file(wal, reterr));
     }
-    if (err == PYR_OK && wal->files.count == 0) {
-        err = create_first_file(wal, reterr);
-    }
-    struct wal_file *first = err == PYR_OK ? wal_files_after(&wal->files, 0) : NULL;
+    struct wal_file *first = wal_files_after(&wal->files, 0);
     if (first) {
         struct wal_checkpoint checkpoint = {
             .file_bytes = wal->identity.file_bytes,
             .resume.position =
                 first->generation * wal->identity.file_bytes + WAL_FILE_DATA_POSITION,
         };
-        err = wal_checkpoint_write(wal->io, wal->dir, &wal->identity, &checkpoint, reterr);
+        TRY(wal_checkpoint_write(wal->io, wal->dir, &wal->identity, &checkpoint, reterr));
     }
-    if (err == PYR_OK) {
-        err = wal_run_write(wal->io, wal->dir, &wal->identity, &(struct wal_run){0}, reterr);
-    }
-    wal_files_close(&wal->files);
-    return err;
+    return wal_run_write(wal->io, wal->dir, &wal->identity, &(struct wal_run){0}, reterr);
 }
 
 /* -- Opening -- */
@@ -358,6 +352,7 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     enum pyr_err err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
     if (err == PYR_ERR_NOT_FOUND && wal->options.may_create) {
         err = create(wal, reterr);
+        wal_files_close(&wal->files);
         if (err == PYR_OK) {
             err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
         }
@@ -365,19 +360,16 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s/run' is missing", wal->dir);
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     struct wal_checkpoint checkpoint;
     err = wal_checkpoint_read(wal->io, wal->dir, &wal->identity, &checkpoint, &wal->checkpoint_file,
                               reterr);
-    if (err != PYR_OK) {
+    if (err == PYR_ERR_NOT_FOUND) {
         /* A new WAL creates its checkpoint file first and then the file named `run`. We have just
          * read `run`, so a missing checkpoint file means corruption. */
-        return err == PYR_ERR_NOT_FOUND
-                   ? err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir)
-                   : err;
+        return err_set(reterr, PYR_ERR_CORRUPT, "'%s/checkpoint' is missing", wal->dir);
     }
+    TRY(err);
     wal->run = run.run;
     wal->resume = checkpoint.resume;
     wal->checkpoint.number = checkpoint.number;
@@ -385,20 +377,30 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     wal->options.file_bytes = checkpoint.file_bytes;
     wal->body = checkpoint.body;
     wal->replay_durable_upto = checkpoint.durable_upto;
-    err = wal_files_open(&wal->files,
-                         &(struct wal_files_options){
-                             .io = wal->io,
-                             .dir = wal->dir,
-                             .identity = &wal->identity,
-                             .rows_max = wal->options.files_max + WAL_FILES_RESERVED,
-                             .without_direct = wal->options.without_direct,
-                         },
-                         reterr);
-    if (err == PYR_OK && wal->files.count < run.files) {
+    TRY(wal_files_open(&wal->files,
+                       &(struct wal_files_options){
+                           .io = wal->io,
+                           .dir = wal->dir,
+                           .identity = &wal->identity,
+                           .rows_max = wal->options.files_max + WAL_FILES_RESERVED,
+                           .without_direct = wal->options.without_direct,
+                       },
+                       reterr));
+    if (wal->files.count < run.files) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s': WAL files are missing: found %u of %llu",
                        wal->dir, wal->files.count, (unsigned long long)run.files);
     }
-    return err == PYR_OK ? files_classify(wal, reterr) : err;
+    return files_classify(wal, reterr);
+}
+
+static enum pyr_err load(struct wal *wal, struct pyr_error *reterr)
+{
+    TRY(options_check(&wal->options, reterr));
+    wal->options.dir = wal->dir;
+    TRY(dir_check(wal, reterr));
+    TRY(load_files(wal, reterr));
+    TRY(options_fit(wal, reterr));
+    return memory_alloc(wal, reterr);
 }
 
 enum pyr_err wal_open(struct io_loop *loop,
@@ -419,20 +421,7 @@ enum pyr_err wal_open(struct io_loop *loop,
     wal->identity.shard = options->shard;
     memcpy(wal->identity.storage_id, options->storage_id, WAL_STORAGE_ID_BYTES);
 
-    enum pyr_err err = options_check(&wal->options, reterr);
-    wal->options.dir = wal->dir;
-    if (err == PYR_OK) {
-        err = dir_check(wal, reterr);
-    }
-    if (err == PYR_OK) {
-        err = load_files(wal, reterr);
-    }
-    if (err == PYR_OK) {
-        err = options_fit(wal, reterr);
-    }
-    if (err == PYR_OK) {
-        err = memory_alloc(wal, reterr);
-    }
+    enum pyr_err err = load(wal, reterr);
     if (err != PYR_OK) {
         wal_destroy(wal);
         return err;

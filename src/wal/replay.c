@@ -424,17 +424,13 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
     uint64_t generation = wal_generation_of(&files->identity, replay->link.position);
     const struct wal_file *file = wal_files_find(files, generation);
     enum flush_status flush_status = FLUSH_ABSENT;
-    enum pyr_err err = PYR_OK;
     if (file) {
         int64_t position = wal_file_position_of(&files->identity, replay->link.position);
-        err = validate_flush_on_device(replay, file, position, &flush_status, reterr);
+        TRY(validate_flush_on_device(replay, file, position, &flush_status, reterr));
     }
     const struct wal_file *next = wal_files_after(files, generation);
-    if (err == PYR_OK && flush_status == FLUSH_ABSENT && next) {
-        err = validate_flush_on_device(replay, next, WAL_FILE_DATA_POSITION, &flush_status, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
+    if (flush_status == FLUSH_ABSENT && next) {
+        TRY(validate_flush_on_device(replay, next, WAL_FILE_DATA_POSITION, &flush_status, reterr));
     }
     if (flush_status != FLUSH_GOOD) {
         replay->end = 0;

@@ -208,10 +208,9 @@ struct wal_options {
     /* Full size of a file, a multiple of BLOCK_BYTES; 0: the default. Ignored for an existing
      * WAL. */
     uint64_t file_bytes;
-    uint64_t
-        /* A new WAL's files start at this length and grow in multiples of it, to save disk space. A
-         * multiple of 64 KiB; 0 means WAL_FILE_BYTES_INITIAL. */
-        file_bytes_initial;
+    /* A new WAL's files start at this length and grow in multiples of it, to save disk space. A
+     * multiple of 64 KiB; 0 means WAL_FILE_BYTES_INITIAL. */
+    uint64_t file_bytes_initial;
     /* Maximum number of WAL files, not counting the WAL_FILES_RESERVED spares; 0: the default. */
     uint32_t files_max;
     uint32_t depth;              /* Maximum WAL writes in flight; 0: the default. */

@@ -6,6 +6,7 @@
  * Covers cli/log/compare.c, cli/log/compare_keys.c and cli/log/cursor.c.
  */
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <time.h>
 #include <unistd.h>
@@ -14,6 +15,7 @@
 
 #include "lib/case.h"
 #include "program.h"
+#include "record/batch.h"
 
 enum {
     KEYS = 3,
@@ -160,6 +162,31 @@ TEST(log_compare, locates_a_flipped_bit)
     CHECK_INT(close(fd), 0);
 
     check_compared(3, "'two/log-0/00000000000000000000.log' at position 0: offsets 0 to ");
+}
+
+/* A batch's CRC does not cover its epoch, and no index entry follows the last batch. */
+TEST(log_verify, checks_the_last_batch_against_the_checkpoint)
+{
+    static uint8_t data[4 << 10];
+    glob_t files;
+    size_t last = 0;
+    stores_make();
+    CHECK_INT(glob("one/log-0/*.log", 0, NULL, &files), 0);
+    int fd = open(files.gl_pathv[files.gl_pathc - 1], O_RDWR);
+    globfree(&files);
+    CHECK(read(fd, data, sizeof data) > 0);
+    for (struct batch_iter iter = {.rest = {data, sizeof data}}; batch_iter_try_next(&iter);) {
+        last = iter.position;
+    }
+    CHECK_INT(pwrite(fd, "\1", 1, (off_t)last + BATCH_EPOCH_POSITION), 1);
+    CHECK_INT(close(fd), 0);
+    CHECK_INT(system("rm -r two && cp -r one two"), 0);
+
+    struct program *program = PROGRAM("pyralog", "log", "verify", "one");
+
+    CHECK_INT(program->status, 3);
+    free(program);
+    check_compared(3, "differs from the checkpoint's hash");
 }
 
 TEST(log_compare, detects_a_recreated_log)

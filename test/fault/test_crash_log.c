@@ -282,11 +282,7 @@ struct inspection {
 static void verify_segments(const struct offline *offline, const struct offline_log *log)
 {
     static struct segment_verify_result verdict;
-    char dir[PATH_BYTES_MAX];
-    dir_path(&offline->dir, log->name, dir);
-    CHECK_INT(segment_verify_dir(offline->io, dir, log->has_row ? log->offset_start : -1,
-                                 log->offset_segments, &verdict, &fixture.error),
-              PYR_OK);
+    CHECK_INT(offline_log_verify(offline, log, &verdict, &fixture.error), PYR_OK);
     if (verdict.finding_count > 0) {
         (void)printf("# %s\n", verdict.findings[0].text);
     }

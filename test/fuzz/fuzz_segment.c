@@ -117,7 +117,7 @@ static void change(struct sim_disk *disk, const uint8_t *data, size_t count)
 static void read_all(struct segment_log *log, bool is_claimed)
 {
     static uint8_t memory[BUFFER_BYTES];
-    int64_t offset = segment_log_start(log);
+    int64_t offset = 0;
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && offset < segment_log_end(log).offset) {
         struct segment_view view;
@@ -169,14 +169,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
     struct file_cache files;
     struct recovery_point now = claim;
     if (data[0] & 0x80) {
-        now = (struct recovery_point){.may_scan = true};
+        now.has_end_digest = false;
     }
     if (data[1] % 32 == 0) { /* Verification allocates a large buffer, so run it rarely. */
-        (void)!segment_verify_dir(sim_io(sim), "/log", -1, -1, &verdict, NULL);
+        (void)!segment_verify_dir(sim_io(sim), "/log",
+                                  &(struct recovery_point){.offset_start = -1, .offset_end = -1},
+                                  &verdict, NULL);
     }
     struct segment_log *log = open_log(sim_io(sim), &files, &now, data[0] & 0x40);
     if (log) {
-        read_all(log, !now.may_scan);
+        read_all(log, now.has_end_digest);
         segment_log_close(log);
     }
     file_cache_deinit(&files);

@@ -22,6 +22,7 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/common/json.h"
 #include "cli/log/cursor.h"
 #include "cli/log/dump.h"
@@ -54,6 +55,8 @@ struct comparison {
     struct side sides[SIDES];
     struct result result; /* For the current log. */
     bool is_json;
+    struct json json;
+    struct segment_verify_result verdict;
     uint64_t logs;
     uint64_t different;
     uint64_t alone; /* Logs present in only one directory. */
@@ -105,8 +108,7 @@ static bool side_walk(struct side *side, struct record_iter *ret_walk)
     struct batch_header header;
     struct bytes records;
     ASSERT(side->has_batch);
-    if (batch_header_read(side->batch.data, &header, NULL) != PYR_OK ||
-        batch_verify(side->batch.data, &header, NULL) != PYR_OK ||
+    if (batch_read_verified(side->batch.data, &header, NULL) != PYR_OK ||
         dump_records_decompress(&side->decompressed, side->batch.data, &header, &records, NULL) !=
             PYR_OK) {
         return false;
@@ -146,8 +148,7 @@ static bool report_difference(struct comparison *comparison)
     const struct cursor_batch *two = &comparison->sides[1].batch;
     const struct offline_log *logs[SIDES] = {comparison->sides[0].cursor.log,
                                              comparison->sides[1].cursor.log};
-    int64_t committed = committed_end(logs[0]) < committed_end(logs[1]) ? committed_end(logs[0])
-                                                                        : committed_end(logs[1]);
+    int64_t committed = MIN(committed_end(logs[0]), committed_end(logs[1]));
     int64_t offset = MAX(one->offset, two->offset);
     bool is_same_place = one->offset == two->offset && one->end == two->end;
     if (one->epoch != two->epoch && offset >= committed) {
@@ -253,33 +254,36 @@ static enum pyr_err keys_compare(struct comparison *comparison, struct pyr_error
 
 /* -- Output -- */
 
-static void range_json(const char *name, const struct side *side)
+static void range_json(struct json *json, const char *name, const struct cursor *cursor)
 {
-    (void)printf(",\"%s\":{\"start\":%" PRId64 ",\"end\":%" PRId64 ",\"committed\":%" PRId64 "}",
-                 name, side->cursor.log->record_start,
-                 offline_record_offset(side->cursor.log, side->cursor.offset),
-                 offline_record_offset(side->cursor.log, committed_end(side->cursor.log)));
+    json_begin_object(json, name);
+    json_put_int(json, "start", cursor->log->record_start);
+    json_put_int(json, "end", offline_record_offset(cursor->log, cursor->offset));
+    json_put_int(json, "committed", offline_record_offset(cursor->log, committed_end(cursor->log)));
+    json_end(json);
 }
 
-static void print_result_json(const struct comparison *comparison, const char *name)
+static void print_result_json(struct comparison *comparison, const char *name)
 {
     const struct result *result = &comparison->result;
-    (void)printf("%s{", comparison->logs > 1 ? "," : "");
-    json_field(false, "log", name);
-    (void)printf(",\"same_batches\":%" PRIu64, result->same);
-    range_json("first", &comparison->sides[0]);
-    range_json("second", &comparison->sides[1]);
+    struct json *json = &comparison->json;
+    json_begin_object(json, NULL);
+    json_put_text(json, "log", name);
+    json_put_uint(json, "same_batches", result->same);
+    range_json(json, "first", &comparison->sides[0].cursor);
+    range_json(json, "second", &comparison->sides[1].cursor);
     if (result->undecided >= 0) {
-        (void)printf(",\"undecided_from\":%" PRId64,
+        json_put_int(json, "undecided_from",
                      offline_record_offset(comparison->sides[0].cursor.log, result->undecided));
     }
-    (void)printf(",\"findings\":[");
+    json_begin_array(json, "findings");
     for (size_t index = 0; index < result->finding_count; index++) {
-        (void)printf("%s{", index > 0 ? "," : "");
-        json_field(false, "text", result->findings[index]);
-        (void)printf("}");
+        json_begin_object(json, NULL);
+        json_put_text(json, "text", result->findings[index]);
+        json_end(json);
     }
-    (void)printf("]}");
+    json_end(json);
+    json_end(json);
 }
 
 static void range_print(const struct side *side, char *text, size_t text_bytes)
@@ -314,12 +318,14 @@ static void print_result(const struct comparison *comparison, const char *name)
     (void)printf("%s\n", result->finding_count > 0 ? "  DIFFERENT" : "");
 }
 
-static void summary_print(const struct comparison *comparison)
+static void summary_print(struct comparison *comparison)
 {
     bool is_passed = comparison->different == 0;
     if (comparison->is_json) {
-        (void)printf("],\"alone\":%" PRIu64 ",\"passed\":%s}\n", comparison->alone,
-                     is_passed ? "true" : "false");
+        json_end(&comparison->json);
+        json_put_uint(&comparison->json, "alone", comparison->alone);
+        json_put_bool(&comparison->json, "passed", is_passed);
+        json_finish(&comparison->json);
         return;
     }
     if (comparison->alone > 0) {
@@ -332,41 +338,56 @@ static void summary_print(const struct comparison *comparison)
 
 /* -- Logs -- */
 
+/* Add the damage in the segments of @cursor's log to the findings. */
+static enum pyr_err segments_verify(struct comparison *comparison,
+                                    const struct cursor *cursor,
+                                    struct pyr_error *reterr)
+{
+    struct segment_verify_result *verdict = &comparison->verdict;
+    if (!cursor->log->has_dir) {
+        return PYR_OK;
+    }
+    TRY(offline_log_verify(cursor->offline, cursor->log, verdict, reterr));
+    for (size_t index = 0; index < MIN(verdict->finding_count, SEGMENT_FINDINGS_MAX); index++) {
+        if (!verdict->findings[index].is_recoverable) {
+            FINDING(&comparison->result, "%s", verdict->findings[index].text);
+        }
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err log_compare(struct comparison *comparison,
                                 const struct offline_log *one,
                                 const struct offline_log *two,
                                 struct pyr_error *reterr)
 {
     const struct offline_log *logs[SIDES] = {one, two};
-    enum pyr_err err = PYR_OK;
-    ASSERT(strcmp(one->name, two->name) == 0);
     comparison->result = (struct result){.undecided = -1};
     comparison->logs++;
     for (size_t index = 0; index < SIDES; index++) {
         struct side *side = &comparison->sides[index];
-        *side = (struct side){.has_batches = false};
-        if (err == PYR_OK) {
-            err = cursor_open(&comparison->replicas[index], logs[index], &side->cursor, reterr);
-        }
+        side->has_batches = false;
+        cursor_close(&side->cursor);
+        cursor_open(&comparison->replicas[index], logs[index], &side->cursor);
     }
-    if (err == PYR_OK && !log_id_equal(&one->id, &two->id)) {
+    if (log_id_equal(&one->id, &two->id)) {
+        pairs_compare(comparison);
+        TRY(keys_compare(comparison, reterr));
+        TRY(segments_verify(comparison, &comparison->sides[0].cursor, reterr));
+        TRY(segments_verify(comparison, &comparison->sides[1].cursor, reterr));
+    } else {
         FINDING(&comparison->result, "the log IDs differ: the log was deleted and recreated, or "
                                      "the directories belong to different clusters");
-    } else if (err == PYR_OK) {
-        pairs_compare(comparison);
-        err = keys_compare(comparison, reterr);
     }
-    comparison->different += comparison->result.finding_count > 0 ? 1 : 0;
-    if (err == PYR_OK && comparison->is_json) {
+    if (comparison->result.finding_count > 0) {
+        comparison->different++;
+    }
+    if (comparison->is_json) {
         print_result_json(comparison, one->name);
-    } else if (err == PYR_OK) {
+    } else {
         print_result(comparison, one->name);
     }
-    for (size_t index = 0; index < SIDES; index++) {
-        cursor_close(&comparison->sides[index].cursor);
-        free(comparison->sides[index].decompressed);
-    }
-    return err;
+    return PYR_OK;
 }
 
 /* Return the log called @name, unless it is deleted. */
@@ -402,32 +423,38 @@ static enum pyr_err logs_compare(struct comparison *comparison, struct pyr_error
     return PYR_OK;
 }
 
-int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json)
+static enum pyr_err directories_compare(struct comparison *comparison,
+                                        const char *const *paths,
+                                        struct pyr_error *reterr)
 {
-    struct pyr_error error;
+    TRY(offline_open_batches(paths[0], &comparison->replicas[0], reterr));
+    TRY(offline_open_batches(paths[1], &comparison->replicas[1], reterr));
+    if (comparison->is_json) {
+        comparison->json = json_start(stdout);
+        json_put_text(&comparison->json, "program", "pyralog log verify");
+        json_put_int(&comparison->json, "format", 1);
+        json_begin_array(&comparison->json, "logs");
+    }
+    enum pyr_err err = logs_compare(comparison, reterr);
+    summary_print(comparison);
+    return err;
+}
+
+enum pyr_err log_compare_run(const char *const *paths,
+                             bool is_json,
+                             bool *ret_differ,
+                             struct pyr_error *reterr)
+{
     struct comparison *comparison = calloc(1, sizeof *comparison);
-    if (!comparison) {
-        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory");
-        return args_fail(command, &error);
-    }
-    enum pyr_err err = PYR_OK;
+    ASSERT(comparison);
     comparison->is_json = is_json;
-    for (size_t index = 0; index < SIDES && err == PYR_OK; index++) {
-        err = offline_open_batches(paths[index], &comparison->replicas[index], &error);
-    }
-    if (err == PYR_OK && is_json) {
-        (void)printf("{\"program\":\"pyralog log verify\",\"format\":1,\"logs\":[");
-    }
-    if (err == PYR_OK) {
-        err = logs_compare(comparison, &error);
-        summary_print(comparison);
-    }
-    int status = err != PYR_OK               ? args_fail(command, &error)
-                 : comparison->different > 0 ? err_exit_status(PYR_ERR_CORRUPT)
-                                             : args_finish(command, 0);
+    enum pyr_err err = directories_compare(comparison, paths, reterr);
+    *ret_differ = comparison->different > 0;
     for (size_t index = 0; index < SIDES; index++) {
+        cursor_close(&comparison->sides[index].cursor);
+        free(comparison->sides[index].decompressed);
         offline_close(&comparison->replicas[index]);
     }
     free(comparison);
-    return status;
+    return err;
 }

@@ -10,9 +10,11 @@
 #include "cli/common/args.h"
 #include "cli/log/cursor.h"
 
-/** Compare the two data directories in @paths and print the differences. Returns the exit status,
- * which is 3 (corrupt data) if they differ. */
-int log_compare_run(const struct args_command *command, const char *const *paths, bool is_json);
+/** Compare the two data directories in @paths, and print their differences and their damage. */
+MUST_CHECK enum pyr_err log_compare_run(const char *const *paths,
+                                        bool is_json,
+                                        bool *ret_differ,
+                                        struct pyr_error *reterr);
 
 /** Read the logs of the two @cursors again, and compare the newest record of each key. @ret_finding
  * describes one difference, or is empty. Fails if a batch cannot be decoded or memory runs out. */

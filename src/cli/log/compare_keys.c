@@ -55,8 +55,8 @@ static enum pyr_err keys_collect(struct cursor *cursor,
 {
     struct cursor_batch batch;
     int64_t next = 0;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && cursor_next(cursor, &batch)) {
+    while (cursor_next(cursor, &batch)) {
+        enum pyr_err err = PYR_OK;
         struct kv_replay replay;
         struct record_view record;
         struct batch_header header;
@@ -66,7 +66,8 @@ static enum pyr_err keys_collect(struct cursor *cursor,
             err = record_is_null(record.key) ? PYR_OK : key_note(keys, side, &record, reterr);
         }
         enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
-        err = err == PYR_OK ? end_err : err;
+        TRY(err);
+        TRY(end_err);
         bool is_whole = batch_header_read(batch.data, &header, NULL) == PYR_OK &&
                         header.record_count == batch.end - batch.offset;
         replica->removed_end = !is_whole             ? batch.end
@@ -75,7 +76,7 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         next = batch.end;
     }
     replica->removed_end = cursor->offset > next ? cursor->offset : replica->removed_end;
-    return err;
+    return PYR_OK;
 }
 
 /* @newest is a key's latest record in @replica, and @had is the same key's latest record in @other.
@@ -113,7 +114,7 @@ enum pyr_err log_compare_keys(struct cursor *const *cursors,
             .log = log,
             .committed = log->is_replicated ? log->offset_committed : log->offset_end};
         cursor_close(cursors[side]);
-        err = err == PYR_OK ? cursor_open(offline, log, cursors[side], reterr) : err;
+        cursor_open(offline, log, cursors[side]);
     }
     for (size_t side = 0; side < 2 && err == PYR_OK; side++) {
         err = keys_collect(cursors[side], &keys, side, &replicas[side], reterr);

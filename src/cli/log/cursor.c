@@ -7,54 +7,33 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
-#include "io/by_path.h"
 #include "io/io.h"
 #include "segment/chain.h"
+#include "segment/rebuild_index.h"
 
 #define FAULT(cursor, ...) ((void)snprintf((cursor)->fault, sizeof(cursor)->fault, __VA_ARGS__))
 
-static void file_unmap(struct io *io, struct cursor_file *file)
+/* Replace the cursor's mapping with one of @path, or set cursor->fault. */
+static void file_map(struct cursor *cursor, const char *path)
 {
-    if (file->data.data) {
-        io_unmap(io, file->data.data, file->data.count);
-    }
-    *file = (struct cursor_file){0};
-}
-
-/* Replace the mapping in @file with one of @path. */
-static enum pyr_err file_map(struct io *io,
-                             const char *path,
-                             struct cursor_file *file,
-                             struct pyr_error *reterr)
-{
+    struct io *io = cursor->offline->io;
     struct io_file *handle = NULL;
     int64_t bytes = 0;
-    file_unmap(io, file);
+    cursor_close(cursor);
     int error = io_open(io, path, IO_OPEN_READ, &handle);
     if (error == 0) {
         error = io_bytes(io, handle, &bytes);
     }
     if (error == 0 && bytes > 0) {
-        error = io_map(io, handle, (size_t)bytes, &file->data.data);
+        error = io_map(io, handle, (size_t)bytes, &cursor->file.data.data);
     }
     io_close(io, handle);
-    TRY(err_check_errno(reterr, error, "read '%s'", path));
-    file->data.count = (size_t)bytes;
-    (void)snprintf(file->path, sizeof file->path, "%s", path);
-    return PYR_OK;
-}
-
-static enum pyr_err segment_map(const struct cursor *cursor,
-                                int64_t base,
-                                enum segment_kind kind,
-                                struct cursor_file *file,
-                                struct pyr_error *reterr)
-{
-    char path[PATH_BYTES_MAX];
-    if (!segment_path(path, cursor->directory, base, kind, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "path '%s' is too long", cursor->directory);
+    if (error != 0) {
+        FAULT(cursor, "read '%s': %s", path, strerror(error));
+        return;
     }
-    return file_map(cursor->offline->io, path, file, reterr);
+    cursor->file.data.count = (size_t)bytes;
+    (void)snprintf(cursor->file.path, sizeof cursor->file.path, "%s", path);
 }
 
 /* Decode the batch at @position of @data, the contents of cursor->file or a part of it. */
@@ -85,113 +64,54 @@ static bool batch_decode(const struct cursor *cursor,
 
 /* -- Segments -- */
 
-/* Check the running hash of the batches read so far against the hash stored for the start of the
- * segment with base offset @base. */
-static void digest_load(struct cursor *cursor, int64_t base)
+/* Return whether the batch at @offset is read from the checkpoint or the WAL. */
+static bool is_in_wal(const struct offline_log *log, int64_t offset)
 {
-    const struct segment_identity identity = {cursor->log->id, base};
-    struct cursor_file file = {0};
-    struct segment_digest_header header;
-    struct digest_entry first;
-    bool exists = segment_map(cursor, base, SEGMENT_KIND_DIGEST, &file, NULL) == PYR_OK &&
-                  file.data.count >= (size_t)digest_entry_position(0) + DIGEST_ENTRY_BYTES;
-    /* In a compacted segment, the entry for the segment's start follows the history entries. */
-    bool is_valid = exists &&
-                    segment_digest_header_get(file.data.data, &identity, &header) == PYR_OK &&
-                    header.history_count < digest_entry_slots((int64_t)file.data.count) &&
-                    digest_entry_get(file.data.data + digest_entry_position(header.history_count),
-                                     &identity, header.history_count, &first);
-    if (is_valid && cursor->has_digest && cursor->digest != first.digest) {
-        FAULT(cursor, "'%s': its running hash of the log does not match the preceding segments",
-              file.path);
-    } else if (exists && !is_valid && base < cursor->segments_end) {
-        FAULT(cursor, "'%s': the header is damaged", file.path);
-    }
-    /* A missing checksum index (.digest file) is not an error, because recovery rebuilds it. */
-    cursor->is_cleaned = is_valid && header.is_cleaned;
-    cursor->was_cleaned = cursor->was_cleaned || cursor->is_cleaned;
-    cursor->has_digest = is_valid && !header.is_cleaned;
-    cursor->digest = is_valid ? first.digest : 0;
-    file_unmap(cursor->offline->io, &file);
+    return offset >= log->offset_segments && log->batch_count > 0;
 }
 
 /* Open the next segment. Returns false if there is none to read. */
 static bool segment_advance(struct cursor *cursor)
 {
-    struct pyr_error error;
-    file_unmap(cursor->offline->io, &cursor->file);
-    while (cursor->base_next + 1 < cursor->base_count &&
-           cursor->bases[cursor->base_next + 1] <= cursor->log->offset_start) {
+    const struct offline_log *log = cursor->log;
+    while (cursor->base_next + 1 < log->segments &&
+           log->bases[cursor->base_next + 1] <= log->offset_start) {
         cursor->base_next++; /* Skip this segment: retention is about to remove it. */
     }
-    if (cursor->fault[0] != '\0' || cursor->base_next == cursor->base_count) {
+    if (cursor->base_next == log->segments || is_in_wal(log, log->bases[cursor->base_next])) {
         return false;
     }
-    int64_t base = cursor->bases[cursor->base_next];
-    if (base >= cursor->segments_end && cursor->log->batch_count > 0) {
-        /* Compaction may have removed the last batches of the previous segment. */
-        cursor->offset = cursor->is_cleaned ? base : cursor->offset;
-        return false;
-    }
-    bool allows_gap = cursor->is_cleaned;
-    digest_load(cursor, base);
-    if (segment_map(cursor, base, SEGMENT_KIND_LOG, &cursor->file, &error) != PYR_OK) {
-        FAULT(cursor, "%s", error.message);
-    } else if (cursor->offset >= 0 && base != cursor->offset && !allows_gap) {
-        FAULT(cursor, "'%s' does not start where the previous segment ends, at offset %" PRId64,
-              cursor->file.path, cursor->offset);
-    }
-    cursor->base_next++;
+    const struct segment_identity identity = {log->id, log->bases[cursor->base_next++]};
+    enum segment_status status;
+    struct segment_info info = {0};
+    char path[PATH_BYTES_MAX] = "";
+    bool has_start = segment_probe(cursor->offline->io, cursor->directory, &identity, &status,
+                                   &info, NULL) == PYR_OK &&
+                     (info.start.kind & DIGEST_ENTRY_START);
+    cursor->is_cleaned = info.is_cleaned;
+    cursor->was_cleaned |= info.is_cleaned;
+    cursor->has_digest = has_start && !info.is_cleaned;
+    cursor->digest = info.start.digest;
     cursor->position = 0;
-    cursor->offset = base;
-    return cursor->fault[0] == '\0';
+    cursor->offset = identity.offset_base;
+    bool fits = segment_path(path, cursor->directory, identity.offset_base, SEGMENT_KIND_LOG,
+                             SEGMENT_SUFFIX_NONE);
+    ASSERT(fits); /* The file was found under this path. */
+    file_map(cursor, path);
+    return true;
 }
 
 /* Read the next batch of the current segment. Returns false at the segment's end. */
 static bool segment_next(struct cursor *cursor, struct cursor_batch *ret_batch)
 {
-    static const uint8_t zeros[BATCH_HEADER_BYTES];
-    struct bytes data = cursor->file.data;
-    bool is_required = cursor->offset < cursor->segments_end;
-    if (!data.data || (!is_required && cursor->log->batch_count > 0)) {
-        return false;
-    }
-    if (batch_decode(cursor, data, cursor->position, ret_batch) &&
+    if (!is_in_wal(cursor->log, cursor->offset) &&
+        batch_decode(cursor, cursor->file.data, cursor->position, ret_batch) &&
         (ret_batch->offset == cursor->offset ||
          (cursor->is_cleaned && ret_batch->offset > cursor->offset))) {
         cursor->position += ret_batch->data.count;
         return true;
     }
-    size_t left = data.count - cursor->position;
-    bool is_preallocated =
-        memcmp(data.data + cursor->position, zeros, MIN(left, sizeof zeros)) == 0;
-    if (is_required && !is_preallocated) {
-        FAULT(cursor, "'%s' at position %zu: the batch at offset %" PRId64 " is missing",
-              cursor->file.path, cursor->position, cursor->offset);
-    }
     return false;
-}
-
-/* After the last segment, check the log's end offset and the running hash of its batches against
- * the values in the checkpoint. */
-static void recovery_point_check(struct cursor *cursor)
-{
-    const struct offline_log *log = cursor->log;
-    if (cursor->offset < 0) {
-        cursor->offset = cursor->segments_end;
-        cursor->has_digest = false;
-    }
-    bool has_digest = log->has_digest || log->offset_segments == 0;
-    if (cursor->offset < cursor->segments_end) {
-        FAULT(cursor, "the segments end at offset %" PRId64 ", but the checkpoint says %" PRId64,
-              cursor->offset, cursor->segments_end);
-    } else if (has_digest && cursor->offset == log->offset_segments) {
-        if (cursor->has_digest && cursor->digest != log->digest) {
-            FAULT(cursor, "the hash of the segments' batches differs from the checkpoint's hash");
-        }
-        cursor->digest = log->digest;
-        cursor->has_digest = true;
-    }
 }
 
 /* -- Checkpoint and WAL -- */
@@ -200,7 +120,6 @@ static void recovery_point_check(struct cursor *cursor)
 static void wal_map(struct cursor *cursor, const struct offline_wal *wal, uint64_t position)
 {
     struct wal_inspect_file file = {0};
-    struct pyr_error error;
     char path[PATH_BYTES_MAX + 16];
     for (uint32_t index = 0; file.generation != position / wal->info.file_bytes; index++) {
         bool exists = wal_inspect_file(wal->inspect, index, &file);
@@ -208,9 +127,8 @@ static void wal_map(struct cursor *cursor, const struct offline_wal *wal, uint64
         ASSERT(exists);
     }
     (void)snprintf(path, sizeof path, "%s/%08" PRIu32 ".wal", wal->dir, file.slot);
-    if (strcmp(path, cursor->file.path) != 0 &&
-        file_map(cursor->offline->io, path, &cursor->file, &error) != PYR_OK) {
-        FAULT(cursor, "%s", error.message);
+    if (strcmp(path, cursor->file.path) != 0) {
+        file_map(cursor, path);
     }
 }
 
@@ -251,48 +169,29 @@ static bool wal_next(struct cursor *cursor, struct cursor_batch *ret_batch)
 
 /* -- Iteration -- */
 
-enum pyr_err cursor_open(const struct offline *offline,
-                         const struct offline_log *log,
-                         struct cursor *ret_cursor,
-                         struct pyr_error *reterr)
+void cursor_open(const struct offline *offline,
+                 const struct offline_log *log,
+                 struct cursor *cursor)
 {
-    struct cursor *cursor = ret_cursor;
-    struct io_entries entries;
     ASSERT(offline->keeps_batches);
 
-    /* Normally, read the segment files up to offset_segments and the WAL from there on. But if an
-     * unreplicated log was truncated below that offset, the segments still hold the removed
-     * batches. In that case, switch to the WAL earlier, at the log's first batch in the WAL. */
-    int64_t wal_start = log->batch_count > 0 ? log->batches[0].offset : log->offset_end;
-    *cursor = (struct cursor){
-        .offline = offline,
-        .log = log,
-        .segments_end = MIN(wal_start, log->offset_segments),
-        .offset = -1,
-    };
+    *cursor = (struct cursor){.offline = offline, .log = log, .offset = -1};
     dir_path(&offline->dir, log->name, cursor->directory);
-    if (log->is_inline) {
-        return PYR_OK;
-    }
-    if (!log->has_dir) {
+    if (!log->is_inline && !log->has_dir) {
         FAULT(cursor, "'%s' is missing or has no valid %s", cursor->directory,
               SEGMENT_METADATA_FILE_NAME);
-        return PYR_OK;
     }
-    TRY(io_dir_list(offline->io, cursor->directory, &entries, reterr));
-    cursor->bases = calloc(entries.count + 1, sizeof *cursor->bases);
-    for (size_t index = 0; index < entries.count && cursor->bases; index++) {
-        enum segment_kind kind;
-        enum segment_suffix suffix;
-        int64_t base;
-        if (segment_name_parse(entries.rows[index].name, &base, &kind, &suffix) &&
-            kind == SEGMENT_KIND_LOG && suffix == SEGMENT_SUFFIX_NONE) {
-            cursor->bases[cursor->base_count++] = base; /* Entries are sorted by name. */
-        }
+}
+
+/* Continue at the recovery point, unless the segments have led past it. */
+static void leave_segments(struct cursor *cursor)
+{
+    cursor->is_past_segments = true;
+    if (cursor->offset <= cursor->log->offset_segments) {
+        cursor->offset = cursor->log->offset_segments;
+        cursor->digest = cursor->log->digest;
+        cursor->has_digest = true;
     }
-    io_entries_free(offline->io, &entries);
-    return cursor->bases ? PYR_OK
-                         : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing segments");
 }
 
 bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
@@ -306,9 +205,8 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
              * it removes. Skip the placeholders, because they differ between replicas. */
             cursor->offset = ret_batch->end;
             is_read = false;
-        } else if (!is_read && !segment_advance(cursor) && cursor->fault[0] == '\0') {
-            cursor->is_past_segments = true;
-            recovery_point_check(cursor);
+        } else if (!is_read && !segment_advance(cursor)) {
+            leave_segments(cursor);
         }
     }
     if (!is_read && cursor->fault[0] == '\0') {
@@ -328,9 +226,8 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch)
 
 void cursor_close(struct cursor *cursor)
 {
-    if (cursor->offline) {
-        file_unmap(cursor->offline->io, &cursor->file);
+    if (cursor->file.data.data) {
+        io_unmap(cursor->offline->io, cursor->file.data.data, cursor->file.data.count);
     }
-    free(cursor->bases);
-    cursor->bases = NULL;
+    cursor->file = (struct cursor_file){0};
 }

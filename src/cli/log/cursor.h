@@ -8,9 +8,8 @@
  *
  * Segment data past the recovery point is also in the WAL, and the WAL's copy is the one returned.
  *
- * The cursor computes a running hash of the batches (the digest) and compares it with the hashes
- * stored with each segment and in the checkpoint. This detects a changed offset or epoch, which the
- * batch checksum does not cover.
+ * The cursor skips the rest of a segment that it cannot parse. segment/verify.h reports such
+ * damage.
  */
 #ifndef LOG_CURSOR_H
 #define LOG_CURSOR_H
@@ -38,12 +37,7 @@ struct cursor {
     const struct offline *offline;
     const struct offline_log *log;
     char directory[PATH_BYTES_MAX];
-    /* Batches below this offset must be in segment files; later ones come from the checkpoint or
-     * WAL. */
-    int64_t segments_end;
-    int64_t *bases; /* Base offsets of the segments, ascending. */
-    size_t base_count;
-    size_t base_next;
+    size_t base_next;  /* Index into log->bases. */
     size_t batch_next; /* Index into log->batches. */
     bool is_past_segments;
     struct cursor_file file;
@@ -57,11 +51,10 @@ struct cursor {
 };
 
 /** Start at the beginning of @log. @offline must come from offline_open_batches. Call cursor_close
- * afterward, even on failure. */
-MUST_CHECK enum pyr_err cursor_open(const struct offline *offline,
-                                    const struct offline_log *log,
-                                    struct cursor *ret_cursor,
-                                    struct pyr_error *reterr);
+ * afterward. */
+void cursor_open(const struct offline *offline,
+                 const struct offline_log *log,
+                 struct cursor *cursor);
 
 /** Read the next batch. Returns false at the end of the log, or with cursor->fault set if damage
  * prevents reading further. */

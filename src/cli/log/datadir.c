@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "io/by_path.h"
 #include "partition/cleanup/trash.h"
+#include "partition/recovery/recovery.h"
 #include "partition/shard/inline_log.h"
 #include "segment/log.h"
 
@@ -34,6 +35,7 @@ struct offline_log *offline_log_find(const struct offline *offline,
 
 static void log_free(struct offline_log *log)
 {
+    free(log->bases);
     free(log->epochs);
     free(log->batches);
     free(log->copied_batches.data);
@@ -65,6 +67,8 @@ static enum pyr_err log_count_segments(struct offline *offline,
 {
     struct io_entries entries;
     TRY(io_dir_list(offline->io, path, &entries, reterr));
+    log->bases = calloc(entries.count + 1, sizeof *log->bases);
+    ASSERT(log->bases);
     for (size_t index = 0; index < entries.count; index++) {
         int64_t base;
         enum segment_kind kind;
@@ -77,7 +81,7 @@ static enum pyr_err log_count_segments(struct offline *offline,
         if (is_log && segment_path_join(file, path, name) &&
             io_stat(offline->io, file, &stat) == 0) {
             ASSERT(stat.bytes >= 0);
-            log->segments++;
+            log->bases[log->segments++] = base; /* Entries are sorted by name. */
             log->bytes += (uint64_t)stat.bytes;
         }
     }
@@ -127,17 +131,12 @@ static enum pyr_err add_log_dir(struct offline *offline, const char *name, struc
         return PYR_OK;
     }
     (void)snprintf(log.name, sizeof log.name, "%s", name);
-    enum pyr_err err = load_state_file(offline, &log, path, reterr);
-    if (err == PYR_OK) {
-        err = log_count_segments(offline, &log, path, reterr);
+    struct offline_log *added = log_add(offline, &log);
+    if (!added) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the logs");
     }
-    if (err == PYR_OK && !log_add(offline, &log)) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the logs");
-    }
-    if (err != PYR_OK) {
-        log_free(&log);
-    }
-    return err;
+    TRY(load_state_file(offline, added, path, reterr));
+    return log_count_segments(offline, added, path, reterr);
 }
 
 static enum pyr_err scan_log_dirs(struct offline *offline, struct pyr_error *reterr)
@@ -156,10 +155,7 @@ static enum pyr_err scan_log_dirs(struct offline *offline, struct pyr_error *ret
     io_entries_free(offline->io, &entries);
     char path[PATH_BYTES_MAX];
     dir_path(&offline->dir, DIR_QUARANTINE_NAME, path);
-    if (err == PYR_OK && io_list(offline->io, path, &entries) == 0) {
-        offline->quarantined = entries.count;
-        io_entries_free(offline->io, &entries);
-    }
+    offline->quarantined = io_dir_count(offline->io, path);
     return err;
 }
 
@@ -212,29 +208,14 @@ static enum pyr_err load_checkpoint_rows(struct offline *offline,
     return PYR_OK;
 }
 
-/* Replay callback: return whether the batch in @entry is intact. */
-static bool batch_is_intact(void *ctx, const struct wal_replay_entry *entry)
-{
-    (void)ctx;
-    struct bytes batch = entry->entry.parts[0];
-    struct batch_header header;
-    return batch_header_read(batch, &header, NULL) == PYR_OK &&
-           batch_verify(batch, &header, NULL) == PYR_OK;
-}
-
 enum pyr_err offline_wal_open(const struct offline *offline,
                               uint32_t index,
                               struct wal_inspect **ret_inspect,
                               struct pyr_error *reterr)
 {
-    char name[64];
-    char path[PATH_BYTES_MAX];
     ASSERT(index < offline->dir.shards);
-
-    (void)snprintf(name, sizeof name, "wal/%u.%u", (unsigned)offline->dir.wal_generation,
-                   (unsigned)index);
-    dir_path(&offline->dir, name, path);
-    return wal_inspect_open(offline->io, path, batch_is_intact, NULL, ret_inspect, reterr);
+    return wal_inspect_open(offline->io, offline->wals[index].dir, recovery_verify, NULL,
+                            ret_inspect, reterr);
 }
 
 /* Apply the entries of the current WAL flush (one group-commit write). */
@@ -247,21 +228,20 @@ static enum pyr_err apply_flush(struct offline *offline,
     struct wal_inspect_entry entry;
     wal->flushes++;
     wal->was_clean = (header->flags & WAL_FLUSH_CLEAN) != 0;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && wal_inspect_entry(wal->inspect, &entry)) {
+    while (wal_inspect_entry(wal->inspect, &entry)) {
         wal->entries++;
         struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
         struct log_state state;
         if (!log && inline_entry_decode(&entry.entry, &state)) {
-            err = load_checkpoint_row(offline, index, &state, reterr);
+            TRY(load_checkpoint_row(offline, index, &state, reterr));
             log = offline_log_find(offline, NULL, &state.id);
         }
-        if (err == PYR_OK && log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
+        if (log && !log->is_deleted && !entry.is_repeat) { /* DEL-1 */
             log->shard = index;
-            err = offline_log_apply(offline, log, header->sequence, &entry, reterr);
+            TRY(offline_log_apply(offline, log, header->sequence, &entry, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Read the WAL of shard @index to its end. */
@@ -286,10 +266,8 @@ static enum pyr_err read_shard_wal(struct offline *offline,
     const struct wal_flush_header *header = NULL;
     enum pyr_err err = wal_inspect_flush(wal->inspect, &header, reterr);
     while (err == PYR_OK && header) {
-        err = apply_flush(offline, index, header, reterr);
-        if (err == PYR_OK) {
-            err = wal_inspect_flush(wal->inspect, &header, reterr);
-        }
+        TRY(apply_flush(offline, index, header, reterr));
+        err = wal_inspect_flush(wal->inspect, &header, reterr);
     }
     if (err != PYR_OK && err != PYR_ERR_CORRUPT) {
         return err;
@@ -350,18 +328,33 @@ static enum pyr_err offline_read(struct offline *offline, struct pyr_error *rete
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening the WALs");
     }
     offline->wal_count = offline->dir.is_new ? 0 : offline->dir.shards;
-    enum pyr_err err = PYR_OK;
     do {
         offline_clear(offline);
-        err = scan_log_dirs(offline, reterr);
-        for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
-            err = read_shard_wal(offline, index, reterr);
+        TRY(scan_log_dirs(offline, reterr));
+        for (uint32_t index = 0; index < offline->wal_count; index++) {
+            TRY(read_shard_wal(offline, index, reterr));
         }
-    } while (err == PYR_OK && find_missing_batches(offline));
-    if (err == PYR_OK && offline->log_count > 0) {
+    } while (find_missing_batches(offline));
+    if (offline->log_count > 0) {
         qsort(offline->logs, offline->log_count, sizeof *offline->logs, log_compare);
     }
-    return err;
+    return PYR_OK;
+}
+
+static enum pyr_err lock_and_read(struct offline *offline,
+                                  const char *path,
+                                  struct pyr_error *reterr)
+{
+    if (!offline->io) {
+        TRY(io_create(&(struct io_options){.backend = IO_BACKEND_AUTO}, &offline->io, reterr));
+        offline->owns_io = true;
+    }
+    int error =
+        io_loop_create(offline->io, &(struct io_loop_options){.ops_max = 16}, &offline->loop);
+    TRY(err_check_errno(reterr, error, "create an event loop"));
+    const struct dir_options options = {.path = path, .must_exist = true, .shards = 1};
+    TRY(dir_open(offline->loop, &options, &offline->dir, reterr));
+    return offline_read(offline, reterr);
 }
 
 /* Open the data directory at @path into @offline, whose option fields the caller must have set. On
@@ -370,23 +363,7 @@ static enum pyr_err open_directory(struct offline *offline,
                                    const char *path,
                                    struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    if (!offline->io) {
-        err = io_create(&(struct io_options){.backend = IO_BACKEND_AUTO}, &offline->io, reterr);
-        offline->owns_io = err == PYR_OK;
-    }
-    if (err == PYR_OK) {
-        int error =
-            io_loop_create(offline->io, &(struct io_loop_options){.ops_max = 16}, &offline->loop);
-        err = error ? err_set_errno(reterr, error, "create an event loop") : PYR_OK;
-    }
-    if (err == PYR_OK) {
-        const struct dir_options options = {.path = path, .must_exist = true, .shards = 1};
-        err = dir_open(offline->loop, &options, &offline->dir, reterr);
-    }
-    if (err == PYR_OK) {
-        err = offline_read(offline, reterr);
-    }
+    enum pyr_err err = lock_and_read(offline, path, reterr);
     if (err != PYR_OK) {
         offline_close(offline);
     }
@@ -428,4 +405,19 @@ void offline_close(struct offline *offline)
         io_destroy(offline->io);
     }
     *offline = (struct offline){.io = NULL};
+}
+
+enum pyr_err offline_log_verify(const struct offline *offline,
+                                const struct offline_log *log,
+                                struct segment_verify_result *ret_result,
+                                struct pyr_error *reterr)
+{
+    const struct recovery_point expected = {
+        .offset_start = log->has_row || log->offset_start > 0 ? log->offset_start : -1,
+        .offset_end = log->offset_segments,
+        .has_end_digest = true,
+        .digest = log->digest};
+    char dir[PATH_BYTES_MAX];
+    dir_path(&offline->dir, log->name, dir);
+    return segment_verify_dir(offline->io, dir, &expected, ret_result, reterr);
 }

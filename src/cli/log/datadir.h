@@ -19,12 +19,12 @@
 #include "partition/datadir/datadir.h"
 #include "partition/log/bypass.h"
 #include "record/batch.h"
+#include "segment/verify.h"
 #include "wal/inspect.h"
 
 /* Where to find a batch that recovery would replay: in the WAL, or among the uncommitted batches
  * that are saved in the checkpoint file. */
 struct offline_batch {
-    int64_t offset;
     int64_t offset_end;
     uint64_t position; /* Byte position in the WAL, or in the log's copied_batches. */
     bool is_in_wal;
@@ -56,6 +56,7 @@ struct offline_log {
     int64_t offset_committed; /* Last recorded high watermark of a replica. */
     int32_t epoch;            /* Epoch of the last batch; -1 if none. */
     uint64_t segments;        /* Number of .log files. */
+    int64_t *bases;           /* Their base offsets, ascending. */
     uint64_t bytes;           /* Total size of the .log files. */
     uint64_t wal_batches;     /* Batches that recovery replays from the WAL and checkpoint. */
     uint64_t wal_records;
@@ -74,7 +75,6 @@ struct offline_log {
     struct segment_epoch *epochs;
     size_t epoch_count;
     size_t epoch_capacity;
-    bool has_digest;
     uint64_t digest; /* Running digest at offset_segments. */
 
     /* If true, replay fills `batches` and `copied_batches`; otherwise they stay empty. */
@@ -176,5 +176,11 @@ MUST_CHECK enum pyr_err offline_log_apply(const struct offline *offline,
                                           uint64_t sequence,
                                           const struct wal_inspect_entry *view,
                                           struct pyr_error *reterr);
+
+/** Call segment_verify_dir() for the directory of @log. */
+MUST_CHECK enum pyr_err offline_log_verify(const struct offline *offline,
+                                           const struct offline_log *log,
+                                           struct segment_verify_result *ret_result,
+                                           struct pyr_error *reterr);
 
 #endif /* LOG_DATADIR_H */

@@ -15,10 +15,11 @@
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/endian.h"
+#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "cli/log/cursor.h"
-#include "io/by_path.h"
+#include "io/full_io.h"
 #include "segment/rebuild_index.h"
 
 /* -- Segments -- */
@@ -31,26 +32,9 @@ static enum pyr_err bytes_read(struct dump *dump,
                                size_t *ret_count,
                                struct pyr_error *reterr)
 {
-    if (count > dump->batch_bytes) {
-        uint8_t *grown = realloc(dump->batch, count);
-        if (!grown) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch of %zu bytes",
-                           count);
-        }
-        dump->batch = grown;
-        dump->batch_bytes = count;
-    }
-    size_t done = 0;
-    size_t moved = 1;
-    while (done < count && moved > 0) {
-        struct bytes_mut rest = {dump->batch + done, count - done};
-        int error = io_read_at(dump->offline->io, file, rest, position + (int64_t)done, &moved);
-        TRY(err_check_errno(reterr, error, "read at position %" PRId64, position));
-        done += moved;
-    }
-    ASSERT(done <= count);
-    *ret_count = done;
-    return PYR_OK;
+    int error = io_read_whole(dump->offline->io, file, (struct bytes_mut){dump->batch, count},
+                              position, ret_count);
+    return err_check_errno(reterr, error, "read at position %" PRId64, position);
 }
 
 /* Read the batch at @position into dump->batch. *@ret_count is 0 at the end of the data. Fails if
@@ -80,12 +64,12 @@ static enum pyr_err batch_read(struct dump *dump,
     if (whole < BATCH_HEADER_BYTES || whole > BATCH_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_CORRUPT, "invalid batch length");
     }
-    err = bytes_read(dump, file, position, whole, &count, reterr);
-    if (err == PYR_OK && count < whole) {
+    TRY(bytes_read(dump, file, position, whole, &count, reterr));
+    if (count < whole) {
         return err_set(reterr, PYR_ERR_CORRUPT, "the file ends within the batch");
     }
     *ret_count = whole;
-    return err;
+    return PYR_OK;
 }
 
 /* Report an unreadable batch at @position of @file. */
@@ -149,9 +133,7 @@ static enum pyr_err segment_dump(struct dump *dump,
         if (err != PYR_OK) {
             break;
         }
-        struct batch_header header;
-        err = batch_header_read(batch, &header, &damage);
-        ASSERT(err == PYR_OK); /* dump_batch has read it. */
+        const struct batch_header header = batch_header_of(batch);
         offset_next = batch_offset_end(&header);
         position += (int64_t)count;
     }
@@ -174,29 +156,20 @@ static enum pyr_err log_dump(struct dump *dump,
                              struct pyr_error *reterr)
 {
     char dir[PATH_BYTES_MAX];
-    struct io_entries entries;
     dir_path(&dump->offline->dir, log->name, dir);
-    TRY(io_dir_list(dump->offline->io, dir, &entries, reterr));
-    enum pyr_err err = PYR_OK;
     dump->internal_count = 0;
-    for (size_t index = 0; index < entries.count && err == PYR_OK && !dump_is_full(dump); index++) {
-        int64_t base = 0;
-        enum segment_kind kind = SEGMENT_KIND_LOG;
-        enum segment_suffix suffix = SEGMENT_SUFFIX_NONE;
-        bool is_segment = segment_name_parse(entries.rows[index].name, &base, &kind, &suffix) &&
-                          kind == SEGMENT_KIND_LOG && suffix == SEGMENT_SUFFIX_NONE;
-        if (is_segment) {
-            internal_count_load(dump, log, dir, base);
-            err = segment_dump(dump, log, entries.rows[index].name, reterr);
-        }
+    for (size_t index = 0; index < log->segments && !dump_is_full(dump); index++) {
+        char name[32];
+        (void)snprintf(name, sizeof name, "%020" PRId64 ".log", log->bases[index]);
+        internal_count_load(dump, log, dir, log->bases[index]);
+        TRY(segment_dump(dump, log, name, reterr));
     }
-    io_entries_free(dump->offline->io, &entries);
-    if (err == PYR_OK && log->wal_batches > 0 && !dump->options->is_json) {
+    if (log->wal_batches > 0 && !dump->options->is_json) {
         (void)printf("%s: %s with %s only in the WAL; use --wal to show them\n", log->name,
                      plural(log->wal_batches, "batch").text,
                      plural(log->wal_records, "record").text);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Print the batches of an inline log, which are in the checkpoint and the WAL. */
@@ -206,7 +179,8 @@ static enum pyr_err inline_dump(struct dump *dump,
 {
     struct cursor cursor;
     struct cursor_batch batch;
-    enum pyr_err err = cursor_open(dump->offline, log, &cursor, reterr);
+    enum pyr_err err = PYR_OK;
+    cursor_open(dump->offline, log, &cursor);
     dump->internal_count = 0;
     dump_heading(dump, log->name, "inline");
     while (err == PYR_OK && !dump_is_full(dump) && cursor_next(&cursor, &batch)) {
@@ -223,25 +197,13 @@ static enum pyr_err inline_dump(struct dump *dump,
 
 static const char *entry_kind_name(enum wal_entry_kind kind)
 {
-    switch (kind) {
-    case WAL_ENTRY_APPEND:
-        return "append";
-    case WAL_ENTRY_APPEND_INDIRECT:
-        return "append-indirect";
-    case WAL_ENTRY_TRUNCATE:
-        return "truncate";
-    case WAL_ENTRY_PROMISE:
-        return "promise";
-    case WAL_ENTRY_CHECKPOINT:
-        return "checkpoint";
-    case WAL_ENTRY_COMMIT:
-        return "commit";
-    case WAL_ENTRY_RESTART:
-        return "restart";
-    case WAL_ENTRY_CLOCK:
-        return "clock";
-    }
-    return "unknown";
+    static const char *const names[] = {
+        [WAL_ENTRY_APPEND] = "append",         [WAL_ENTRY_APPEND_INDIRECT] = "append-indirect",
+        [WAL_ENTRY_TRUNCATE] = "truncate",     [WAL_ENTRY_PROMISE] = "promise",
+        [WAL_ENTRY_CHECKPOINT] = "checkpoint", [WAL_ENTRY_COMMIT] = "commit",
+        [WAL_ENTRY_RESTART] = "restart",       [WAL_ENTRY_CLOCK] = "clock",
+    };
+    return kind < COUNT_OF(names) && names[kind] ? names[kind] : "unknown";
 }
 
 /* Print the records of the indirect entry @view of @log, if they are still in the segment. */
@@ -251,13 +213,10 @@ static enum pyr_err indirect_dump(struct dump *dump,
                                   struct pyr_error *reterr)
 {
     struct bypass_read read;
-    struct batch_header header;
     enum pyr_err err = offline_bypass_read(dump->offline, log, &view->entry, 0, &read, reterr);
-    for (struct bytes rest = read.batches;
-         err == PYR_OK && batch_header_read(rest, &header, NULL) == PYR_OK;
-         rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes}) {
-        err = dump_batch(dump, log->name, "", (int64_t)view->position,
-                         (struct bytes){rest.data, header.bytes}, reterr);
+    for (struct batch_iter iter = {.rest = read.batches};
+         err == PYR_OK && batch_iter_next(&iter);) {
+        err = dump_batch(dump, log->name, "", (int64_t)view->position, iter.data, reterr);
     }
     io_free(dump->offline->io, read.memory);
     return err;
@@ -292,13 +251,16 @@ static enum pyr_err entry_dump(struct dump *dump,
     }
     dump->printed++;
     if (dump->options->is_json) {
-        (void)printf("{");
-        json_field(false, "entry", kind);
-        json_field(true, "log", name);
-        (void)printf(",\"position\":%" PRIu64 ",\"offset\":%" PRId64 ",\"epoch\":%" PRId32
-                     ",\"number\":%" PRIu64 ",\"bytes\":%zu,\"is_repeat\":%s}\n",
-                     view->position, offset, entry->epoch, entry->number, entry->parts[0].count,
-                     view->is_repeat ? "true" : "false");
+        struct json json = json_start(stdout);
+        json_put_text(&json, "entry", kind);
+        json_put_text(&json, "log", name);
+        json_put_uint(&json, "position", view->position);
+        json_put_int(&json, "offset", offset);
+        json_put_int(&json, "epoch", entry->epoch);
+        json_put_uint(&json, "number", entry->number);
+        json_put_uint(&json, "bytes", entry->parts[0].count);
+        json_put_bool(&json, "is_repeat", view->is_repeat);
+        json_finish(&json);
         return PYR_OK;
     }
     (void)printf("%16" PRIu64 "  %-15s %-24s %14" PRId64 " %6" PRId32 " %10zu%s\n", view->position,
@@ -314,11 +276,14 @@ static void flush_dump(const struct dump *dump, const struct wal_flush_header *h
                        : header->flags & WAL_FLUSH_EMPTY ? "  empty"
                                                          : "";
     if (dump->options->is_json) {
-        (void)printf("{\"flush\":%" PRIu64 ",\"position\":%" PRIu64 ",\"run\":%" PRIu64
-                     ",\"durable_upto\":%" PRIu64 ",\"bytes\":%" PRIu32 ",\"entries\":%" PRIu32
-                     "}\n",
-                     header->sequence, header->position, header->run, header->durable_upto,
-                     header->bytes, header->entry_count);
+        struct json json = json_start(stdout);
+        json_put_uint(&json, "flush", header->sequence);
+        json_put_uint(&json, "position", header->position);
+        json_put_uint(&json, "run", header->run);
+        json_put_uint(&json, "durable_upto", header->durable_upto);
+        json_put_uint(&json, "bytes", header->bytes);
+        json_put_uint(&json, "entries", header->entry_count);
+        json_finish(&json);
         return;
     }
     (void)printf("flush %" PRIu64 " at position %" PRIu64 ", written after WAL startup #%" PRIu64
@@ -340,26 +305,21 @@ static enum pyr_err dump_checkpoint_batches(struct dump *dump,
     if (info.checkpoint_body.count > 0) {
         TRY(checkpoint_header_decode(info.checkpoint_body, &count, reterr));
     }
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; err == PYR_OK && index < count; index++) {
+    for (uint32_t index = 0; index < count; index++) {
         struct log_state state;
-        struct batch_header header;
-        err = checkpoint_entry_decode(info.checkpoint_body, &position, &state, reterr);
-        struct bytes rest = err == PYR_OK ? state.cached : (struct bytes){0};
-        while (err == PYR_OK && !dump_is_full(dump) &&
-               batch_header_read(rest, &header, NULL) == PYR_OK && header.bytes <= rest.count) {
+        TRY(checkpoint_entry_decode(info.checkpoint_body, &position, &state, reterr));
+        struct batch_iter iter = {.rest = state.cached};
+        while (!dump_is_full(dump) && batch_iter_try_next(&iter)) {
             const struct wal_inspect_entry view = {.position = info.resume_position,
                                                    .entry = {.kind = WAL_ENTRY_APPEND,
                                                              .log = state.id,
-                                                             .offset = header.base_offset,
-                                                             .epoch = header.epoch,
-                                                             .parts = {{rest.data, header.bytes}}}};
-            ASSERT(header.bytes > 0);
-            err = entry_dump(dump, &view, "kept", reterr);
-            rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+                                                             .offset = iter.header.base_offset,
+                                                             .epoch = iter.header.epoch,
+                                                             .parts = {iter.data}}};
+            TRY(entry_dump(dump, &view, "kept", reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Print the WAL writes returned by @next, with their entries. Sets *@ret_is_damage if @next hit
@@ -374,22 +334,21 @@ static enum pyr_err flushes_dump(struct dump *dump,
 {
     const struct wal_flush_header *header = NULL;
     bool shows_flush = !dump->options->log && !dump->options->shows_records;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && !dump_is_full(dump)) {
-        err = next(inspect, &header, reterr);
+    while (!dump_is_full(dump)) {
+        enum pyr_err err = next(inspect, &header, reterr);
         *ret_is_damage = err == PYR_ERR_CORRUPT;
         if (err != PYR_OK || !header) {
-            break;
+            return err;
         }
         if (shows_flush) {
             flush_dump(dump, header);
         }
         struct wal_inspect_entry entry;
-        while (err == PYR_OK && !dump_is_full(dump) && wal_inspect_entry(inspect, &entry)) {
-            err = entry_dump(dump, &entry, entry_kind_name(entry.entry.kind), reterr);
+        while (!dump_is_full(dump) && wal_inspect_entry(inspect, &entry)) {
+            TRY(entry_dump(dump, &entry, entry_kind_name(entry.entry.kind), reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Print the intact WAL entries that follow the corruption described by @error; a repair would
@@ -403,9 +362,10 @@ static enum pyr_err dump_after_damage(struct dump *dump,
     bool is_damage = false;
     wal_inspect_end(inspect, &end);
     if (dump->options->is_json) {
-        (void)printf("{");
-        json_field(false, "damage", error->message);
-        (void)printf(",\"position\":%" PRIu64 "}\n", end.position);
+        struct json json = json_start(stdout);
+        json_put_text(&json, "damage", error->message);
+        json_put_uint(&json, "position", end.position);
+        json_finish(&json);
     } else {
         (void)printf("Damaged at %" PRIu64
                      ". The following entries are intact, but a repair discards them:\n",
@@ -466,7 +426,10 @@ static enum pyr_err dump_run(struct cli_session *session, struct pyr_error *rete
 {
     struct offline offline;
     TRY(offline_open_batches(session->args.operands[0], &offline, reterr));
-    struct dump dump = {.options = session->options, .offline = &offline};
+    struct dump dump = {.options = session->options,
+                        .offline = &offline,
+                        .batch = malloc(BATCH_BYTES_MAX)};
+    ASSERT(dump.batch);
     enum pyr_err err = dump_all(&dump, reterr);
     session->status = dump.damaged > 0 ? err_exit_status(PYR_ERR_CORRUPT) : 0;
     free(dump.batch);

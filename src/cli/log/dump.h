@@ -24,7 +24,6 @@ struct dump {
     uint64_t damaged;       /* Corrupt batches found in the synced part of the segments. */
     int64_t internal_count; /* Offsets used by control batches before the current batch. */
     uint8_t *batch;         /* Buffer for the current batch. */
-    size_t batch_bytes;     /* Its capacity. */
     uint8_t *decompressed;  /* Buffer for decompressed records. */
 };
 

@@ -11,6 +11,7 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/common/json.h"
 #include "cli/log/dump.h"
 #include "record/compress.h"
@@ -50,23 +51,22 @@ static void field_print(struct bytes field)
 
 static void record_json(const char *log, const struct record_view *view)
 {
-    (void)printf("{");
-    json_field(false, "log", log);
-    (void)printf(",\"offset\":%" PRId64 ",\"timestamp_ms\":%" PRId64, view->offset,
-                 view->timestamp);
-    json_bytes_field(stdout, true, "key", view->key);
-    json_bytes_field(stdout, true, "value", view->value);
-    (void)printf(",\"headers\":[");
+    struct json json = json_start(stdout);
+    json_put_text(&json, "log", log);
+    json_put_int(&json, "offset", view->offset);
+    json_put_int(&json, "timestamp_ms", view->timestamp);
+    json_put_bytes(&json, "key", view->key);
+    json_put_bytes(&json, "value", view->value);
+    json_begin_array(&json, "headers");
     struct bytes rest = view->headers;
     struct record_header header;
-    for (int32_t index = 0; record_header_next(&rest, &header); index++) {
-        ASSERT(index < view->header_count);
-        (void)printf("%s{", index > 0 ? "," : "");
-        json_bytes_field(stdout, false, "key", header.key);
-        json_bytes_field(stdout, true, "value", header.value);
-        (void)printf("}");
+    while (record_header_next(&rest, &header)) {
+        json_begin_object(&json, NULL);
+        json_put_bytes(&json, "key", header.key);
+        json_put_bytes(&json, "value", header.value);
+        json_end(&json);
     }
-    (void)printf("]}\n");
+    json_finish(&json);
 }
 
 static void record_print(const struct record_view *view)
@@ -101,7 +101,6 @@ enum pyr_err dump_records_decompress(uint8_t **memory,
     }
     size_t capacity = 0;
     TRY(compress_decoded_bytes_max(codec, compressed, &capacity, reterr));
-    capacity = capacity > 0 ? capacity : 1;
     size_t workspace_bytes = compress_decode_workspace_bytes(codec);
     free(*memory);
     *memory = malloc(capacity);
@@ -161,16 +160,20 @@ static void batch_json(const char *log,
                        int64_t position,
                        const struct batch_header *header)
 {
-    (void)printf("{");
-    json_field(false, "log", log);
-    json_field(true, "file", file);
-    (void)printf(",\"position\":%" PRId64 ",\"offset_first\":%" PRId64 ",\"offset_last\":%" PRId64
-                 ",\"epoch\":%" PRId32 ",\"records\":%" PRId32 ",\"bytes\":%" PRIu32,
-                 position, header->base_offset, batch_offset_last(header), header->epoch,
-                 header->record_count, header->bytes);
-    json_field(true, "codec", batch_codec_name(batch_codec(header)));
-    (void)printf(",\"timestamp_max_ms\":%" PRId64 ",\"crc\":%" PRIu32 ",\"is_control\":%s}\n",
-                 header->max_timestamp, header->crc, batch_is_control(header) ? "true" : "false");
+    struct json json = json_start(stdout);
+    json_put_text(&json, "log", log);
+    json_put_text(&json, "file", file);
+    json_put_int(&json, "position", position);
+    json_put_int(&json, "offset_first", header->base_offset);
+    json_put_int(&json, "offset_last", batch_offset_last(header));
+    json_put_int(&json, "epoch", header->epoch);
+    json_put_int(&json, "records", header->record_count);
+    json_put_uint(&json, "bytes", header->bytes);
+    json_put_text(&json, "codec", batch_codec_name(batch_codec(header)));
+    json_put_int(&json, "timestamp_max_ms", header->max_timestamp);
+    json_put_uint(&json, "crc", header->crc);
+    json_put_bool(&json, "is_control", batch_is_control(header));
+    json_finish(&json);
 }
 
 static void batch_print(int64_t position, const struct batch_header *header)
@@ -194,8 +197,7 @@ enum pyr_err dump_batch(struct dump *dump,
                         struct pyr_error *reterr)
 {
     struct batch_header header;
-    TRY(batch_header_read(data, &header, reterr));
-    TRY(batch_verify(data, &header, reterr));
+    TRY(batch_read_verified(data, &header, reterr));
     bool shows_records = dump->options->shows_records;
     int64_t internal_count = batch_internal_count(data.data);
     dump->internal_count += internal_count;

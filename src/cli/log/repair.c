@@ -23,6 +23,7 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
@@ -99,8 +100,8 @@ static enum pyr_err losses_read(const struct offline *offline,
 {
     const struct wal_flush_header *header = NULL;
     uint64_t flushes = 0;
-    enum pyr_err err = wal_inspect_next_lost(wal->inspect, &header, reterr);
-    while (err == PYR_OK && header) {
+    TRY(wal_inspect_next_lost(wal->inspect, &header, reterr));
+    while (header) {
         struct wal_inspect_entry entry;
         flushes++;
         while (wal_inspect_entry(wal->inspect, &entry)) {
@@ -109,10 +110,10 @@ static enum pyr_err losses_read(const struct offline *offline,
             size_t index = log ? (size_t)(log - offline->logs) : offline->log_count;
             loss_count(&losses[index], &entry);
         }
-        err = wal_inspect_next_lost(wal->inspect, &header, reterr);
+        TRY(wal_inspect_next_lost(wal->inspect, &header, reterr));
     }
     *ret_flushes = flushes;
-    return err;
+    return PYR_OK;
 }
 
 /* -- Output -- */
@@ -162,32 +163,37 @@ static void losses_print(const struct offline *offline,
     (void)printf("  The damaged region may also have held records of other logs.\n");
 }
 
-static void losses_json(const struct offline *offline, uint32_t index, const struct loss *losses)
+static void losses_json(struct json *json,
+                        const struct offline *offline,
+                        uint32_t index,
+                        const struct loss *losses)
 {
     const struct offline_wal *wal = &offline->wals[index];
 
-    (void)printf("{\"shard\":%" PRIu32 ",\"position\":%" PRIu64 ",\"file\":%" PRIu32
-                 ",\"position_in_file\":%" PRId64,
-                 index, wal->end.position, wal->end.slot, wal->end.in_file);
-    json_field(true, "reason", wal->end.reason);
-    (void)printf(",\"lost\":[");
-    bool is_next = false;
+    json_begin_object(json, NULL);
+    json_put_uint(json, "shard", index);
+    json_put_uint(json, "position", wal->end.position);
+    json_put_uint(json, "file", wal->end.slot);
+    json_put_int(json, "position_in_file", wal->end.in_file);
+    json_put_text(json, "reason", wal->end.reason);
+    json_begin_array(json, "lost");
     for (size_t log = 0; log < offline->log_count; log++) {
         const struct loss *loss = &losses[log];
         if (loss->number == 0) {
             continue;
         }
-        (void)printf("%s{", is_next ? "," : "");
-        json_field(false, "log", loss->log->name);
-        (void)printf(",\"offset_first\":%" PRId64 ",\"offset_end\":%" PRId64 ",\"batches\":%" PRIu64
-                     ",\"records\":%" PRIu64 ",\"entries_unreadable\":%" PRIu64
-                     ",\"truncates\":%" PRIu64 "}",
-                     offline_record_offset(loss->log, loss->log->offset_end),
-                     offline_record_offset(loss->log, loss->offset_end), loss->batches,
-                     loss->records, loss->unreadable, loss->truncates);
-        is_next = true;
+        json_begin_object(json, NULL);
+        json_put_text(json, "log", loss->log->name);
+        json_put_int(json, "offset_first", offline_record_offset(loss->log, loss->log->offset_end));
+        json_put_int(json, "offset_end", offline_record_offset(loss->log, loss->offset_end));
+        json_put_uint(json, "batches", loss->batches);
+        json_put_uint(json, "records", loss->records);
+        json_put_uint(json, "entries_unreadable", loss->unreadable);
+        json_put_uint(json, "truncates", loss->truncates);
+        json_end(json);
     }
-    (void)printf("]}");
+    json_end(json);
+    json_end(json);
 }
 
 /* -- The command -- */
@@ -205,7 +211,7 @@ static bool has_peers(const struct offline *offline)
 static enum pyr_err report_losses(const struct repair_options *options,
                                   const struct offline *offline,
                                   uint32_t index,
-                                  bool is_next,
+                                  struct json *json,
                                   struct pyr_error *reterr)
 {
     const struct offline_wal *wal = &offline->wals[index];
@@ -219,8 +225,7 @@ static enum pyr_err report_losses(const struct repair_options *options,
     }
     enum pyr_err err = losses_read(offline, wal, losses, &flushes, reterr);
     if (err == PYR_OK && options->is_json) {
-        (void)printf("%s", is_next ? "," : "");
-        losses_json(offline, index, losses);
+        losses_json(json, offline, index, losses);
     } else if (err == PYR_OK) {
         losses_print(offline, index, losses, flushes);
     }
@@ -284,12 +289,16 @@ static enum pyr_err repair_all(const struct repair_options *options,
 {
     struct outcome outcome = {.moves_aside = !options->accepts_loss && has_peers(offline)};
     enum pyr_err err = PYR_OK;
+    struct json json = json_to_file(stdout);
     if (options->is_json) {
-        (void)printf("{\"program\":\"pyralog log repair\",\"format\":1,\"wals\":[");
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "program", "pyralog log repair");
+        json_put_int(&json, "format", 1);
+        json_begin_array(&json, "wals");
     }
     for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
         if (offline->wals[index].end.is_corrupt) {
-            err = report_losses(options, offline, index, outcome.damaged > 0, reterr);
+            err = report_losses(options, offline, index, &json, reterr);
             outcome.damaged++;
         }
     }
@@ -298,11 +307,12 @@ static enum pyr_err repair_all(const struct repair_options *options,
         outcome.is_done = err == PYR_OK;
     }
     if (options->is_json) {
-        (void)printf("]");
+        json_end(&json);
         if (outcome.is_done && outcome.moves_aside) {
-            json_field(true, "set_aside", outcome.aside);
+            json_put_text(&json, "set_aside", outcome.aside);
         }
-        (void)printf(",\"is_repaired\":%s}\n", outcome.is_done ? "true" : "false");
+        json_put_bool(&json, "is_repaired", outcome.is_done);
+        json_finish(&json);
     } else if (err == PYR_OK) {
         outcome_print(&outcome);
     }

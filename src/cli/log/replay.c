@@ -2,10 +2,8 @@
 /*
  * Computes the state that one log would have after recovery, from the checkpoint and the WAL.
  *
- * This mirrors partition/recovery/recovery.c without storing batch data; keep the two in step. For
- * a replicated log, it first takes the batches that the checkpoint holds because they are in no
- * segment yet. It then applies the appends and truncations in the WAL, skipping the entries that
- * the checkpoint already reflects.
+ * It first takes the batches that the checkpoint holds because they are in no segment yet, and then
+ * applies the WAL's entries as partition/recovery/replay_rules.h decides.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +11,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "cli/log/datadir.h"
+#include "partition/recovery/replay_rules.h"
 
 enum { EPOCHS_MIN = 8, BATCHES_MIN = 64 };
 
@@ -54,22 +53,6 @@ static enum pyr_err epoch_add(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Count a batch that recovery would replay. */
-static void batch_count(struct offline_log *log, const struct batch_header *header)
-{
-    log->wal_batches++;
-    log->wal_records += batch_is_control(header) ? 0 : (uint64_t)header->record_count;
-    log->wal_bytes += header->bytes;
-}
-
-/* Forget the locations of the batches that end after @offset. */
-static void batches_truncate(struct offline_log *log, int64_t offset)
-{
-    while (log->batch_count > 0 && log->batches[log->batch_count - 1].offset_end > offset) {
-        log->batch_count--;
-    }
-}
-
 /* Record the location of the batch that was just appended to @log. */
 static enum pyr_err batch_keep(struct offline_log *log,
                                struct offline_batch batch,
@@ -78,7 +61,6 @@ static enum pyr_err batch_keep(struct offline_log *log,
     if (!log->keeps_batches) {
         return PYR_OK;
     }
-    batches_truncate(log, batch.offset);
     if (log->batch_count == log->batch_capacity) {
         size_t capacity = 2 * log->batch_capacity + BATCHES_MIN;
         struct offline_batch *batches = realloc(log->batches, capacity * sizeof *batches);
@@ -111,74 +93,82 @@ static enum pyr_err batches_copy(struct offline_log *log,
     return PYR_OK;
 }
 
-/* Append a batch, read from the checkpoint or the WAL, to the replicated @log. */
-static enum pyr_err apply_replicated_append(struct offline_log *log,
-                                            const struct batch_header *header,
-                                            struct pyr_error *reterr)
-{
-    int64_t offset = header->base_offset;
-    ASSERT(log->is_replicated);
-
-    if (offset < log->offset_end || header->epoch < log->epoch || header->epoch < 0) {
-        return PYR_OK; /* The batch is already in the log, or was removed by a truncation. */
-    }
-    if (offset > log->offset_end) {
-        log->has_gap = true;
-        return PYR_OK;
-    }
-    log->offset_end = batch_offset_end(header);
-    log->epoch = header->epoch;
-    batch_count(log, header);
-    return epoch_add(log, header->epoch, offset, batch_is_control(header), reterr);
-}
-
-/* Apply a WAL append to an unreplicated log. */
-static void apply_append(struct offline_log *log, const struct batch_header *header)
-{
-    ASSERT(!log->is_replicated);
-
-    bool is_covered = header->base_offset < log->offset_end && header->epoch <= log->epoch;
-    if (is_covered) {
-        return;
-    }
-    log->has_gap |= header->base_offset > log->offset_end;
-    log->offset_end = batch_offset_end(header);
-    log->epoch = header->epoch;
-    batch_count(log, header);
-}
-
 /* Append the batch with @header, and remember that it is found at @place. */
 static enum pyr_err apply_batch(struct offline_log *log,
                                 const struct batch_header *header,
                                 struct offline_batch place,
                                 struct pyr_error *reterr)
 {
-    uint64_t batches_before = log->wal_batches;
-    enum pyr_err err = PYR_OK;
-    if (log->is_replicated) {
-        err = apply_replicated_append(log, header, reterr);
-    } else {
-        apply_append(log, header);
+    if (header->base_offset != log->offset_end) {
+        log->has_gap = true;
+        return PYR_OK;
     }
-    place.offset = header->base_offset;
+    log->offset_end = batch_offset_end(header);
+    log->epoch = header->epoch;
+    log->wal_batches++;
+    log->wal_records += batch_is_control(header) ? 0 : (uint64_t)header->record_count;
+    log->wal_bytes += header->bytes;
+    if (log->is_replicated) {
+        TRY(epoch_add(log, header->epoch, header->base_offset, batch_is_control(header), reterr));
+    }
     place.offset_end = log->offset_end;
-    return err == PYR_OK && log->wal_batches > batches_before ? batch_keep(log, place, reterr)
-                                                              : err;
+    return batch_keep(log, place, reterr);
+}
+
+/* Append @batches, which come from the checkpoint or bypassed the WAL. */
+static enum pyr_err apply_batches(struct offline_log *log,
+                                  struct bytes batches,
+                                  struct pyr_error *reterr)
+{
+    size_t position = log->copied_batches.count;
+    struct batch_iter iter = {.rest = batches};
+    TRY(batches_copy(log, batches, reterr));
+    while (batch_iter_try_next(&iter) && batch_verify(iter.data, &iter.header, NULL) == PYR_OK) {
+        const struct offline_batch place = {.position = position + iter.position};
+        TRY(apply_batch(log, &iter.header, place, reterr));
+    }
+    log->has_gap |= iter.position < batches.count;
+    return PYR_OK;
 }
 
 static void apply_truncate(struct offline_log *log, int64_t offset)
 {
-    ASSERT(log->is_replicated);
-
-    /* The high watermark may have advanced since this truncation was logged; never cut below it. */
-    offset = MAX(offset, log->offset_committed);
-    if (offset < log->offset_end) {
-        while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {
-            log->epoch_count--;
-        }
-        log->offset_end = offset;
-        log->epoch = log->epoch_count > 0 ? log->epochs[log->epoch_count - 1].epoch : -1;
+    while (log->epoch_count > 0 && log->epochs[log->epoch_count - 1].offset_start >= offset) {
+        log->epoch_count--;
     }
+    while (log->batch_count > 0 && log->batches[log->batch_count - 1].offset_end > offset) {
+        log->batch_count--;
+    }
+    log->offset_end = offset;
+    log->epoch = log->epoch_count > 0 ? log->epochs[log->epoch_count - 1].epoch : -1;
+}
+
+/* Forget all replayed batches, and continue @log where the segments in @state end. */
+static enum pyr_err restart_at(struct offline_log *log,
+                               const struct log_state *state,
+                               struct pyr_error *reterr)
+{
+    log->is_inline = state->is_inline && !log->has_dir;
+    log->is_replicated = state->is_replicated;
+    log->offset_start = state->offset_start;
+    log->record_start = state->record_start.value;
+    log->offset_segments = state->offset_end;
+    log->offset_end = state->offset_end;
+    log->offset_committed = state->offset_end;
+    log->epoch = state->epoch_last;
+    log->digest = state->digest;
+    log->wal_batches = 0;
+    log->wal_records = 0;
+    log->wal_bytes = 0;
+    log->epoch_count = 0;
+    log->batch_count = 0;
+    log->copied_batches.count = 0;
+    if (!log->is_replicated || log->offset_end == 0) {
+        return PYR_OK;
+    }
+    /* Start the list of leader epochs with the epoch of the last record in the segment files.
+ * That record is committed, so no truncation can remove this first list entry. */
+    return epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
 }
 
 enum pyr_err offline_log_init(struct offline_log *log,
@@ -188,49 +178,15 @@ enum pyr_err offline_log_init(struct offline_log *log,
     ASSERT(state->offset_start <= state->offset_end);
 
     log->has_row = true;
-    log->is_inline = state->is_inline && !log->has_dir;
-    log->has_gap = false;
-    log->wal_batches = 0;
-    log->wal_records = 0;
-    log->wal_bytes = 0;
-    log->offset_start = state->offset_start;
-    log->record_start = state->record_start.value;
-    log->offset_segments = state->offset_end;
-    log->offset_end = state->offset_end;
-    log->offset_committed = state->offset_end;
-    log->epoch = state->epoch_last;
+    log->has_gap = state->cached.count > 0 && !state->is_replicated;
     log->entry_number = state->entry_number;
     log->entry_checkpointed = state->entry_number;
-    log->is_replicated = state->is_replicated;
-    log->epoch_count = 0;
-    log->has_digest = true;
-    log->digest = state->digest;
-    log->batch_count = 0;
-    log->copied_batches.count = 0;
-    enum pyr_err err = batches_copy(log, state->cached, reterr);
-    if (err == PYR_OK && log->is_replicated && log->offset_end > 0) {
-        /* Start the list of leader epochs with the epoch of the last record in the segment files.
-         * That record is committed, so no truncation can remove this first list entry. */
-        err = epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
-    }
-    struct bytes batches = state->cached;
-    while (err == PYR_OK && batches.count > 0) {
-        struct batch_header header;
-        bool is_intact =
-            batch_header_read(batches, &header, NULL) == PYR_OK && header.bytes <= batches.count &&
-            batch_verify((struct bytes){batches.data, header.bytes}, &header, NULL) == PYR_OK;
-        if (!is_intact || header.base_offset != log->offset_end || !log->is_replicated) {
-            log->has_gap = true;
-            return PYR_OK;
-        }
-        const struct offline_batch place = {.position = state->cached.count - batches.count};
-        err = apply_batch(log, &header, place, reterr);
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
-    }
+    TRY(restart_at(log, state, reterr));
+    TRY(apply_batches(log, state->cached, reterr));
     if (state->inline_committed > 0 && state->inline_committed <= log->offset_end) {
         log->offset_committed = state->inline_committed;
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Reset @log to an empty log that starts at the offset in @entry. */
@@ -240,22 +196,14 @@ static enum pyr_err apply_reset(struct offline_log *log,
 {
     struct bytes payload = entry->parts[0];
     int64_t internal_count = payload.count >= 24 ? (int64_t)get_le64(payload.data + 16) : 0;
-    log->is_replicated = true;
-    log->is_inline = false;
-    log->offset_start = entry->offset;
-    log->record_start = entry->offset - internal_count;
-    log->offset_segments = entry->offset;
-    log->offset_end = entry->offset;
-    log->offset_committed = entry->offset;
-    log->epoch = entry->epoch;
-    log->epoch_count = 0;
-    log->has_digest = entry->parts[0].count >= sizeof log->digest;
-    log->digest = log->has_digest ? get_le64(entry->parts[0].data) : 0;
-    log->batch_count = 0;
-    log->wal_batches = 0;
-    log->wal_records = 0;
-    log->wal_bytes = 0;
-    return epoch_add(log, log->epoch, log->offset_end - 1, internal_count, reterr);
+    const struct log_state state = {.is_replicated = true,
+                                    .offset_start = entry->offset,
+                                    .record_start = {entry->offset - internal_count},
+                                    .offset_end = entry->offset,
+                                    .internal_count = internal_count,
+                                    .epoch_last = entry->epoch,
+                                    .digest = payload.count >= 8 ? get_le64(payload.data) : 0};
+    return restart_at(log, &state, reterr);
 }
 
 enum pyr_err offline_bypass_read(const struct offline *offline,
@@ -277,37 +225,15 @@ static enum pyr_err apply_indirect(const struct offline *offline,
                                    const struct wal_entry *entry,
                                    struct pyr_error *reterr)
 {
-    if (entry->segment.offset_end <= log->offset_end || entry->epoch < log->epoch) {
-        return PYR_OK;
-    }
     struct bypass_read read;
-    struct offline_batch place = {.position = log->copied_batches.count};
     enum pyr_err err = offline_bypass_read(offline, log, entry, log->offset_end, &read, reterr);
-    err = err == PYR_OK ? batches_copy(log, read.batches, reterr) : err;
-    struct batch_header header;
-    for (struct bytes rest = read.batches;
-         err == PYR_OK && batch_header_read(rest, &header, NULL) == PYR_OK;
-         rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes}) {
-        err = apply_batch(log, &header, place, reterr);
-        place.position += header.bytes;
+    if (err == PYR_OK) {
+        err = apply_batches(log, read.batches, reterr);
     }
     log->missing_sequence = read.is_complete ? 0 : sequence;
     log->missing_segment = entry->segment.segment_base;
     io_free(offline->io, read.memory);
     return err;
-}
-
-/* Advance the high watermark from @entry. */
-static void apply_commit(struct offline_log *log, const struct wal_entry *entry)
-{
-    int64_t committed = wal_entry_commit(entry);
-    ASSERT(log->offset_committed <= log->offset_end || !log->is_replicated);
-
-    log->is_replicated |= entry->commit_lag > 0;
-    committed = MIN(committed, log->offset_end);
-    if (log->is_replicated && committed > log->offset_committed) {
-        log->offset_committed = committed;
-    }
 }
 
 enum pyr_err offline_log_apply(const struct offline *offline,
@@ -319,36 +245,38 @@ enum pyr_err offline_log_apply(const struct offline *offline,
     const struct wal_entry *entry = &view->entry;
     log->has_gap |= entry->number > log->entry_number + 1;
     log->entry_number = MAX(entry->number, log->entry_number);
-    if (log->is_replicated && entry->number <= log->entry_checkpointed) {
-        return PYR_OK;
+    struct replay_log state = {.offset_end = log->offset_end,
+                               .offset_committed = log->offset_committed,
+                               .epoch_last = log->epoch,
+                               .entry_checkpointed = log->entry_checkpointed,
+                               .is_replicated = log->is_replicated,
+                               .is_bypass_missing = log->missing_sequence != 0};
+    enum replay_action action = replay_decide(&state, entry);
+    log->is_replicated = state.is_replicated;
+    log->offset_committed = state.offset_committed;
+    log->missing_sequence = state.is_bypass_missing ? log->missing_sequence : 0;
+    switch (action) {
+    case REPLAY_IGNORE:
+    case REPLAY_KEEP:
+        break;
+    case REPLAY_APPEND: {
+        struct batch_header header;
+        TRY(batch_header_read(entry->parts[0], &header, reterr));
+        const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,
+                                            .is_in_wal = true};
+        return apply_batch(log, &header, place, reterr);
     }
-    apply_commit(log, entry);
-    if (entry->kind == WAL_ENTRY_TRUNCATE) {
-        log->missing_sequence = entry->offset > log->offset_end ? log->missing_sequence : 0;
-        if (log->is_replicated) {
-            apply_truncate(log, entry->offset);
-        } else if (entry->offset < log->offset_end) {
-            log->offset_end = entry->offset;
-        }
-        batches_truncate(log, log->offset_end);
-        return PYR_OK;
-    }
-    if (entry->kind == WAL_ENTRY_RESTART) {
-        log->missing_sequence = 0;
-        return apply_reset(log, entry, reterr);
-    }
-    if (log->missing_sequence != 0) {
-        return PYR_OK;
-    }
-    if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+    case REPLAY_READ_SEGMENT:
         return apply_indirect(offline, log, sequence, entry, reterr);
+    case REPLAY_TRUNCATE:
+        apply_truncate(log, state.offset_end);
+        break;
+    case REPLAY_RESET:
+        return apply_reset(log, entry, reterr);
+    case REPLAY_GAP:
+    case REPLAY_CONFLICT:
+        log->has_gap = true;
+        break;
     }
-    struct batch_header header;
-    if (entry->kind != WAL_ENTRY_APPEND ||
-        batch_header_read(entry->parts[0], &header, NULL) != PYR_OK) {
-        return PYR_OK;
-    }
-    const struct offline_batch place = {.position = view->position + WAL_ENTRY_HEADER_BYTES,
-                                        .is_in_wal = true};
-    return apply_batch(log, &header, place, reterr);
+    return PYR_OK;
 }

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "admin/format.h"
+#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "cli/log/datadir.h"
@@ -18,49 +19,61 @@ static void stat_json(const struct offline *offline)
     char id[2 * DIR_STORAGE_ID_BYTES + 1];
 
     format_hex(offline->dir.storage_id, DIR_STORAGE_ID_BYTES, id);
-    (void)printf("{\"program\":\"pyralog log stat\",\"format\":1");
-    json_field(true, "directory", offline->dir.path);
-    json_field(true, "storage_id", id);
-    json_field(true, "backend", io_describe(offline->io));
-    (void)printf(",\"shards\":%" PRIu32 ",\"quarantined\":%" PRIu64 ",\"wals\":[",
-                 offline->dir.shards, offline->quarantined);
+    struct json json = json_start(stdout);
+    json_put_text(&json, "program", "pyralog log stat");
+    json_put_int(&json, "format", 1);
+    json_put_text(&json, "directory", offline->dir.path);
+    json_put_text(&json, "storage_id", id);
+    json_put_text(&json, "backend", io_describe(offline->io));
+    json_put_uint(&json, "shards", offline->dir.shards);
+    json_put_uint(&json, "quarantined", offline->quarantined);
+    json_begin_array(&json, "wals");
     for (uint32_t index = 0; index < offline->wal_count; index++) {
         const struct offline_wal *wal = &offline->wals[index];
-        (void)printf("%s{\"shard\":%" PRIu32 ",\"files\":%" PRIu32 ",\"file_bytes\":%" PRIu64
-                     ",\"run\":%" PRIu64 ",\"checkpoint\":%" PRIu64 ",\"position_first\":%" PRIu64
-                     ",\"position_end\":%" PRIu64 ",\"flushes\":%" PRIu64 ",\"entries\":%" PRIu64
-                     ",\"was_clean\":%s,\"is_corrupt\":%s",
-                     index > 0 ? "," : "", index, wal->info.files, wal->info.file_bytes,
-                     wal->info.run, wal->info.checkpoint_number, wal->info.resume_position,
-                     wal->end.position, wal->flushes, wal->entries,
-                     wal->was_clean ? "true" : "false", wal->end.is_corrupt ? "true" : "false");
-        json_field(true, "reason", wal->end.reason);
-        (void)printf("}");
+        json_begin_object(&json, NULL);
+        json_put_uint(&json, "shard", index);
+        json_put_uint(&json, "files", wal->info.files);
+        json_put_uint(&json, "file_bytes", wal->info.file_bytes);
+        json_put_uint(&json, "run", wal->info.run);
+        json_put_uint(&json, "checkpoint", wal->info.checkpoint_number);
+        json_put_uint(&json, "position_first", wal->info.resume_position);
+        json_put_uint(&json, "position_end", wal->end.position);
+        json_put_uint(&json, "flushes", wal->flushes);
+        json_put_uint(&json, "entries", wal->entries);
+        json_put_bool(&json, "was_clean", wal->was_clean);
+        json_put_bool(&json, "is_corrupt", wal->end.is_corrupt);
+        json_put_text(&json, "reason", wal->end.reason);
+        json_end(&json);
     }
-    (void)printf("],\"logs\":[");
+    json_end(&json);
+    json_begin_array(&json, "logs");
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
         format_hex(log->id.value, LOG_ID_BYTES, id);
-        (void)printf("%s{", index > 0 ? "," : "");
-        json_field(false, "name", log->name);
-        json_field(true, "log_id", id);
-        (void)printf(",\"shard\":%" PRIu32 ",\"offset_first\":%" PRId64 ",\"offset_end\":%" PRId64
-                     ",\"epoch\":%" PRId32 ",\"segments\":%" PRIu64 ",\"segment_bytes\":%" PRIu64
-                     ",\"wal_batches\":%" PRIu64 ",\"wal_records\":%" PRIu64
-                     ",\"wal_bytes\":%" PRIu64 ",\"is_deleted\":%s",
-                     log->shard, log->record_start, offline_record_offset(log, log->offset_end),
-                     log->epoch, log->segments, log->bytes, log->wal_batches, log->wal_records,
-                     log->wal_bytes, log->is_deleted ? "true" : "false");
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "name", log->name);
+        json_put_text(&json, "log_id", id);
+        json_put_uint(&json, "shard", log->shard);
+        json_put_int(&json, "offset_first", log->record_start);
+        json_put_int(&json, "offset_end", offline_record_offset(log, log->offset_end));
+        json_put_int(&json, "epoch", log->epoch);
+        json_put_uint(&json, "segments", log->segments);
+        json_put_uint(&json, "segment_bytes", log->bytes);
+        json_put_uint(&json, "wal_batches", log->wal_batches);
+        json_put_uint(&json, "wal_records", log->wal_records);
+        json_put_uint(&json, "wal_bytes", log->wal_bytes);
+        json_put_bool(&json, "is_deleted", log->is_deleted);
         if (log->is_replicated) {
-            (void)printf(",\"is_replicated\":true,\"offset_committed\":%" PRId64,
+            json_put_bool(&json, "is_replicated", true);
+            json_put_int(&json, "offset_committed",
                          offline_record_offset(log, log->offset_committed));
         }
         if (log->name_deleted[0] != '\0') {
-            json_field(true, "deleted_name", log->name_deleted);
+            json_put_text(&json, "deleted_name", log->name_deleted);
         }
-        (void)printf("}");
+        json_end(&json);
     }
-    (void)printf("]}\n");
+    json_finish(&json);
 }
 
 static void wal_print(const struct offline_wal *wal, uint32_t index)

@@ -13,6 +13,7 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/json.h"
 #include "cli/log/compare.h"
@@ -35,16 +36,17 @@ struct verification {
     uint64_t bytes;
     uint64_t unexplained;
     bool has_heading;
+    struct json json;
 };
 
 /* Report one finding. @log is NULL for a finding in the WAL. */
 static void report_finding(struct verification *verification, const char *log, const char *text)
 {
     if (verification->options->is_json) {
-        (void)printf("%s{", verification->findings > 0 ? "," : "");
-        json_field(false, "log", log ? log : "");
-        json_field(true, "text", text);
-        (void)printf("}");
+        json_begin_object(&verification->json, NULL);
+        json_put_text(&verification->json, "log", log ? log : "");
+        json_put_text(&verification->json, "text", text);
+        json_end(&verification->json);
     } else {
         (void)printf("DAMAGED  %s%s%s\n", log ? log : "", log ? ": " : "", text);
     }
@@ -104,26 +106,20 @@ static enum pyr_err log_verify(struct verification *verification,
                                struct pyr_error *reterr)
 {
     struct segment_verify_result *verdict = verification->verdict;
-    char dir[PATH_BYTES_MAX];
     if (log->is_deleted && !log->has_row) {
         return PYR_OK; /* The deleted log's directory is already partly removed. */
     }
-    dir_path(&verification->offline->dir, log->name, dir);
     verify_placement(verification, log);
     if (log->is_inline) {
         verification->logs++; /* Its batches were verified with the checkpoint and the WAL. */
         return PYR_OK;
     }
-    enum pyr_err err =
-        segment_verify_dir(verification->offline->io, dir, log->has_row ? log->offset_start : -1,
-                           log->offset_segments, verdict, reterr);
+    enum pyr_err err = offline_log_verify(verification->offline, log, verdict, reterr);
     if (err == PYR_ERR_NOT_FOUND && !log->has_dir) {
         report_finding(verification, log->name, reterr->message);
         return PYR_OK;
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     if (!log_id_equal(&verdict->metadata.log, &log->id) && verdict->finding_count == 0) {
         report_finding(verification, log->name, "its directory contains a different log");
         return PYR_OK;
@@ -160,20 +156,23 @@ static enum pyr_err log_verify(struct verification *verification,
 }
 
 /* Print the totals. @is_complete is true if everything could be read. */
-static void summary_print(const struct verification *verification, bool is_complete)
+static void summary_print(struct verification *verification, bool is_complete)
 {
     uint64_t wal_batches = 0;
     for (size_t index = 0; index < verification->offline->log_count; index++) {
         wal_batches += verification->offline->logs[index].wal_batches;
     }
     if (verification->options->is_json) {
-        (void)printf("],\"logs\":%" PRIu64 ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64
-                     ",\"records\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"wal_batches\":%" PRIu64
-                     ",\"unexplained_files\":%" PRIu64 ",\"passed\":%s}\n",
-                     verification->logs, verification->segments, verification->batches,
-                     verification->records, verification->bytes, wal_batches,
-                     verification->unexplained,
-                     is_complete && verification->findings == 0 ? "true" : "false");
+        json_end(&verification->json);
+        json_put_uint(&verification->json, "logs", verification->logs);
+        json_put_uint(&verification->json, "segments", verification->segments);
+        json_put_uint(&verification->json, "batches", verification->batches);
+        json_put_uint(&verification->json, "records", verification->records);
+        json_put_uint(&verification->json, "bytes", verification->bytes);
+        json_put_uint(&verification->json, "wal_batches", wal_batches);
+        json_put_uint(&verification->json, "unexplained_files", verification->unexplained);
+        json_put_bool(&verification->json, "passed", is_complete && verification->findings == 0);
+        json_finish(&verification->json);
         return;
     }
     if (verification->unexplained > 0) {
@@ -193,7 +192,10 @@ static enum pyr_err verify_all(struct verification *verification, struct pyr_err
     const struct offline *offline = verification->offline;
     enum pyr_err err = PYR_OK;
     if (verification->options->is_json) {
-        (void)printf("{\"program\":\"pyralog log verify\",\"format\":1,\"findings\":[");
+        verification->json = json_start(stdout);
+        json_put_text(&verification->json, "program", "pyralog log verify");
+        json_put_int(&verification->json, "format", 1);
+        json_begin_array(&verification->json, "findings");
     }
     wals_verify(verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
@@ -207,8 +209,9 @@ static enum pyr_err verify_run(struct cli_session *session, struct pyr_error *re
 {
     const struct verify_options *options = session->options;
     if (session->args.operand_count == 2) {
-        session->status =
-            log_compare_run(session->command, session->args.operands, options->is_json);
+        bool differ = false;
+        TRY(log_compare_run(session->args.operands, options->is_json, &differ, reterr));
+        session->status = differ ? err_exit_status(PYR_ERR_CORRUPT) : 0;
         return PYR_OK;
     }
     struct offline offline;

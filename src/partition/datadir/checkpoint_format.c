@@ -243,17 +243,7 @@ enum pyr_err checkpoint_entry_decode(struct bytes body,
                        "checkpoint has an invalid offset or file position for log '%s'",
                        state.name);
     }
-    state.epoch_bytes = (struct bytes){data + ROW_EPOCHS_POSITION, epoch_bytes};
     *ret_state = state;
     *position += bytes;
     return PYR_OK;
-}
-
-struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index)
-{
-    ASSERT(index < state->epoch_count);
-
-    const uint8_t *row = state->epoch_bytes.data + (size_t)ROW_EPOCH_BYTES * index;
-    return (struct segment_epoch){.epoch = (int32_t)get_le32(row),
-                                  .offset_start = (int64_t)get_le64(row + 4)};
 }

@@ -83,7 +83,6 @@ struct log_state {
     uint32_t epoch_count;
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;
-    struct bytes epoch_bytes; /* After decoding: the encoded epoch table. */
     /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
          * data. */
     bool has_relaxed_acks;

@@ -6,17 +6,7 @@
  * segments to the recovery point, the end that the checkpoint records. The WAL has all later data.
  *
  * Step 2 replays the WAL. Each log numbers its WAL entries, and after the checkpoint these numbers
- * must have no gaps. The offset of each append is compared with the log end:
- *
- *   offset == end                 appended to the cache
- *   offset <  end, same epoch     already in a segment: skipped
- *   offset <  end, higher epoch   replaces the tail: the log is truncated first
- *   offset >  end                 a gap: reported as corruption
- *
- * A replicated log's segments hold only committed batches, so step 2 never truncates them (PAR-9).
- * For such a log, an append below the end or with an older epoch is skipped, and a truncation
- * removes only cached batches. A WAL entry that emptied the log and restarted it at a later offset
- * is applied again (partition/log/reset.c).
+ * must have no gaps. replay_rules.h decides what each entry does.
  *
  * Batches that bypassed the WAL are read from past the recovery point (partition/log/bypass.h), so
  * the active segment's file is shortened only after step 2.
@@ -40,6 +30,7 @@
 #include "partition/log/bypass.h"
 #include "partition/log/internal.h"
 #include "partition/recovery/load.h"
+#include "partition/recovery/replay_rules.h"
 #include "partition/replica/internal.h"
 #include "partition/state/clock_record.h"
 #include "record/batch.h"
@@ -69,11 +60,9 @@ static uint8_t *cache_reserve_forced(struct partition *partition,
 static void recover_batch(struct partition *partition, struct bytes batch, uint8_t *space)
 {
     struct shard *shard = partition->shard;
-    struct batch_header header;
+    struct batch_header header = batch_header_of(batch);
     ASSERT(cache_is_reserved(&partition->cached));
 
-    enum pyr_err err = batch_header_read(batch, &header, NULL);
-    ASSERT(err == PYR_OK); /* The caller has validated the batch. */
     ASSERT(header.bytes == batch.count);
 
     memcpy(space, batch.data, batch.count);
@@ -90,15 +79,14 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     }
 }
 
-/* Put the batch of @entry into the write cache. If that is full, write cached data to segments. If
+/* Put @batch into the write cache. If that is full, write cached data to segments. If
  * the disk is full too, grow the cache (by at most the WAL's size), because the store must start
  * before it can free disk space. */
 static enum pyr_err recover_cache(struct partition *partition,
-                                  const struct wal_entry *entry,
+                                  struct bytes batch,
                                   struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
-    struct bytes batch = entry->parts[0];
     size_t space_bytes = 0;
     enum pyr_err err = PYR_OK;
     uint8_t *space =
@@ -108,9 +96,7 @@ static enum pyr_err recover_cache(struct partition *partition,
         if (flush_err == PYR_ERR_DISK_FULL) {
             break;
         }
-        if (flush_err != PYR_OK) {
-            return flush_err;
-        }
+        TRY(flush_err);
         space = cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
     }
     if (!space && err == PYR_ERR_BUSY) {
@@ -133,13 +119,13 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
     while (batches.count > 0) {
         struct batch_header header;
         enum pyr_err err = batch_header_read(batches, &header, reterr);
-        bool is_complete = err == PYR_OK && header.bytes <= batches.count;
+        bool is_complete = err == PYR_OK;
         if (is_complete && partition->lost_tail) {
             lost_tail_on_append(partition, header.epoch, header.base_offset,
                                 batch_offset_end(&header));
         }
         if (is_complete && partition->lost_tail && header.base_offset > partition->offset_end) {
-            batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+            batches = bytes_after(batches, header.bytes);
             continue;
         }
         if (!is_complete || header.base_offset != partition->offset_end) {
@@ -154,7 +140,7 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
                            partition->name);
         }
         recover_batch(partition, (struct bytes){batches.data, header.bytes}, space);
-        batches = (struct bytes){batches.data + header.bytes, batches.count - header.bytes};
+        batches = bytes_after(batches, header.bytes);
     }
     return PYR_OK;
 }
@@ -241,10 +227,7 @@ bool recovery_verify(void *ctx, const struct wal_replay_entry *entry)
     (void)ctx;
     struct bytes batch = entry->entry.parts[0];
     struct batch_header header;
-    if (batch_header_read(batch, &header, NULL) != PYR_OK || header.bytes != batch.count) {
-        return false;
-    }
-    return batch_verify(batch, &header, NULL) == PYR_OK;
+    return batch_read_verified(batch, &header, NULL) == PYR_OK && header.bytes == batch.count;
 }
 
 /* Find the log that the WAL entry @entry belongs to. Search the shard's known logs first, then the
@@ -280,49 +263,6 @@ static enum pyr_err recover_log(struct shard *shard,
                    text, shard->dir->path);
 }
 
-/* Truncate the cache and segments of @partition to @offset. */
-static enum pyr_err recover_truncate(struct partition *partition,
-                                     int64_t offset,
-                                     struct pyr_error *reterr)
-{
-    ASSERT(partition->offset_written <= partition->offset_end);
-
-    if (partition->is_replicated) {
-        lost_tail_on_truncate(partition, offset);
-    }
-    partition->is_bypass_missing &= offset > partition->offset_end;
-    if (offset >= partition->offset_end) {
-        return PYR_OK;
-    }
-    struct shard *shard = partition->shard;
-    if (partition->is_replicated) {
-        /* A replayed truncation may predate the recovered commit offset; never truncate below that
-         * offset. */
-        bool is_below = offset < partition->offset_committed;
-        truncate_cache(partition, is_below ? partition->offset_committed : offset);
-        (void)segment_bypass_truncate(partition->segments, bypass_position(partition));
-        segment_bypass_settle(partition->segments);
-        return PYR_OK;
-    }
-    TRY(flush_now(shard, partition, reterr));
-    cache_clear(&shard->cache, &partition->cached);
-    struct segment_truncate job;
-    enum pyr_err err = segment_truncate_plan(partition->segments, &job, offset, reterr);
-    if (err == PYR_OK) {
-        segment_truncate_run(&job);
-        err = segment_truncate_apply(partition->segments, &job, reterr);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s': truncate to offset %" PRId64, partition->name, offset);
-        return err;
-    }
-    partition->offset_end = offset;
-    partition->offset_written = offset;
-    partition->offset_synced = segment_log_synced(partition->segments).offset;
-    partition->epoch_last = segment_log_end(partition->segments).epoch;
-    return PYR_OK;
-}
-
 /* Each log numbers its WAL entries consecutively. Check that @entry has the next number for its log
  * (PAR-5). Gaps are allowed up to the number saved in the checkpoint: those entries' data is
  * already in segments, so a crash may have lost them from the WAL without harm. */
@@ -348,41 +288,14 @@ static enum pyr_err recover_number(struct partition *partition,
     return PYR_OK;
 }
 
-static enum pyr_err recover_append(struct partition *partition,
-                                   const struct wal_entry *entry,
-                                   struct pyr_error *reterr)
+static enum pyr_err report_gap(const struct partition *partition,
+                               int64_t offset,
+                               struct pyr_error *reterr)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
-    if (partition->lost_tail) {
-        struct batch_header header;
-        enum pyr_err err = batch_header_read(entry->parts[0], &header, reterr);
-        ASSERT(err == PYR_OK); /* recovery_verify() has already validated the batch. */
-        lost_tail_on_append(partition, entry->epoch, entry->offset, batch_offset_end(&header));
-    }
-    bool is_past = partition->is_replicated &&
-                   (entry->offset < partition->offset_end || entry->epoch < partition->epoch_last);
-    if (is_past || partition->is_bypass_missing) {
-        return PYR_OK;
-    }
-    if (entry->offset > partition->offset_end && partition->lost_tail) {
-        return PYR_OK; /* The missing batches will be refetched from the leader. */
-    }
-    if (entry->offset > partition->offset_end) {
-        return err_set(reterr, PYR_ERR_CORRUPT,
-                       "log '%s': the WAL continues at offset %" PRId64
-                       ", but the log ends at %" PRId64,
-                       partition->name, entry->offset, partition->offset_end);
-    }
-    if (entry->offset < partition->offset_end) {
-        struct segment_end end = segment_log_end(partition->segments);
-        if (entry->epoch <= end.epoch || entry->epoch <= partition->epoch_replayed) {
-            return PYR_OK; /* Already in a segment. */
-        }
-        TRY(recover_truncate(partition, entry->offset, reterr));
-    }
-    partition->epoch_replayed = entry->epoch;
-    return recover_cache(partition, entry, reterr);
+    return err_set(reterr, PYR_ERR_CORRUPT,
+                   "log '%s': the WAL continues at offset %" PRId64
+                   ", but the log ends at %" PRId64,
+                   partition->name, offset, partition->offset_end);
 }
 
 /* Replay the batches of an @entry that bypassed the WAL. They are missing if a later entry
@@ -394,13 +307,6 @@ static enum pyr_err recover_indirect(struct partition *partition,
                                      struct pyr_error *reterr)
 {
     const struct wal_segment_ref *ref = &entry->segment;
-    if (partition->lost_tail && entry->offset < ref->offset_end) {
-        lost_tail_on_append(partition, entry->epoch, entry->offset, ref->offset_end);
-    }
-    if (partition->lost_tail || partition->is_bypass_missing ||
-        ref->offset_end <= partition->offset_end || entry->epoch < partition->epoch_last) {
-        return PYR_OK;
-    }
     char dir[PATH_BYTES_MAX];
     struct bypass_read read;
     dir_path(partition->shard->dir, partition->name, dir);
@@ -416,46 +322,93 @@ static enum pyr_err recover_indirect(struct partition *partition,
         segment_bypass_add(partition->segments, ref->position,
                            (size_t)(read.position - ref->position) + read.batches.count);
     }
-    for (struct bytes rest = read.batches; err == PYR_OK && is_in_place && rest.count > 0;) {
-        struct batch_header header;
-        err = batch_header_read(rest, &header, reterr);
-        ASSERT(err == PYR_OK); /* bypass_read() has validated the batch. */
-        const struct wal_entry batch = {.offset = header.base_offset,
-                                        .epoch = header.epoch,
-                                        .parts = {{rest.data, header.bytes}}};
+    struct batch_iter iter = {.rest = read.batches};
+    while (err == PYR_OK && is_in_place && batch_iter_next(&iter)) {
         report->batches++;
-        report->records += (uint64_t)header.record_count;
-        err = recover_append(partition, &batch, reterr);
-        rest = (struct bytes){rest.data + header.bytes, rest.count - header.bytes};
+        report->records += (uint64_t)iter.header.record_count;
+        if (iter.header.base_offset == partition->offset_end) {
+            err = recover_cache(partition, iter.data, reterr);
+        } else {
+            err = report_gap(partition, iter.header.base_offset, reterr);
+        }
     }
     partition->is_bypass_missing = !read.is_complete || !is_in_place;
     io_free(partition->shard->io, read.memory);
     return err;
 }
 
-/* Advance the commit offset of a replicated log to the value recorded in @entry. */
-static void recover_commit(struct partition *partition, const struct wal_entry *entry)
+/* Note what @entry says even if it leaves the log's batches unchanged. */
+static void note_entry(struct partition *partition,
+                       const struct wal_entry *entry,
+                       struct shard_report *report)
 {
-    ASSERT(partition->offset_committed <= partition->offset_end || !partition->is_replicated);
-
-    partition->is_replicated |= entry->commit_lag > 0;
-    if (!partition->is_replicated) {
-        return;
+    int64_t offset_end = entry->offset;
+    if (entry->kind == WAL_ENTRY_APPEND) {
+        const struct batch_header header = batch_header_of(entry->parts[0]);
+        report->batches++;
+        report->records += (uint64_t)header.record_count;
+        offset_end = batch_offset_end(&header);
+    } else if (entry->kind == WAL_ENTRY_APPEND_INDIRECT) {
+        offset_end = entry->segment.offset_end;
+    } else if (entry->kind == WAL_ENTRY_TRUNCATE && partition->is_replicated) {
+        lost_tail_on_truncate(partition, entry->offset);
+    } else if (entry->kind == WAL_ENTRY_COMMIT) {
+        peer_acks_store(partition, entry->parts[0]);
+    } else if (entry->kind == WAL_ENTRY_CLOCK && !MUTANT(clock_not_replayed)) {
+        partition->clock.newest_ms = MAX(partition->clock.newest_ms, entry->offset);
     }
-    int64_t committed = wal_entry_commit(entry);
-    committed = MIN(committed, partition->offset_end);
-    if (committed > partition->offset_committed) {
-        partition->offset_committed = committed;
-        shard_dirty(partition->shard, partition);
+    if (partition->lost_tail && offset_end > entry->offset) {
+        lost_tail_on_append(partition, entry->epoch, entry->offset, offset_end);
     }
 }
 
-static uint64_t entry_records(const struct wal_entry *entry)
+static enum pyr_err apply_entry(struct partition *partition,
+                                const struct wal_entry *entry,
+                                struct shard_report *report,
+                                struct pyr_error *reterr)
 {
-    struct batch_header header;
-    enum pyr_err err = batch_header_read(entry->parts[0], &header, NULL);
-    ASSERT(err == PYR_OK); /* recovery_verify() has already validated the batch. */
-    return (uint64_t)header.record_count;
+    struct replay_log log = {.offset_end = partition->offset_end,
+                             .offset_committed = partition->offset_committed,
+                             .epoch_last = partition->epoch_last,
+                             .entry_checkpointed = partition->entry_checkpointed,
+                             .is_replicated = partition->is_replicated,
+                             .is_bypass_missing = partition->is_bypass_missing};
+    enum replay_action action = replay_decide(&log, entry);
+    partition->is_replicated = log.is_replicated;
+    partition->is_bypass_missing = log.is_bypass_missing;
+    if (log.offset_committed > partition->offset_committed) {
+        partition->offset_committed = log.offset_committed;
+        shard_dirty(partition->shard, partition);
+    }
+    if (action != REPLAY_IGNORE) {
+        note_entry(partition, entry, report);
+    }
+    if (partition->lost_tail && (action == REPLAY_GAP || action == REPLAY_READ_SEGMENT)) {
+        return PYR_OK; /* The missing batches will be refetched from the leader. */
+    }
+    switch (action) {
+    case REPLAY_IGNORE:
+    case REPLAY_KEEP:
+        break;
+    case REPLAY_APPEND:
+        return recover_cache(partition, entry->parts[0], reterr);
+    case REPLAY_READ_SEGMENT:
+        return recover_indirect(partition, entry, report, reterr);
+    case REPLAY_TRUNCATE:
+        truncate_cache(partition, log.offset_end);
+        (void)segment_bypass_truncate(partition->segments, bypass_position(partition));
+        segment_bypass_settle(partition->segments);
+        break;
+    case REPLAY_RESET:
+        return reset_replay(partition, entry, reterr);
+    case REPLAY_GAP:
+        return report_gap(partition, entry->offset, reterr);
+    case REPLAY_CONFLICT:
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "log '%s' is not replicated, but the WAL truncates it at offset %" PRId64,
+                       partition->name, entry->offset);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err recover_entry(struct shard *shard,
@@ -474,40 +427,7 @@ static enum pyr_err recover_entry(struct shard *shard,
     }
     TRY(recover_number(partition, &entry->entry, reterr));
     partition->epoch = MAX(entry->entry.epoch, partition->epoch);
-    if (partition->is_replicated && entry->entry.number <= partition->entry_checkpointed &&
-        !MUTANT(covered_entries_replayed)) {
-        /* The checkpoint covers this entry. Replaying it could undo a later truncation or
-         * append. */
-        return PYR_OK;
-    }
-    if (entry->entry.kind == WAL_ENTRY_RESTART) {
-        partition->is_bypass_missing = false;
-        return reset_replay(partition, &entry->entry, reterr);
-    }
-    recover_commit(partition, &entry->entry);
-    switch (entry->entry.kind) {
-    case WAL_ENTRY_APPEND:
-        report->batches++;
-        report->records += entry_records(&entry->entry);
-        return recover_append(partition, &entry->entry, reterr);
-    case WAL_ENTRY_TRUNCATE:
-        return recover_truncate(partition, entry->entry.offset, reterr);
-    case WAL_ENTRY_APPEND_INDIRECT:
-        return recover_indirect(partition, &entry->entry, report, reterr);
-    case WAL_ENTRY_COMMIT: /* recover_commit() has already applied the entry's commit offset. */
-        peer_acks_store(partition, entry->entry.parts[0]);
-        break;
-    case WAL_ENTRY_CLOCK:
-        if (entry->entry.offset > partition->clock.newest_ms && !MUTANT(clock_not_replayed)) {
-            partition->clock.newest_ms = entry->entry.offset;
-        }
-        break;
-    case WAL_ENTRY_PROMISE:
-    case WAL_ENTRY_CHECKPOINT:
-    case WAL_ENTRY_RESTART:
-        break;
-    }
-    return PYR_OK;
+    return apply_entry(partition, &entry->entry, report, reterr);
 }
 
 void recovery_add_cache_headroom(struct shard *shard)

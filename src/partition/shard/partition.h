@@ -225,7 +225,6 @@ struct partition {
     uint64_t inline_commit_ns;    /* When the log was added to the latter. */
 
     /* Owner: recovery/recovery.c. */
-    int32_t epoch_replayed;      /* Epoch of the last append replayed. */
     uint64_t entry_seen;         /* The last WAL entry that replay has read. */
     uint64_t entry_checkpointed; /* The last WAL entry that the checkpoint covered at startup. */
     bool is_bypass_missing;      /* The batch at `offset_end` bypassed the WAL and is unreadable. */

@@ -247,14 +247,6 @@ void producers_commit(struct producers *producers, int64_t offset_end);
  */
 MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_end);
 
-/** Return whether everything that @response depends on is committed. If the log is truncated before
- * then, the response must be discarded, because its outcome is unknown. */
-static inline bool producers_is_settled(const struct producers *producers,
-                                        const struct producer_response *response)
-{
-    return response->offset_end <= producers->committed; /* PRD-4 */
-}
-
 /*
  * -- Encoding for snapshots --
  *

@@ -73,8 +73,7 @@ TEST(checkpoint_entry, round_trips)
     CHECK_INT(got.clock_ms, put.clock_ms);
     CHECK_INT(got.cleaned_to, 5);
     CHECK_INT(got.purged_to, 4);
-    CHECK_INT(checkpoint_entry_epoch(&got, 1).epoch, 2049);
-    CHECK_INT(checkpoint_entry_epoch(&got, 1).offset_start, 700);
+    CHECK_INT(got.epoch_count, put.epoch_count);
 }
 
 /* A tail longer than its segment position would make recovery write before the start of the

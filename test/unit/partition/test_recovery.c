@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests WAL replay in partition/recovery/recovery.c with hand-written entries that normal operation
- * does not produce.
+ * does not produce. Also covers partition/recovery/replay_rules.c.
  */
 #include "base/limits.h"
 #include "fault/shard_case.h"
@@ -65,9 +65,7 @@ static struct wal_entry entry_above(const struct partition *log,
                               .number = log->entry_number + 1};
 }
 
-/* Truncated records must not reappear, and their replacements must survive another crash, although
- * the WAL holds both. */
-TEST(recovery, replays_a_truncation)
+TEST(recovery, refuses_to_truncate_an_unreplicated_log)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
@@ -78,24 +76,13 @@ TEST(recovery, replays_a_truncation)
 
     enum pyr_err err = open_store(&life, disk, 0);
 
-    CHECK_INT(err, PYR_OK);
-    CHECK_INT(life.logs[0]->offset_end, 3);
-    CHECK(life.logs[0]->epoch > entry.epoch); /* Opening raised the epoch. */
-    CHECK(shard_case_check(&life, 0, false));
-    life.salt = 2;
-    append_each(&life, 4);
-    CHECK(shard_case_check(&life, 0, false));
-    shard_case_crash(&life);
-    CHECK_INT(open_store(&life, disk, 0), PYR_OK);
-    life.ends[0] = 3; /* The later records are from the second run. */
-    life.salt = 2;
-    CHECK_INT(life.logs[0]->offset_end, 7);
-    CHECK(shard_case_check(&life, 0, false));
+    CHECK_INT(err, PYR_ERR_CORRUPT);
+    CHECK(strstr(life.error.message, "is not replicated") != NULL);
     shard_case_destroy(&life);
 }
 
-/* An append with a higher epoch implies a truncation to its offset. */
-TEST(recovery, truncates_for_an_append_of_a_higher_epoch)
+/* An append with a higher epoch would imply a truncation to its offset. */
+TEST(recovery, refuses_to_overwrite_an_unreplicated_log)
 {
     struct sim_disk *disk = sim_disk_create();
     struct shard_fixture life;
@@ -117,14 +104,9 @@ TEST(recovery, truncates_for_an_append_of_a_higher_epoch)
 
     enum pyr_err err = open_store(&life, disk, 0);
 
-    CHECK_INT(err, PYR_OK);
-    CHECK_INT(life.logs[0]->offset_end, 3);
-    CHECK(life.logs[0]->epoch > entry.epoch);  /* Opening raised the epoch. */
-    CHECK(!shard_case_check(&life, 0, false)); /* Record 2 was replaced. */
-    life.logs[0]->offset_committed = 2;
-    CHECK(shard_case_check(&life, 0, false)); /* The earlier records are intact. */
-    shard_case_crash(&life);
-    sim_disk_destroy(disk);
+    CHECK_INT(err, PYR_ERR_CORRUPT);
+    CHECK(strstr(life.error.message, "is not replicated") != NULL);
+    shard_case_destroy(&life);
 }
 
 /* Return how many records of all logs are in segments. */

@@ -10,13 +10,13 @@
 enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, RESPONSE_KINDS = 4 };
 
 /* Decode a response symbol: + yes, - no, ? unreadable, . none yet. */
-static enum quorum_response response_of(char symbol, bool is_vote)
+static enum quorum_response response_of(char symbol)
 {
     switch (symbol) {
     case '+':
-        return is_vote ? QUORUM_RESPONSE_GRANTED : QUORUM_RESPONSE_NEVER_HAD_IT;
+        return QUORUM_RESPONSE_GRANTED;
     case '-':
-        return is_vote ? QUORUM_RESPONSE_REFUSED : QUORUM_RESPONSE_MAY_HAVE_HAD;
+        return QUORUM_RESPONSE_REFUSED;
     case '?':
         return QUORUM_RESPONSE_UNREADABLE;
     default:
@@ -29,8 +29,8 @@ static char label_of(enum quorum_decision decision)
     return "oyns"[decision];
 }
 
-/* `responses` has one response per voter. `expected` has the results of the pre-vote, the election
- * and the absence query: y yes, n no, s stuck, o open. */
+/* `responses` has one response per voter. `expected` has the results of the pre-vote and the
+ * election: y yes, n no, s stuck, o open. */
 TEST(quorum_decide, matches_hand_written_cases)
 {
     static const struct {
@@ -39,40 +39,40 @@ TEST(quorum_decide, matches_hand_written_cases)
         const char *responses, *expected;
     } cases[] = {
         /* W = 2, E = 2 of 3: two responses decide either way. */
-        {"ABC", NULL, 2, 0, "...", "ooo"},
-        {"ABC", NULL, 2, 0, "+..", "ooo"},
-        {"ABC", NULL, 2, 0, "+.+", "yyy"},
-        {"ABC", NULL, 2, 0, "+-.", "ooo"},
-        {"ABC", NULL, 2, 0, "--.", "nnn"},
-        {"ABC", NULL, 2, 0, "+--", "nnn"},
+        {"ABC", NULL, 2, 0, "...", "oo"},
+        {"ABC", NULL, 2, 0, "+..", "oo"},
+        {"ABC", NULL, 2, 0, "+.+", "yy"},
+        {"ABC", NULL, 2, 0, "+-.", "oo"},
+        {"ABC", NULL, 2, 0, "--.", "nn"},
+        {"ABC", NULL, 2, 0, "+--", "nn"},
         /* One voter is unreadable. */
-        {"ABC", NULL, 2, 0, "+?.", "ooo"},
-        {"ABC", NULL, 2, 0, "+?-", "sss"},
-        {"ABC", NULL, 2, 0, "??+", "sss"},
-        {"ABC", NULL, 2, 0, "?--", "nnn"},
-        {"ABC", NULL, 2, 0, "++?", "yyy"},
+        {"ABC", NULL, 2, 0, "+?.", "oo"},
+        {"ABC", NULL, 2, 0, "+?-", "ss"},
+        {"ABC", NULL, 2, 0, "??+", "ss"},
+        {"ABC", NULL, 2, 0, "?--", "nn"},
+        {"ABC", NULL, 2, 0, "++?", "yy"},
         /* W = 4, E = 2 of 5: a pre-vote needs four responses, two of them grants. */
-        {"ABCDE", NULL, 4, 0, "++...", "oyy"},
-        {"ABCDE", NULL, 4, 0, "++-..", "oyy"},
-        {"ABCDE", NULL, 4, 0, "++--.", "yyy"},
-        {"ABCDE", NULL, 4, 0, "++-?.", "yyy"},
-        {"ABCDE", NULL, 4, 0, "+---.", "ooo"},
-        {"ABCDE", NULL, 4, 0, "+----", "nnn"},
+        {"ABCDE", NULL, 4, 0, "++...", "oy"},
+        {"ABCDE", NULL, 4, 0, "++-..", "oy"},
+        {"ABCDE", NULL, 4, 0, "++--.", "yy"},
+        {"ABCDE", NULL, 4, 0, "++-?.", "yy"},
+        {"ABCDE", NULL, 4, 0, "+---.", "oo"},
+        {"ABCDE", NULL, 4, 0, "+----", "nn"},
         /* W = 1, E = 3 of 3: one rejection decides. */
-        {"ABC", NULL, 1, 0, "++.", "ooo"},
-        {"ABC", NULL, 1, 0, "++-", "nnn"},
-        {"ABC", NULL, 1, 0, "++?", "sss"},
+        {"ABC", NULL, 1, 0, "++.", "oo"},
+        {"ABC", NULL, 1, 0, "++-", "nn"},
+        {"ABC", NULL, 1, 0, "++?", "ss"},
         /* W = 3, E = 1 of 3: one grant elects. */
-        {"ABC", NULL, 3, 0, "+..", "oyy"},
-        {"ABC", NULL, 3, 0, "+--", "yyy"},
+        {"ABC", NULL, 3, 0, "+..", "oy"},
+        {"ABC", NULL, 3, 0, "+--", "yy"},
         /* The change ABC -> CDE needs both configurations; C counts in both. */
-        {"ABC", "CDE", 2, 2, "++...", "ooo"},
-        {"ABC", "CDE", 2, 2, "+.+..", "ooo"},
-        {"ABC", "CDE", 2, 2, "+.++.", "yyy"},
-        {"ABC", "CDE", 2, 2, "++.--", "nnn"},
-        {"ABC", "CDE", 2, 2, "--+++", "nnn"},
-        {"ABC", "CDE", 2, 2, "+++?-", "sss"},
-        {"ABC", "CDE", 2, 2, "--+?-", "nnn"},
+        {"ABC", "CDE", 2, 2, "++...", "oo"},
+        {"ABC", "CDE", 2, 2, "+.+..", "oo"},
+        {"ABC", "CDE", 2, 2, "+.++.", "yy"},
+        {"ABC", "CDE", 2, 2, "++.--", "nn"},
+        {"ABC", "CDE", 2, 2, "--+++", "nn"},
+        {"ABC", "CDE", 2, 2, "+++?-", "ss"},
+        {"ABC", "CDE", 2, 2, "--+?-", "nn"},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -81,16 +81,12 @@ TEST(quorum_decide, matches_hand_written_cases)
 
         enum quorum_response votes[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
-        enum quorum_response denials[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
-
         for (int32_t member = 0; member < set.member_count; member++) {
             char symbol = cases[index].responses[set.members[member].node.value - 1];
-            votes[member] = response_of(symbol, true);
-            denials[member] = response_of(symbol, false);
+            votes[member] = response_of(symbol);
         }
         char decided[] = {label_of(quorum_decide_prevote(&set, votes)),
-                          label_of(quorum_decide_election(&set, votes)),
-                          label_of(quorum_decide_absence(&set, denials)), 0};
+                          label_of(quorum_decide_election(&set, votes)), 0};
         CHECK_TEXT(decided, cases[index].expected);
     }
 }
@@ -153,7 +149,6 @@ static struct responses random_responses(struct prng *prng, int32_t label_count)
 /* Record @responses in @table through the public API. */
 static void responses_put(const struct quorum_set *set,
                           const struct responses *responses,
-                          bool is_vote,
                           enum quorum_response *table)
 {
     for (int32_t member = 0; member < set->member_count; member++) {
@@ -163,7 +158,7 @@ static void responses_put(const struct quorum_set *set,
             symbol = responses->yes & bit ? '+' : '-';
         }
         if (!(responses->open & bit)) {
-            CHECK(quorum_record_response(set, table, member, response_of(symbol, is_vote)));
+            CHECK(quorum_record_response(set, table, member, response_of(symbol)));
         }
     }
 }
@@ -186,44 +181,23 @@ TEST(quorum_decide, matches_brute_force_search)
 
         enum quorum_response votes[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
-        enum quorum_response denials[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
-
-        responses_put(&set, &responses, true, votes);
-        responses_put(&set, &responses, false, denials);
+        responses_put(&set, &responses, votes);
 
         enum quorum_decision election = quorum_decide_election(&set, votes);
         CHECK_INT(quorum_decide_prevote(&set, votes),
                   reference_decision(&reference, &responses, true));
         CHECK_INT(election, reference_decision(&reference, &responses, false));
-        CHECK_INT(quorum_decide_absence(&set, denials), election);
 
         struct responses more = random_responses(&prng, reference.label_count);
         uint32_t pending = responses.open | responses.unreadable;
         more = (struct responses){.yes = more.yes & pending,
                                   .no = more.no & pending,
                                   .open = ~((more.yes | more.no) & pending)};
-        responses_put(&set, &more, true, votes);
+        responses_put(&set, &more, votes);
         if (election == QUORUM_DECISION_YES || election == QUORUM_DECISION_NO) {
             CHECK_INT(quorum_decide_election(&set, votes), election);
         }
     }
-}
-
-/* QUO-11: a grant is not a denial, and a denial is not a grant. */
-TEST(quorum_decide, does_not_mix_up_request_kinds)
-{
-    struct quorum_config config = make_config("ABC", 2);
-    struct quorum_set set;
-    quorum_set_init(&set, &config, NULL);
-
-    enum quorum_response votes[] = {QUORUM_RESPONSE_GRANTED, QUORUM_RESPONSE_GRANTED,
-                                    QUORUM_RESPONSE_GRANTED};
-
-    enum quorum_response denials[] = {QUORUM_RESPONSE_NEVER_HAD_IT, QUORUM_RESPONSE_NEVER_HAD_IT,
-                                      QUORUM_RESPONSE_NEVER_HAD_IT};
-
-    CHECK_INT(quorum_decide_absence(&set, votes), QUORUM_DECISION_NO);
-    CHECK_INT(quorum_decide_election(&set, denials), QUORUM_DECISION_NO);
 }
 
 /* A duplicate counts once, "unreadable" can be superseded, and a contradiction counts as
@@ -319,7 +293,7 @@ TEST(quorum_enough_responded, needs_the_larger_of_e_and_w)
         enum quorum_response responses[QUORUM_MEMBERS_MAX] = {QUORUM_RESPONSE_NONE};
 
         for (int32_t member = 0; member < set.member_count; member++) {
-            responses[member] = response_of(cases[index].responses[member], true);
+            responses[member] = response_of(cases[index].responses[member]);
         }
         CHECK_INT(quorum_enough_responded(&set, responses), cases[index].expected);
     }

@@ -45,7 +45,6 @@ enum pyr_err log_case_open(struct log_case *subject)
         .has_end_digest = true,
         .digest = subject->recovery_point.digest,
         .epoch = subject->recovery_point.epoch,
-        .may_scan = subject->may_scan,
         .may_repair = subject->may_repair,
     };
     CHECK(!subject->log);
@@ -165,22 +164,6 @@ enum pyr_err log_case_sync(struct log_case *subject)
             err = segment_sync_apply(subject->log, job, &subject->error);
         }
     } while (err == PYR_OK && segment_log_synced(subject->log).offset < end);
-    if (err == PYR_OK) {
-        subject->recovery_point = segment_log_synced(subject->log);
-    }
-    free(job);
-    return err;
-}
-
-enum pyr_err log_case_truncate(struct log_case *subject, int64_t offset)
-{
-    struct segment_truncate *job = calloc(1, sizeof *job);
-    assert_non_null(job);
-    enum pyr_err err = segment_truncate_plan(subject->log, job, offset, &subject->error);
-    if (err == PYR_OK) {
-        segment_truncate_run(job);
-        err = segment_truncate_apply(subject->log, job, &subject->error);
-    }
     if (err == PYR_OK) {
         subject->recovery_point = segment_log_synced(subject->log);
     }

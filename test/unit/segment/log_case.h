@@ -3,7 +3,7 @@
  * Fixture for segment tests: a log whose records verify themselves.
  *
  * Each value is derived from its offset and epoch, so a reader can detect a wrong record without a
- * reference list, even after crashes and truncations.
+ * reference list, even after crashes.
  */
 #ifndef SEGMENT_LOG_CASE_H
 #define SEGMENT_LOG_CASE_H
@@ -23,7 +23,6 @@ struct log_case {
     struct pyr_error error;            /* From the last failed call. */
     struct segment_end recovery_point; /* Recovery point: the result of the last sync. */
     int64_t start;                     /* Log start offset for the next open. */
-    bool may_scan;
     bool may_repair;
     int32_t epoch;
     int64_t clock_ms;
@@ -47,9 +46,6 @@ enum pyr_err log_case_append(struct log_case *subject, uint32_t batches);
 
 /** Sync the log and save the new recovery point. */
 enum pyr_err log_case_sync(struct log_case *subject);
-
-/** Truncate the log to @offset. */
-enum pyr_err log_case_truncate(struct log_case *subject, int64_t offset);
 
 /** Return the log end offset. */
 int64_t log_case_end(const struct log_case *subject);

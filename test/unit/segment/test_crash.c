@@ -2,7 +2,7 @@
 /*
  * Crash and fault injection on the simulated disk.
  *
- * A workload rolls, syncs, truncates, compacts and deletes segments. After a crash at each disk
+ * A workload rolls, syncs, compacts and deletes segments. After a crash at each disk
  * operation, the log must recover exactly to the recovery point that was durable at that time.
  * Covers segment/tail.c.
  */
@@ -79,20 +79,6 @@ static bool append_and_sync(struct workload *workload, uint32_t batches)
     return true;
 }
 
-/* Record the truncation first, as the WAL would, then truncate. */
-static bool truncate_to(struct workload *workload, int64_t offset)
-{
-    struct recovery_point recovery_point = {.offset_start = workload->log.start,
-                                            .offset_end = offset};
-    record_recovery_point(workload, &recovery_point, offset - recovery_point.offset_start);
-    workload->log.epoch++;
-    if (!succeeds(workload, log_case_truncate(&workload->log, offset))) {
-        return false;
-    }
-    checkpoint(workload);
-    return true;
-}
-
 static bool compact(struct workload *workload)
 {
     struct segment_compact_options options = {.offset_limit = workload->log.recovery_point.offset,
@@ -151,9 +137,9 @@ static void run_workload(struct workload *workload)
         return;
     }
     prepare(workload);
-    if (!append_and_sync(workload, 12) ||
-        !succeeds(workload, log_case_append(&workload->log, 20)) || !truncate_to(workload, 90) ||
-        !append_and_sync(workload, 10) || !truncate_to(workload, 60)) {
+    workload->log.epoch++;
+    if (!succeeds(workload, log_case_append(&workload->log, 12)) ||
+        !append_and_sync(workload, 10)) {
         return;
     }
     workload->log.key = "one key";
@@ -406,7 +392,6 @@ TEST(segment_failure, of_a_full_disk_is_transient)
     }
 
     CHECK_INT(err, PYR_ERR_DISK_FULL);
-    CHECK(!segment_log_has_failed(workload.log.log));
     int64_t end_offset = log_case_end(&workload.log);
     CHECK_INT(log_case_read(&workload.log, 0, 4096), end_offset);
     sim_disk_set_space(workload.disk, UINT64_MAX);

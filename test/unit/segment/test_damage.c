@@ -266,7 +266,9 @@ static uint64_t findings_of(struct sim_disk *disk, struct segment_verify_result 
 {
     struct sim *sim = sim_create(&(struct sim_options){.disk = disk, .seed = 6});
     struct pyr_error error = {0};
-    enum pyr_err err = segment_verify_dir(sim_io(sim), "/log", -1, -1, result, &error);
+    enum pyr_err err = segment_verify_dir(
+        sim_io(sim), "/log", &(struct recovery_point){.offset_start = -1, .offset_end = -1}, result,
+        &error);
     sim_destroy(sim);
     return err == PYR_OK ? result->finding_count : 1;
 }

@@ -3,14 +3,15 @@
  * Tests append, roll, sync, recovery, read, truncation and retention on each I/O backend. Covers
  * segment/append.c, segment/chain.c, segment/file_cache.c, segment/find_time.c, segment/format.c,
  * segment/log.c, segment/digest_index.c, segment/read.c, segment/rebuild_index.c,
- * segment/recover.c, segment/remove.c, segment/retention.c, segment/segment.c, segment/sync.c,
- * segment/truncate.c and segment/writer.c.
+ * segment/recover.c, segment/remove.c, segment/retention.c, segment/segment.c, segment/sync.c
+ * and segment/writer.c.
  */
 #include <errno.h>
 
 #include "base/endian.h"
 #include "lib/case.h"
 #include "log_case.h"
+#include "segment/internal.h"
 #include "unit/io/backend.h"
 
 /* -- Fixture -- */
@@ -166,11 +167,8 @@ TEST(segment_log, caps_the_segment_size)
 {
     struct fixture fixture;
     setup(&fixture, 4 * GIB);
-    bool is_capped = false;
 
-    CHECK(segment_log_bytes_max(fixture.log.log, &is_capped) == SEGMENT_BYTES_MAX);
-
-    CHECK(is_capped);
+    CHECK(fixture.log.log->bytes_max == SEGMENT_BYTES_MAX);
     teardown(&fixture);
 }
 
@@ -346,37 +344,6 @@ TEST(segment_open, truncates_to_the_recovery_point)
     teardown(&fixture);
 }
 
-/* Only the torn last batch is truncated. */
-TEST(segment_open, keeps_valid_batches_when_scanning)
-{
-    struct fixture fixture;
-    setup(&fixture, 4096);
-    CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    CHECK_INT(log_case_append(&fixture.log, 100), PYR_OK);
-    struct segment_end last = segment_log_end(fixture.log.log);
-    log_case_close(&fixture.log);
-    log_case_poke(fixture.io, log_case_path(&fixture.log, last.segment, SEGMENT_KIND_LOG),
-                  (int64_t)last.bytes - 1,
-                  (struct bytes){.data = (const uint8_t *)"!", .count = 1});
-
-    fixture.log.may_scan = true;
-    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
-
-    CHECK_INT(log_case_end(&fixture.log), 327);
-    CHECK(fixture.log.report.bytes_truncated > 0);
-    CHECK(strstr(fixture.log.report.truncate_reason, "offset 327"));
-    CHECK_INT(fixture.log.report.records, 327);
-    CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 327);
-    CHECK_INT(segment_log_synced(fixture.log.log).offset, 30);
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    fixture.log.may_scan = false;
-    reopen(&fixture);
-    CHECK_INT(fixture.log.report.bytes_truncated, 0);
-    CHECK_INT(log_case_read(&fixture.log, 0, 1 << 20), 327);
-    teardown(&fixture);
-}
-
 /* Missing data below the recovery point is corruption, not a shorter log. */
 TEST(segment_open, fails_if_the_recovery_point_is_unreachable)
 {
@@ -517,7 +484,7 @@ TEST(segment_open, rebuilds_a_missing_digest)
 
 /* -- Epochs -- */
 
-/* The table and leader-epoch-checkpoint must track appends, truncation and recovery. */
+/* The table and leader-epoch-checkpoint must track appends and recovery. */
 TEST(segment_log, keeps_the_epoch_table)
 {
     struct fixture fixture;
@@ -536,78 +503,14 @@ TEST(segment_log, keeps_the_epoch_table)
     CHECK_INT(count, strlen("0\n3\n0 0\n5 6\n9 306\n"));
     CHECK_BYTES(text, "0\n3\n0 0\n5 6\n9 306\n", count);
     free(text);
-    CHECK_INT(log_case_truncate(&fixture.log, 306), PYR_OK);
-    text = log_case_load(fixture.io, path, &count);
-    CHECK_BYTES(text, "0\n2\n0 0\n5 6\n", count);
-    free(text);
     CHECK_INT(io_remove(fixture.io, path), 0);
     reopen(&fixture);
 
     const struct segment_epoch *rows = segment_log_epochs(fixture.log.log, &count);
-    CHECK_INT(count, 2);
+    CHECK_INT(count, 3);
     CHECK_INT(rows[1].epoch, 5);
     CHECK_INT(rows[1].offset_start, 6);
-    CHECK_INT(log_case_read(&fixture.log, 0, 4096), 306);
-    teardown(&fixture);
-}
-
-/* -- Truncate -- */
-
-TEST(segment_truncate, works_at_every_batch_boundary)
-{
-    for (int64_t offset = 0; offset <= 150; offset += 3) {
-        struct fixture fixture;
-        setup(&fixture, 2048);
-        CHECK_INT(log_case_append(&fixture.log, 50), PYR_OK);
-        if (offset % 2 == 0) {
-            CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-        }
-
-        CHECK_INT(log_case_truncate(&fixture.log, offset), PYR_OK);
-
-        CHECK_INT(log_case_end(&fixture.log), offset);
-        CHECK_INT(log_case_read(&fixture.log, 0, 4096), offset);
-        CHECK_INT(segment_log_synced(fixture.log.log).offset, offset);
-        fixture.log.epoch = 1;
-        CHECK_INT(log_case_append(&fixture.log, 20), PYR_OK);
-        CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-        reopen(&fixture);
-        CHECK_INT(fixture.log.report.indexes_rebuilt, 0);
-        CHECK_INT(log_case_read(&fixture.log, 0, 4096), offset + 60);
-        teardown(&fixture);
-    }
-}
-
-TEST(segment_truncate, refuses_the_inside_of_a_batch)
-{
-    struct fixture fixture;
-    setup(&fixture, 1 << 20);
-    CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
-
-    CHECK_INT(log_case_truncate(&fixture.log, 7), PYR_ERR_INVALID);
-
-    CHECK_INT(log_case_end(&fixture.log), 30);
-    CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
-    CHECK_INT(log_case_read(&fixture.log, 0, 4096), 60);
-    teardown(&fixture);
-}
-
-TEST(segment_truncate, waits_for_views)
-{
-    struct fixture fixture;
-    struct segment_view view;
-    struct segment_truncate job;
-    setup(&fixture, 1 << 20);
-    CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    reopen(&fixture);
-
-    CHECK_INT(segment_log_view(fixture.log.log, 0, &view, NULL), PYR_OK);
-    CHECK_INT(segment_truncate_plan(fixture.log.log, &job, 15, NULL), PYR_ERR_BUSY); /* SEG-3 */
-
-    segment_log_view_release(fixture.log.log, &view);
-    CHECK_INT(log_case_truncate(&fixture.log, 15), PYR_OK);
-    CHECK_INT(log_case_read(&fixture.log, 0, 4096), 15);
+    CHECK_INT(log_case_read(&fixture.log, 0, 4096), 309);
     teardown(&fixture);
 }
 

@@ -246,25 +246,6 @@ TEST(segment_read, detects_a_corrupt_epoch_after_the_cursor)
     teardown(&fixture);
 }
 
-/* After a truncation, the same offsets hold different batches. */
-TEST(segment_read, invalidates_cursors_on_truncation)
-{
-    struct fixture fixture;
-    setup_filled(&fixture, 60, 100);
-    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
-    expect_at(&fixture, 90, 1);
-
-    CHECK_INT(log_case_truncate(&fixture.log, 87), PYR_OK);
-    fixture.log.epoch = 2;
-    fixture.log.records_per_batch = 1;
-    fixture.log.value_bytes = 150;
-    CHECK_INT(log_case_append(&fixture.log, 50), PYR_OK);
-
-    expect_at(&fixture, 93, 1);
-    expect_at(&fixture, 94, 2000);
-    teardown(&fixture);
-}
-
 /* Flip a bit of the digest entry in @slot. */
 static void corrupt_entry(struct fixture *fixture, uint32_t slot)
 {
