@@ -447,7 +447,11 @@ void log_load_start(struct log_load *load)
     ASSERT(!load->is_running);
 
     load->is_running = true;
-    load->job = (struct io_job){.run = job_run, .done = job_done, .ctx = load};
+    /* A log without files needs no fsync, and must not wait behind those of other logs. */
+    load->job = (struct io_job){.run = job_run,
+                                .done = job_done,
+                                .ctx = load,
+                                .is_urgent = load->state.is_inline};
     io_job_start(load->shard->loop, &load->job);
 }
 

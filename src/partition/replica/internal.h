@@ -102,6 +102,7 @@ struct replica {
     uint64_t catch_up_ns;
     uint64_t copy_bytes_per_s; /* See replica_set_copy_rate(). */
     struct io_timer timer;
+    struct replica_id candidate; /* The last replica that asked for a vote or a pre-vote. */
     struct replica_turn turn;
     /* The replica's status as last reported to the code that opened it. */
     struct replica_observed observed;

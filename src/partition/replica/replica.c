@@ -422,6 +422,10 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(event.kind != CONSENSUS_EVENT_APPENDED);
 
+    if (event.kind == CONSENSUS_EVENT_MESSAGE &&
+        (event.message->kind == CONSENSUS_PREVOTE || event.message->kind == CONSENSUS_VOTE)) {
+        replica->candidate = event.from->from;
+    }
     /* MEM-1: a leader appends to its log first and tells the consensus state machine later. Report
      * those appends now: after @event, this replica may no longer be the leader. */
     replica_sync_core(replica);
@@ -470,18 +474,25 @@ static bool report_appended(struct replica *replica)
     return has_event;
 }
 
-/* Return whether the log is new, and its preferred leader (the first voter) may only be too busy to
- * have won the first election yet. A second candidate could depose it right after it wins. */
+/* Return whether the log is new, and another voter may only be too busy to have won the first
+ * election yet. A second candidate could depose it right after it wins. That voter is the latest
+ * candidate or, if there has been none, the preferred leader (the first voter). */
 static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
 {
     /* A stall can delay each step: opening the log, the pre-vote, the vote, the first append. */
     enum { ELECTION_STEPS = 4 };
     const struct consensus *consensus = &replica->consensus;
+    bool has_candidate = replica->candidate.node.value != 0;
 
-    return consensus->epochs.offset_end == 0 && consensus->number > 0 &&
-           now_ns <
-               consensus->rollback.started_ns + ELECTION_STEPS * replica->options.leader_grace_ns &&
-           !replica->options.is_down(replica->options.ctx, consensus_peer(consensus, 0));
+    if (consensus->epochs.offset_end > 0 || consensus->role != CONSENSUS_FOLLOWER ||
+        (!has_candidate && consensus->number <= 0)) {
+        return false;
+    }
+    uint64_t steps = has_candidate ? ELECTION_STEPS : (uint64_t)consensus->number;
+    return now_ns < consensus->rollback.started_ns + steps * replica->options.leader_grace_ns &&
+           !replica->options.is_down(replica->options.ctx, has_candidate
+                                                               ? &replica->candidate
+                                                               : consensus_peer(consensus, 0));
 }
 
 static bool report_time(struct replica *replica)

@@ -187,7 +187,8 @@ static void read_start(struct replica *replica,
                        enum pyr_err (*read)(struct io_task *task, struct pyr_error *reterr))
 {
     struct state_build *build = replica->build;
-    build->task = (struct io_task){.job.ctx = build, .run = read, .done = read_done};
+    build->task =
+        (struct io_task){.job = {.ctx = build, .is_urgent = true}, .run = read, .done = read_done};
     replica->reads++;
     io_task_start(replica->partition->shard->loop, &build->task);
 }

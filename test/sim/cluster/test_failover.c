@@ -118,10 +118,14 @@ TEST(failover, busy_nodes_create_and_delete_topics_without_a_leader_change)
     struct fixture fixture;
     struct prng prng = prng_of(5, 0);
     start(&fixture, 5);
+    for (int32_t number = 0; number < NODES; number++) {
+        cluster_sim_slow_disk(fixture.cluster, number, 40 * NS_PER_MS);
+    }
 
     for (uint8_t request = TOPICS + 1; request < 250; request += 2) {
-        cluster_sim_slow_disk(fixture.cluster, request % NODES, prng_below(&prng, 40) * NS_PER_MS);
         CHECK_INT(ask_create(fixture.cluster, NODES, "scratch", request), PYR_OK);
+        /* The preferred leader has begun to campaign by now. */
+        cluster_sim_run(fixture.cluster, 280 * NS_PER_MS);
         stall_at_random(&fixture, &prng, 3000);
         CHECK_INT(ask_delete_or_restore(fixture.cluster, NODES, WIRE_TOPIC_DELETE, "scratch",
                                         request + 1),
