@@ -5,8 +5,7 @@ project('pyralog', 'c',
   version: '0.1.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.1',
-  default_options: ['c_std=c17', 'warning_level=3', 'werror=true', 'buildtype=debugoptimized',
-    'libdir=lib'])
+  default_options: ['c_std=c17', 'warning_level=3', 'buildtype=debugoptimized', 'libdir=lib'])
 
 cc = meson.get_compiler('c')
 python = find_program('python3')
@@ -23,7 +22,7 @@ add_project_arguments(cc.get_supported_arguments(
   '-Wlogical-op', '-Wduplicated-cond', '-Wduplicated-branches', '-Wjump-misses-init',
   '-Wmissing-variable-declarations', '-Wcomma', '-Wextra-semi-stmt', '-Wshorten-64-to-32',
   '-Wunreachable-code', '-Wno-format-truncation', '-fno-omit-frame-pointer'), language: 'c')
-if get_option('b_sanitize') == 'none' and not get_option('b_coverage')
+if get_option('b_sanitize') == 'none' and get_option('optimization') != '0'
   add_project_arguments(cc.get_supported_arguments('-Wframe-larger-than=8192'), language: 'c')
 endif
 if get_option('hardening')

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Configure build/KIND from tools/meson/KIND.ini and compile all or part of it."""
+"""Configure build/KIND from tools/meson/KIND.ini and compile all or part of it.
+
+PYRALOG_WERROR=1, which .ci/run sets, turns warnings into errors in that directory from then on.
+"""
 import argparse
-import hashlib
 import json
 import os
 import re
@@ -41,7 +43,7 @@ def prepare(*command, timeout=600):
 
 
 def introspect(kind, topic):
-    """Return meson's list of "tests" or "targets" for build/@kind."""
+    """Return meson's list of "tests", "targets" or "buildoptions" for build/@kind."""
     return json.loads((ROOT / "build" / kind / "meson-info" / f"intro-{topic}.json").read_text())
 
 
@@ -54,19 +56,34 @@ def tests_of(kind, suites):
     return [test for test in introspect(kind, "tests") if suites & suites_of(test)]
 
 
+def tests_matching(kind, name):
+    """Return the meson test @name of build/@kind, or the tests of the directory @name, such as test/unit/wal."""
+    if not name.startswith("test/"):
+        return [test for test in introspect(kind, "tests") if test["name"] == name]
+    directories = (ROOT / name, ROOT / "build" / kind / name)
+    return [test for test in introspect(kind, "tests")
+            if any(Path(word).is_relative_to(directory) for word in test["cmd"] for directory in directories)]
+
+
 def configure(kind):
-    """Run meson setup, unless build/@kind already has the current options."""
+    """Set up build/@kind with tests. A directory that tools/run.sh has set up keeps its object files."""
     directory = ROOT / "build" / kind
     machine_file = ROOT / "tools" / "meson" / f"{kind}.ini"
+    options = {"tests": "enabled"}
+    if os.environ.get("PYRALOG_WERROR") == "1":
+        options["werror"] = "true"
+    defines = [f"-D{name}={value}" for name, value in options.items()]
+    # Meson reads the options of a machine file only once, so a changed file needs a new directory.
     stamp = directory / ".machine-file"
-    options = ["-Dtests=enabled", "--native-file", str(machine_file)]
-    if kind in EMULATORS:
-        options[1:] = ["--cross-file", f"{sysroot_of(kind)}.ini", "--cross-file", str(machine_file)]
-    digest = hashlib.sha256(machine_file.read_bytes() + str(options).encode()).hexdigest()
-    if not ((directory / "build.ninja").exists() and stamp.exists() and stamp.read_text() == digest):
+    if not (directory / "build.ninja").exists() or (stamp.exists() and stamp.read_text() != machine_file.read_text()):
         shutil.rmtree(directory, ignore_errors=True)
-        subprocess.run(["meson", "setup", *options, directory, ROOT], check=True)
-        stamp.write_text(digest)
+        files = ["--native-file", machine_file]
+        if kind in EMULATORS:
+            files = ["--cross-file", f"{sysroot_of(kind)}.ini", "--cross-file", machine_file]
+        subprocess.run(["meson", "setup", *defines, *files, directory, ROOT], check=True)
+    elif options.items() - {(row["name"], str(row["value"]).lower()) for row in introspect(kind, "buildoptions")}:
+        subprocess.run(["meson", "setup", "--reconfigure", *defines, directory, ROOT], check=True)
+    stamp.write_text(machine_file.read_text())
     # Regenerate first, so that the lists of targets and tests are current.
     subprocess.run(["ninja", "-C", directory, "build.ninja"], check=True)
 
@@ -88,23 +105,17 @@ def select_targets(options):
         files = {path for target in targets for path in target["filename"]
                  if target["build_by_default"]
                  and not Path(path).is_relative_to(directory / options.without)}
-    elif options.suites:
-        suites = set(options.suites.split(","))
-        files = files_for_tests(targets, tests_of(options.kind, suites))
-        # The programs that tools/canary.py and tools/fuzz.py run are not meson tests.
-        extra = r"canary|canary_fuzz|fuzz_\w+" if "fuzz" in suites else "canary"
+    if options.suites:
+        files |= files_for_tests(targets, tests_of(options.kind, set(options.suites.split(","))))
+    if options.programs:
         files |= {target["filename"][0] for target in targets
-                  if target["type"] == "executable" and re.fullmatch(extra, target["name"])}
-    elif options.tests_in:
-        names = {words[1] for line in options.tests_in.read_text().splitlines() if (words := line.partition("#")[0].split())}
-        files = files_for_tests(targets, [test for test in introspect(options.kind, "tests") if test["name"] in names])
-    elif options.target:
-        files = {directory / target for target in options.target}
-    elif options.test:
-        tests = {test["name"]: test for test in introspect(options.kind, "tests")}
-        if options.test not in tests:
-            sys.exit(f"unknown test program '{options.test}'; choose from: {' '.join(sorted(tests))}")
-        files = files_for_tests(targets, [tests[options.test]]) | {directory / "build.ninja"}
+                  if target["type"] == "executable" and re.fullmatch(options.programs, target["name"])}
+    if options.test:
+        tests = tests_matching(options.kind, options.test)
+        if not tests:
+            names = sorted(test["name"] for test in introspect(options.kind, "tests"))
+            sys.exit(f"unknown test program '{options.test}'; choose from: {' '.join(names)}")
+        files |= files_for_tests(targets, tests) | {directory / "build.ninja"}
     return sorted(os.path.relpath(path, directory) for path in files)
 
 
@@ -112,18 +123,17 @@ def main():
     parser = argparse.ArgumentParser(prog="tools/build.py", description=__doc__)
     parser.add_argument("kind", metavar="KIND",
                         choices=sorted(path.stem for path in ROOT.glob("tools/meson/*.ini")))
-    subset = parser.add_mutually_exclusive_group()
-    subset.add_argument("--without", metavar="DIR", help="leave out one source directory")
-    subset.add_argument("--suites", metavar="A,B", help="build only what these meson suites need")
-    subset.add_argument("--test", metavar="NAME", help="build only what this meson test needs")
-    subset.add_argument("--tests-in", metavar="FILE", type=Path, help="build only the meson tests in the second column of this file")
-    subset.add_argument("--target", metavar="PATH", action="append", help="build only this ninja target; may be repeated")
+    subset = parser.add_argument_group("partial builds", "These options add up. Without any, everything is built.")
+    subset.add_argument("--without", metavar="DIR", help="build everything outside this source directory")
+    subset.add_argument("--suites", metavar="A,B", help="build what these meson suites need")
+    subset.add_argument("--test", metavar="NAME", help="build what this meson test, or directory of tests, needs")
+    subset.add_argument("--programs", metavar="REGEX", help="build the executables with these names")
     options = parser.parse_args()
     try:
         configure(options.kind)
     except subprocess.CalledProcessError as error:
         return error.returncode
-    command = ["ninja", "-C", ROOT / "build" / options.kind, *select_targets(options)]
+    command = ["ninja", "-k", "0", "-C", ROOT / "build" / options.kind, *select_targets(options)]
     return subprocess.run(command, check=False).returncode
 
 

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run one of the checks that need a compiler or a linter. Prints one TAP case per file.
 
-    tools/lint.py format       clang-format 14 would change nothing
+    tools/lint.py format       clang-format would change nothing
     tools/lint.py clang-tidy   the checks in .clang-tidy, using the compile commands of build/release
     tools/lint.py analyzer     the same with the static analyzer's full path budget (several times slower)
     tools/lint.py cppcheck     cppcheck on src/
@@ -25,8 +25,8 @@ ROOT = Path(__file__).resolve().parent.parent
 C_DIRECTORIES = ("include", "src", "test", "bench", "examples")
 RELEASE = ROOT / "build" / "release"
 CACHE = ROOT / "build" / "cache" / "clang-tidy"
-CLANG_TIDY = "clang-tidy-14"
-CLANG_FORMAT = "clang-format-14"
+CLANG_TIDY = "clang-tidy"
+CLANG_FORMAT = "clang-format"
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
 FORMAT_CHUNK = 20  # Files per clang-format call. Starting it takes as long as checking one file.
 
@@ -119,6 +119,9 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         path = (Path(row["directory"]) / row["file"]).resolve()
         if ROOT in path.parents and (ROOT / "build") not in path.parents:
             commands.setdefault(path, row["command"])
+    # clang-tidy checks a file once for each of its commands, so it gets a database with only the first.
+    (CACHE.parent / "compile_commands.json").write_text(json.dumps(
+        [{"directory": str(RELEASE), "file": str(path), "command": command} for path, command in commands.items()]))
     used = set()
     common_settings = run([CLANG_TIDY, "--version"])[1] + (ROOT / ".clang-tidy").read_text()
 
@@ -134,7 +137,9 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         cache_entry = CACHE / key
         if cache_entry.exists():
             return cache_entry.read_text()
-        status, output = run([CLANG_TIDY, "-p", RELEASE, "--quiet", *checks,
+        status, output = run([CLANG_TIDY, "-p", CACHE.parent, "--quiet", *checks,
+                              # Test cases are built without these, which change libc's macros.
+                              "--extra-arg=-O2", "--extra-arg=-D_FORTIFY_SOURCE=2",
                               "--extra-arg=-Wno-unknown-warning-option",
                               # Replaces bugprone-reserved-identifier, the slowest of all checks.
                               "--extra-arg=-Wreserved-identifier", path])

@@ -111,7 +111,7 @@ def compile_search(case, directory, is_shortest):
                                   stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
                                   timeout=SECONDS_MAX)
         except FileNotFoundError:
-            return f"{arguments[0]} is not installed: tools/setup.sh test installs it"
+            return f"{arguments[0]} is not installed: tools/setup.sh deep installs it"
         except subprocess.TimeoutExpired:
             return f"{arguments[0]} took over {SECONDS_MAX} s"
         if done.returncode != 0 or not (directory / "pan.c").exists():

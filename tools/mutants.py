@@ -8,7 +8,7 @@ src/base/mutant.def lists the mutants. test/mutants.txt names the test that dete
 
     NAME  TEST  [CASE-FILTER]
 
-TEST is a meson test in build/mutants. It must pass with no mutant enabled, and fail with this one.
+TEST is a meson test in build/asan. It must pass with no mutant enabled, and fail with this one.
 """
 import argparse
 import json
@@ -21,13 +21,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-BUILD = ROOT / "build" / "mutants"
+BUILD = ROOT / "build" / "asan"
 BASELINE_SECONDS_MAX = 600
 # A mutant may make its test hang. That counts as detected after this many times the test's normal
 # duration, so that a merely slow machine detects nothing.
 HANG_FACTOR = 20
 HANG_SECONDS_MIN = 60
 NO_SUCH_CASE = 2
+# The part `asan` looks for memory errors. Here, the sanitizer's expensive features would only cost time.
+ASAN_OPTIONS = "detect_leaks=0:poison_heap=0:quarantine_size_mb=0:malloc_context_size=0:detect_stack_use_after_return=0"
 
 
 def read_mutants():
@@ -51,7 +53,7 @@ def read_tests():
 
 def run(row, case_filter, mutant, timeout):
     """Run one test with @mutant enabled, if any. Return (failed, description, seconds)."""
-    env = dict(os.environ, PYRALOG_TEST_PERCENT="10")
+    env = dict(os.environ, PYRALOG_TEST_PERCENT="10", ASAN_OPTIONS=ASAN_OPTIONS)
     env.update(row["env"])
     env.pop("PYRALOG_MUTANT", None)
     if mutant:

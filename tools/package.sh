@@ -44,8 +44,9 @@ seconds=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null ||
 if grep -qF "## $version (unreleased)" "$root/CHANGELOG.md"; then
     version+="~dev$(date -u -d "@$seconds" +%Y%m%d%H%M%S)"
 fi
+. /etc/os-release
 cat >"$work/debian/changelog" <<EOF
-pyralog ($version) bookworm; urgency=medium
+pyralog ($version) ${VERSION_CODENAME:-unstable}; urgency=medium
 
   * Built by tools/package.sh. CHANGELOG.md lists the changes.
 

@@ -2,14 +2,15 @@
 """Run test programs in parallel, show progress, and kill programs that hang.
 
 Tests of real processes spend most of their time waiting for timers and disks, while compilers,
-linters and simulators only compute. The two kinds therefore run at the same time, in two pools with
-one slot per core each, and the computing kind runs at a lower priority. A job's class is one of:
+linters and simulators only compute. The two kinds therefore run at the same time, in two pools, and the
+computing kind runs at a lower priority. A job's class is one of:
 
     one      computes on one core
     all      computes on all cores
     waits    mostly waits in real time
     alone    runs last, when nothing else is running
 """
+import contextlib
 import os
 import re
 import shutil
@@ -17,11 +18,13 @@ import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import tap
 
 CPU_CLASSES = ("one", "all", "waits", "alone")
-NICENESS = 5
+NICENESS = {"one": 5, "all": 8}
+WAITING_JOBS_PER_CORE = 2
 POLL_SECONDS = 0.05
 PROGRESS_SECONDS = 30  # The interval between progress lines when the output is not a terminal.
 HUNG = "killed as hung"
@@ -34,11 +37,12 @@ class Job:
         self.name, self.command, self.cpu, self.limit = name, command, cpu, limit
         self.log, self.cwd, self.env, self.priority = log, cwd, env, priority
         self.process = None
+        self.needs_session_niceness = cpu in NICENESS
         self.status = None  # The exit status, or HUNG.
         self.started = self.seconds = self.cpu_seconds = self.charged_seconds = 0.0
 
     def start(self):
-        prefix = ["nice", "-n", str(NICENESS)] if self.cpu in ("one", "all") else []
+        prefix = ["nice", "-n", str(NICENESS[self.cpu])] if self.cpu in NICENESS else []
         self.status, self.started, self.charged_seconds = None, time.monotonic(), 0.0
         with open(self.log, "wb") as log:
             try:
@@ -49,10 +53,22 @@ class Job:
                 log.write(f"cannot start {self.command[0]}: {error}\n".encode())
                 self.status = 127
 
+    def set_session_niceness(self):
+        """Linux's autogroup feature gives each session an equal share of the CPU, whatever the
+        niceness of its processes. Each job is a session, so the session needs a niceness too."""
+        with contextlib.suppress(OSError):  # The kernel may lack the feature.
+            try:
+                Path(f"/proc/{self.process.pid}/autogroup").write_text(str(NICENESS[self.cpu]))
+            except BlockingIOError:
+                return  # Ordinary users may make ten such changes per second. The next poll retries.
+        self.needs_session_niceness = False
+
     def poll(self, charge):
         """Count @charge seconds against the hang limit. Return whether the job has ended."""
         self.charged_seconds += charge
         if self.status is None:
+            if self.needs_session_niceness:
+                self.set_session_niceness()
             # Do not reap yet: until then, no other process can get the process group's ID.
             if os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT):
                 self.kill()
@@ -127,8 +143,11 @@ class Scheduler:
         if job.cpu == "alone":
             return not classes and all(one.cpu == "alone" for one in self.queued)
         if job.cpu == "waits":
-            return classes.count("waits") < self.cores
-        return "all" not in classes and classes.count("one") < self.cores
+            return classes.count("waits") < WAITING_JOBS_PER_CORE * self.cores
+        if job.cpu == "all":
+            return "all" not in classes
+        # One slot more than there are cores keeps them busy while a job waits for the disk.
+        return classes.count("one") + classes.count("all") * self.cores <= self.cores
 
     def clock_rate(self):
         """Return how fast time counts against hang limits: slower on an overloaded machine."""

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Install the Debian packages that Pyralog needs.
+# Install the Debian packages that Pyralog needs. On a system without dpkg, list what is missing instead.
 #
 #   tools/setup.sh [LEVEL]          install the missing packages (default level: test)
 #   tools/setup.sh --list LEVEL     print the packages, one per line, and change nothing
@@ -9,10 +9,13 @@
 # The levels are:
 #   run     build and run Pyralog
 #   package run, plus the tools that build the Debian packages
-#   test    run, plus the test suite
+#   test    run, plus what the default tests need
+#   fast    test, plus the formatter
+#   deep    fast, plus the linters, fuzzer, model checker, browser and Prometheus for `tools/test.sh --deep`
+#   ci      test, plus the tools that install the Kafka clients that `tools/test.sh --ci` runs
 #   peers   test, plus the systems that the benchmarks compare against
-#   interop test, plus the tools that install the Kafka clients and the packages for `tools/test.sh --interop`
-#   long    interop, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
+#   interop ci, plus the tools that install the other Kafka clients and the packages for `tools/test.sh --interop`
+#   long    deep and interop, plus the file systems, cross compilers and emulator for `tools/test.sh --long`
 #
 # The script runs apt-get as root or through `sudo -n`. If neither is possible, it prints the command
 # to run and exits with status 2. If nothing is missing, it needs no network or privileges. It does
@@ -30,23 +33,40 @@ packages_run=(
 )
 packages_package=(debhelper dpkg-dev)
 packages_test=(
-    chromium sqlite3
+    g++ binutils mold libcmocka-dev librdkafka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
     python3-dev python3-cffi python3-setuptools python3-pytest
-    g++ binutils clang-14 clang-format-14 clang-tidy-14 llvm-14 libclang-rt-14-dev
-    libcmocka-dev librdkafka-dev kcat mandoc cppcheck spin e2fsprogs mount util-linux procps prometheus
 )
+packages_fast=(clang-format)
+packages_deep=(clang clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
+packages_ci=(ca-certificates make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
-packages_interop=(ca-certificates make patch dpkg-dev rapidjson-dev python3-venv openjdk-17-jdk-headless maven)
+packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven)
 packages_interop+=(debhelper lintian debootstrap systemd iproute2 curl python3-yaml mypy)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
-command -v npm >/dev/null || packages_interop+=(npm)
+command -v npm >/dev/null || packages_ci+=(npm)
 packages_long=(
     xfsprogs btrfs-progs gcc-aarch64-linux-gnu gcc-s390x-linux-gnu qemu-user-static
 )
 
+# How to recognize a package without dpkg. The default is a program with the package's name.
+declare -A provides=(
+    [gcc]="program cc" [ninja-build]="program ninja" [binutils]="program objdump"
+    [e2fsprogs]="program chattr" [util-linux]="program setpriv" [procps]="program pgrep"
+    [libc6-dev]="header stdio.h" [liburing-dev]="header liburing.h" [liblz4-dev]="header lz4.h"
+    [libcjson-dev]="header cjson/cJSON.h" [libnng-dev]="header nng/nng.h" [libisal-dev]="header isa-l/crc.h"
+    [libxxhash-dev]="header xxhash.h" [zlib1g-dev]="header zlib.h" [libzstd-dev]="header zstd.h"
+    [libsnappy-dev]="header snappy-c.h" [libmicrohttpd-dev]="header microhttpd.h" [libsqlite3-dev]="header sqlite3.h"
+    [libssl-dev]="header openssl/ssl.h" [libcurl4-openssl-dev]="header curl/curl.h"
+    [libcmocka-dev]="header cmocka.h" [librdkafka-dev]="header librdkafka/rdkafka.h"
+    [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
+    [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
+    [libjs-dygraphs]="script dygraphs"
+    [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional
+)
+
 usage() {
-    printf 'usage: %s [run|package|test|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
+    printf 'usage: %s [run|package|test|fast|deep|ci|peers|interop|long] | --list LEVEL\n' "${0##*/}" >&2
     exit 2
 }
 
@@ -57,8 +77,11 @@ level_packages() {
     package) printf '%s\n' "${packages_run[@]}" "${packages_package[@]}" ;;
     test) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" ;;
     peers) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_peers[@]}" ;;
-    interop) printf '%s\n' "${packages_run[@]}" "${packages_test[@]}" "${packages_interop[@]}" ;;
-    long) level_packages interop && printf '%s\n' "${packages_long[@]}" ;;
+    fast) level_packages test && printf '%s\n' "${packages_fast[@]}" ;;
+    deep) level_packages fast && printf '%s\n' "${packages_deep[@]}" ;;
+    ci) level_packages test && printf '%s\n' "${packages_ci[@]}" ;;
+    interop) level_packages ci && printf '%s\n' "${packages_interop[@]}" ;;
+    long) level_packages interop && printf '%s\n' "${packages_fast[@]}" "${packages_deep[@]}" "${packages_long[@]}" ;;
     *) usage ;;
     esac
 }
@@ -70,6 +93,34 @@ missing_of() {
     for package in "$@"; do
         grep -qx "[hi]i  *$package" <<<"$installed" || printf '%s\n' "$package"
     done
+}
+
+# Print a description of the $1 (program, header, module or script) named $2, unless it is installed.
+describe_if_missing() {
+    case "$1" in
+    program) command -v "$2" >/dev/null || echo "the program $2" ;;
+    header) cc -E - <<<"#include <$2>" >/dev/null 2>&1 || echo "the library with the header $2" ;;
+    module) python3 -c "import $2" 2>/dev/null || echo "the Python module $2" ;;
+    script)
+        # src/console/meson.build searches the same directories.
+        [ -d "/usr/share/javascript/$2" ] || [ -d "/usr/lib/node_modules/$2" ] || [ -d "/usr/local/lib/node_modules/$2" ] ||
+            echo "the JavaScript library $2: npm install --global --prefix=/usr/local $2"
+        ;;
+    esac
+}
+
+# Exit with status 2 and a list of what is missing, unless equivalents of all given packages are installed.
+check_without_dpkg() {
+    local package kind name description missing=()
+    for package in "$@"; do
+        read -r kind name <<<"${provides[$package]-program $package}"
+        description=$(describe_if_missing "$kind" "$name")
+        [ -z "$description" ] || missing+=("$description (Debian's $package)")
+    done
+    [ "${#missing[@]}" -gt 0 ] || return 0
+    printf 'setup: install these with your package manager, and then run this command again:\n' >&2
+    printf '    %s\n' "${missing[@]}" >&2
+    exit 2
 }
 
 # Install the given packages as root, without prompting and without starting services.
@@ -112,9 +163,9 @@ main() {
     local wanted missing
     level_packages "$level" >/dev/null
     mapfile -t wanted < <(level_packages "$level")
-    if ! command -v dpkg-query >/dev/null 2>&1; then
-        printf 'setup: this is not a Debian system; install the equivalents of: %s\n' "${wanted[*]}" >&2
-        exit 2
+    if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
+        check_without_dpkg "${wanted[@]}"
+        return
     fi
     mapfile -t missing < <(missing_of "${wanted[@]}")
     [ "${#missing[@]}" -gt 0 ] || return 0

@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Run the parts of the test suite that tools/parts.txt lists, and count their test cases.
 
-Start it through tools/test.sh, which installs the required packages first. The last line of output
+It first installs the packages that the selected parts need. The last line of output
 is always "N passed, N failed, N skipped". The testing page in docs/ describes the rules for hangs
 and skips.
 """
@@ -12,6 +12,7 @@ import fnmatch
 import os
 import shlex
 import shutil
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -24,9 +25,9 @@ ROOT = Path(__file__).resolve().parent.parent
 PARTS_FILE = "tools/parts.txt"
 SKIPS_FILE = "test/skips.txt"
 # The share of its iterations that a randomized test runs, in percent (case_scale in test/lib/case.h).
-MODE_PERCENT = {"fast": 10, "default": 100, "deep": 100, "interop": 100, "long": 1000}
-KIND_PERCENT = {"asan": 10, "tsan": 10, "mutants": 10, "coverage": 10, "arm64": 1, "s390x": 1}
-KIND_SLOWDOWN = {"asan": 3, "tsan": 10, "coverage": 3, "arm64": 10, "s390x": 10}
+MODE_PERCENT = {"fast": 10, "default": 100, "deep": 100, "ci": 100, "interop": 100, "long": 1000}
+KIND_PERCENT = {"asan": 10, "tsan": 10, "dev": 10, "coverage": 10, "arm64": 1, "s390x": 1}
+KIND_SLOWDOWN = {"dev": 3, "asan": 3, "tsan": 10, "coverage": 3, "arm64": 10, "s390x": 10}
 # Added to every time limit, so that only a hang can reach one.
 HANG_SECONDS = 300
 # Tests in these meson suites depend on real timers. All others only compute.
@@ -36,7 +37,9 @@ SLOWEST_COUNT = 8
 TMPFS = Path("/dev/shm")
 TMPFS_BYTES_MIN = 8 << 30
 SANITIZER_OPTIONS = {
-    "ASAN_OPTIONS": "detect_stack_use_after_return=1:strict_string_checks=1",
+    # The last three options only save time: shorter allocation stacks in reports, and fewer page faults.
+    "ASAN_OPTIONS": "detect_stack_use_after_return=1:strict_string_checks=1:malloc_context_size=5:"
+                    "clear_shadow_mmap_threshold=16777216:allocator_release_to_os_interval_ms=-1",
     "UBSAN_OPTIONS": "print_stacktrace=1",
     # Some tests fork and then start threads in the child. The path is quoted because of spaces.
     "TSAN_OPTIONS": f'second_deadlock_stack=1:die_after_fork=0:suppressions="{ROOT}/test/lib/tsan.supp"',
@@ -79,19 +82,24 @@ def select_parts(parts, mode, names=()):
     """Return the parts in @names, or else those of @mode, together with the parts that they need."""
     for name in set(names) - {part.name for part in parts}:
         raise ValueError(f"unknown part '{name}'; tools/test.sh --long --list shows all parts")
-    wanted = set(names) or {part.name for part in parts if mode == "long" or mode in part.modes}
+    modes = {"ci": {"default", "deep", "ci"}, "long": set(MODE_PERCENT)}.get(mode, {mode})
+    wanted = set(names) or {part.name for part in parts if modes & set(part.modes)}
     for part in reversed(parts):
         if part.name in wanted:
             wanted.update(part.needs)
     return [part for part in parts if part.name in wanted]
 
 
-def parts_for_test(name):
-    """Return the parts that build and run one meson test, given as [KIND/]NAME."""
-    kind, _, test = name.rpartition("/")
-    kind, test = shlex.quote(kind or "release"), shlex.quote(test)
+def parts_for_tests(kind, name):
+    """Return the parts that build and run the meson test, or the directory of tests, @name."""
+    kind, test = shlex.quote(kind), shlex.quote(name)
     return [Part(f"build default 300 all - python3 tools/build.py {kind} --test {test}"),
             Part(f"{test} default 0 - build tests {kind} ''")]
+
+
+def package_levels(parts):
+    """Return the levels of tools/setup.sh that @parts need. The first mode of a part decides."""
+    return sorted({"test" if part.modes[0] == "default" else part.modes[0] for part in parts})
 
 
 def read_allowed_skips():
@@ -161,15 +169,14 @@ class Suite:
         if part.command[0] != "tests":
             return [self.command_job(part)]
         kind, jobs = part.command[1], []
-        for test in build.introspect(kind, "tests"):
-            if test["name"] == self.only_test or part.suites() & build.suites_of(test):
-                job = self.test_job(kind, test)
-                reasons = [reason for pattern, reason in self.excluded.items()
-                           if fnmatch.fnmatch(test["name"], pattern)]
-                if reasons:
-                    part.tally.skipped.append((job.name, reasons[0]))
-                else:
-                    jobs.append(job)
+        tests = build.tests_matching(kind, self.only_test) if self.only_test else build.tests_of(kind, part.suites())
+        for test in tests:
+            job = self.test_job(kind, test)
+            reasons = [reason for pattern, reason in self.excluded.items() if fnmatch.fnmatch(test["name"], pattern)]
+            if reasons:
+                part.tally.skipped.append((job.name, reasons[0]))
+            else:
+                jobs.append(job)
         return jobs
 
     def start_ready_parts(self):
@@ -191,6 +198,7 @@ class Suite:
     def on_job_done(self, job):
         part, tally = self.part_of[job], job.tally()
         part.cpu_seconds += job.cpu_seconds
+        self.write_times()
         if tally.failed:
             self.failed_jobs.append(job)
         part.tally.add(tally)
@@ -198,6 +206,14 @@ class Suite:
         if part.jobs_left == 0:
             self.finish(part)
             self.start_ready_parts()
+
+    def write_times(self):
+        """Write the times of the finished programs to build/logs/times.txt, most CPU time first."""
+        jobs = sorted((job for job in self.part_of if job.status is not None), key=lambda job: -job.cpu_seconds)
+        lines = ["  CPU s  wall s  start s  class  program"]
+        lines += [f"{job.cpu_seconds:7.1f}{job.seconds:8.1f}{job.started - self.console.started:9.0f}  {job.cpu:<7}{job.name}"
+                  for job in jobs]
+        (self.logs / "times.txt").write_text("\n".join(lines) + "\n")
 
     def finish(self, part):
         """Decide whether @part passed, and print its result."""
@@ -233,9 +249,10 @@ class Suite:
         return self.total()
 
     def print_summary(self, total):
-        slowest = sorted(self.part_of, key=lambda job: -job.seconds)[:SLOWEST_COUNT]
-        lines = ["", f"Finished in {self.console.elapsed()}. The output of each program is in build/logs.",
-                 "Slowest: " + ", ".join(f"{job.name} {job.seconds:.0f} s" for job in slowest)]
+        slowest = sorted(self.part_of, key=lambda job: -job.cpu_seconds)[:SLOWEST_COUNT]
+        lines = ["", f"Finished in {self.console.elapsed()}, with {sum(part.cpu_seconds for part in self.parts):.0f} s of CPU time. "
+                 "build/logs has the output of each program, and times.txt.",
+                 "Most CPU time: " + ", ".join(f"{job.name} {job.cpu_seconds:.0f} s" for job in slowest)]
         if total.failed:
             lines += ["Failed:", *(f"    {name}" for name, _ in total.failed)]
         if self.failed_jobs and not self.only_test:
@@ -272,7 +289,7 @@ def run_locked(parts, all_parts, options):
             print("Waiting for another test run that is using build/.", flush=True)
             fcntl.flock(lock, fcntl.LOCK_EX)
         suite = Suite(parts, options.mode, tempfile.mkdtemp(prefix="scratch-", dir=ROOT / "build"))
-        if options.test:
+        if options.test or options.module:
             suite.only_test, suite.only_case = parts[-1].name, options.case
         if os.access(TMPFS, os.W_OK) and shutil.disk_usage(TMPFS).free >= TMPFS_BYTES_MIN:
             suite.tmpfs_scratch = tempfile.mkdtemp(prefix="pyralog-", dir=TMPFS)
@@ -291,10 +308,11 @@ def run_locked(parts, all_parts, options):
 def parse_arguments():
     parser = argparse.ArgumentParser(
         prog="tools/test.sh", description="Build the release programs and run the unit, fault, "
-        "simulator and cluster tests. This takes about 10 minutes on two cores.")
+        "simulator and cluster tests.")
     modes = parser.add_mutually_exclusive_group()
     for mode, text in (("fast", "run only the style checks and shortened unit tests"),
                        ("deep", "run the sanitizers, linters, model checker, mutants and fuzzers instead"),
+                       ("ci", "run the default tests, --deep and some of --interop in one schedule"),
                        ("interop", "run third-party Kafka clients, tools and test suites instead"),
                        ("long", "run everything, with ten times the iterations (takes hours)")):
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
@@ -303,6 +321,8 @@ def parse_arguments():
                         help="run only this part and the builds it needs (repeatable)")
     subset.add_argument("--test", metavar="[KIND/]NAME",
                         help="build and run one test program, such as wal_sim or asan/wal_sim")
+    subset.add_argument("--module", metavar="NAME",
+                        help="build and run the tests in test/unit/NAME, unoptimized and shortened, in build/dev")
     parser.add_argument("--case", metavar="TEXT", help="with --test: run only cases whose name contains TEXT")
     parser.add_argument("--list", action="store_true", help="list the selected parts and exit")
     parser.set_defaults(mode="default")
@@ -315,12 +335,20 @@ def parse_arguments():
 def main():
     options = parse_arguments()
     all_parts = read_parts((ROOT / PARTS_FILE).read_text())
-    parts = parts_for_test(options.test) if options.test else \
-        select_parts(all_parts, options.mode, options.part)
+    if options.module:
+        parts = parts_for_tests("dev", f"test/unit/{options.module}")
+    elif options.test:
+        kind, _, name = options.test.rpartition("/")
+        parts = parts_for_tests(kind or "release", name)
+    else:
+        parts = select_parts(all_parts, options.mode, options.part)
     if options.list:
         for part in parts:
             print(f"{part.name:<15}{part.seconds:>5} s  {shlex.join(part.command)}")
         return 0
+    for level in package_levels(parts):
+        if subprocess.run(["bash", ROOT / "tools" / "setup.sh", level], check=False).returncode != 0:
+            raise OSError("cannot install the required packages")
     total = run_locked(parts, all_parts, options)
     print(total.summary(), flush=True)
     return 1 if total.failed else 0

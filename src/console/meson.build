@@ -1,9 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-if not import('fs').is_file(get_option('dygraphs'))
+# Systems without Debian's package can install dygraphs with npm.
+dygraphs = get_option('dygraphs')
+foreach prefix : ['/usr/local', '/usr']
+  if not import('fs').is_file(dygraphs)
+    dygraphs = prefix / 'lib/node_modules/dygraphs/dist/dygraph.min.js'
+  endif
+endforeach
+if not import('fs').is_file(dygraphs)
   error('cannot find', get_option('dygraphs'), '(install libjs-dygraphs, or set -Ddygraphs=FILE)')
 endif
 console_files = custom_target('console-files', output: 'console_files.c',
-  input: ['index.html', 'console.css', 'logo.svg', get_option('dygraphs'), 'api.js', 'chart.js', 'dom.js', 'flame.js',
+  input: ['index.html', 'console.css', 'logo.svg', dygraphs, 'api.js', 'chart.js', 'dom.js', 'flame.js',
     'form.js', 'format.js', 'groups.js', 'health.js', 'history.js', 'login.js', 'main.js', 'nodes.js', 'overview.js',
     'page.js', 'payload.js', 'profiler.js', 'records.js', 'settings.js', 'slow.js', 'table.js', 'tables.js', 'topics.js',
     'users.js'],

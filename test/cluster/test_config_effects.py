@@ -31,7 +31,7 @@ BASE = {"storage.wal.file_bytes": MIB, "storage.wal.files_max": 4}
 SEGMENTS = {"storage.segment_config.max_size": 16 * KIB, "storage.cache_config.max_buffer_time_ms": 10}
 UNHURRIED = {"storage.cache_config.max_buffer_time_ms": 600000}
 SECONDS_MAX = 60
-AT_ONCE = 3
+AT_ONCE = 5
 PROBES = {}
 
 

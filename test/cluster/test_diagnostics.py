@@ -22,6 +22,7 @@ import unittest
 import harness
 import preload
 
+PARALLEL_COUNT = 3  # See harness/run.py.
 SECONDS_MAX = 120
 WRONG = 4  # Exit status of a command that found a problem.
 

@@ -12,6 +12,7 @@ import clients
 import harness
 import wire
 
+PARALLEL_COUNT = 3  # See harness/run.py.
 SECONDS_MAX = 120
 PARTITIONS = 6
 TRIES_SECONDS = 4  # Longer than a sole replica's startup delay.

@@ -16,6 +16,7 @@ import preload
 
 FILES = harness.ROOT / "configs" / "monitoring"
 SETTINGS = {"storage.wal.file_bytes": 1 << 20, "storage.wal.files_max": 2}
+PARALLEL_COUNT = 3  # See harness/run.py.
 SECONDS_MAX = 60
 
 # The alerts that each real fault must raise.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Fault injection tests: crashes, I/O errors and corruption, mostly on the simulated disk.
-shard_case = static_library('shard_case', 'shard_case.c',
-  dependencies: [partition_dep, sim_dep, case_dep])
+shard_case = static_library('shard_case', 'replica_case.c', 'shard_case.c',
+  dependencies: [partition_dep, sim_dep, fixture_dep])
 shard_case_dep = declare_dependency(link_with: shard_case,
   dependencies: [partition_dep, sim_dep, case_dep])
 
@@ -21,42 +21,34 @@ test('bypass', executable('test_bypass',
   dependencies: [shard_case_dep, cli_dep]), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica', executable('test_replica',
-  'replica_case.c',
   'test_replica.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_reconfigure', executable('test_replica_reconfigure',
-  'replica_case.c',
   'test_replica_reconfigure.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_validate', executable('test_replica_validate',
-  'replica_case.c',
   'test_replica_validate.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_repair', executable('test_replica_repair',
-  'replica_case.c',
   'test_replica_repair.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_peer_acks', executable('test_replica_peer_acks',
-  'replica_case.c',
   'test_replica_peer_acks.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_lost_tail', executable('test_replica_lost_tail',
-  'replica_case.c',
   'test_replica_lost_tail.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_log_start', executable('test_replica_log_start',
-  'replica_case.c',
   'test_replica_log_start.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 
 test('replica_compaction', executable('test_replica_compaction',
-  'replica_case.c',
   'test_replica_compaction.c',
   dependencies: shard_case_dep), protocol: 'tap', suite: 'fault', timeout: 600)
 

@@ -26,8 +26,9 @@ if get_option('fuzz')
   executable('canary_fuzz', 'canary_fuzz.c', c_args: fuzz_args, link_args: fuzz_args)
 endif
 fuzz_includes = include_directories('..')
+replay_lib = static_library('replay', 'replay.c', include_directories: fuzz_includes, dependencies: base_dep)
 foreach name, dependency : fuzz_targets
-  test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', 'replay.c',
+  test('fuzz_' + name, executable('replay_' + name, 'fuzz_' + name + '.c', link_whole: replay_lib,
     include_directories: fuzz_includes, implicit_include_directories: false, dependencies: [base_dep, dependency]),
     args: [meson.current_source_dir() / 'corpus' / name] + fuzz_mutations.get(name, []),
     protocol: 'tap', suite: 'fuzz', timeout: 120)

@@ -37,6 +37,7 @@ PORTS = range(12000, 30000)  # Below the kernel's ephemeral port range.
 READY_SECONDS_MAX = 120
 STOP_SECONDS_MAX = 60
 POLL_S = 0.02
+POLL_S_MAX = 0.1  # Many conditions start a process, so a long wait polls less often.
 LOG_TAIL_LINES = 30
 PASSWORD = "a password for tests"
 
@@ -61,11 +62,12 @@ class ClusterError(Exception):
 
 def wait_for(what, condition, seconds_max=READY_SECONDS_MAX):
     """Poll @condition until it returns a true value, and return that. Raises ClusterError on timeout."""
-    end = time.monotonic() + seconds_max
+    end, pause_s = time.monotonic() + seconds_max, POLL_S
     while not (found := condition()):
         if time.monotonic() > end:
             raise ClusterError(f"timed out after {seconds_max} s waiting for: {what}")
-        time.sleep(POLL_S)
+        time.sleep(pause_s)
+        pause_s = min(1.05 * pause_s, POLL_S_MAX)
     return found
 
 

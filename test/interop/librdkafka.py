@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import time
+import zlib
 
 import apache_kafka
 import interop
@@ -58,20 +59,28 @@ def download(directory):
     interop.run("dpkg-source", "--extract", apt / f"librdkafka_{VERSION}.dsc", directory / "source")
 
 
-def build(directory):
+def build(directory, numbers):
     download(directory)
     (directory / "source" / "config.h").write_text("".join(f"#define {name} 1\n" for name in FEATURES))
     tests = directory / "source" / "tests"
     sources = [*tests.glob("[08]*-*.c*"), *(tests / f"{name}.c" for name in ("test", "rusage", "sockem", "sockem_ctrl")),
                tests / "testcpp.cpp"]
+    if numbers:  # The runner refers to the other tests too, but does not call them.
+        sources = [path for path in sources if path.suffix == ".c" and (path.name[:4] in numbers or path.name[0].isalpha())]
+        names = set(re.findall(r"^_TEST_DECL\((\w+)\)", (tests / "test.c").read_text(), re.M))
+        (tests / "stubs.c").write_text("".join(f"__attribute__((weak)) int main_{name}() {{ return 1; }}\n" for name in names))
+        sources.append(tests / "stubs.c")
     objects = [f"{path.stem}.o" for path in sources] + ["tinycthread.o", "tinycthread_extra.o", "rdlist.o"]
     interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "--file=/dev/null", "VPATH=../src",
                 "CPPFLAGS=-w -I../src -I../src-cpp", *objects, cwd=tests, seconds_max=3600)
     interop.run("g++", "-rdynamic", "-o", "test-runner", *objects, "-lrdkafka++", "-lrdkafka", "-lm", cwd=tests)
 
 
-def install():
-    return interop.cached(f"librdkafka-{VERSION}", build) / "source"
+def install(numbers=()):
+    """Build the test runner, and return its source tree. With @numbers, the runner has only those tests, which
+    must be written in C and must not need Kafka's tools."""
+    suffix = f"-{zlib.crc32(' '.join(numbers).encode()):08x}" if numbers else ""
+    return interop.cached(f"librdkafka-{VERSION}{suffix}", lambda directory: build(directory, numbers)) / "source"
 
 
 def list_tests(source, scenario):
@@ -96,14 +105,18 @@ def list_tests(source, scenario):
     return dict(sorted(tests.items(), key=lambda item: (not any(text in item[0] for text in LONGEST), item[0])))
 
 
-def prepare(source, target):
-    """Create the working directory of the tests, and the kafka-topics.sh that some of them call."""
+def write_kafka_topics(target):
+    """Write the kafka-topics.sh that some tests call."""
     apache_kafka.install()
-    for name in ("bin", "tests"):
-        (target.directory / name).mkdir()
+    (target.directory / "bin").mkdir()
     script = target.directory / "bin" / "kafka-topics.sh"
     script.write_text(f'#!/bin/sh\nexec {shlex.join(apache_kafka.java("org.apache.kafka.tools.TopicCommand"))} "$@"\n')
     script.chmod(0o755)
+
+
+def prepare(source, target):
+    """Create the working directory of the tests."""
+    (target.directory / "tests").mkdir()
     (target.directory / "src").symlink_to(source / "src")
     # The runner scales its timeouts in a similar way when it runs several tests at once.
     (target.directory / "tests" / "test.conf").write_text(
@@ -135,8 +148,10 @@ def is_ordinary(name):
     return not any(text in name for text in TIMING + SECURE)
 
 
-def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT):
-    source = install()
+def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT, numbers=()):
+    source = install(numbers)
+    if not numbers:
+        write_kafka_topics(target)
     prepare(source, target)
     tests = {name: title for name, title in list_tests(source, scenario).items() if selects(name)}
     with concurrent.futures.ThreadPoolExecutor(parallel_count) as pool:

@@ -1,8 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-case_lib = static_library('case', 'case.c', include_directories: [includes, include_directories('..')],
-  dependencies: dep_cmocka)
-case_dep = declare_dependency(link_whole: case_lib, include_directories: [includes, include_directories('..')],
-  dependencies: dep_cmocka)
+# For a library of fixtures that several test programs share.
+fixture_dep = declare_dependency(include_directories: [includes, include_directories('..')], dependencies: dep_cmocka)
+
+# Test cases spend their time in the code that they call, so optimizing them takes longer than it saves.
+unoptimized_dep = declare_dependency(dependencies: fixture_dep,
+  compile_args: ['-O0', '-U_FORTIFY_SOURCE'] + cc.get_supported_arguments('-Wframe-larger-than=262144'))
+
+# For a test program. One whose own loops are hot, or that measures itself, uses optimized_case_dep.
+case_lib = static_library('case', 'case.c', dependencies: fixture_dep)
+optimized_case_dep = declare_dependency(link_whole: case_lib, dependencies: fixture_dep,
+  link_args: meson.is_cross_build() ? [] : cc.get_supported_link_arguments('-fuse-ld=mold'))
+case_dep = declare_dependency(dependencies: [optimized_case_dep, unoptimized_dep])
 
 # Programs that must fail. tools/canary.py checks that the runner and the sanitizers detect that.
 executable('fail_always', 'fail_always.c', dependencies: case_dep)

@@ -7,6 +7,7 @@ name. The other Python test runners import TapResult from this file.
 """
 import os
 import sys
+import time
 import unittest
 from pathlib import Path
 
@@ -18,7 +19,16 @@ if "PYRALOG_TEST_CASE" in os.environ:  # Set by tools/test.sh --case; matches me
 
 
 class TapResult(unittest.TestResult):
-    """Prints one TAP line per test."""
+    """Prints one TAP line per test, and its duration if it is slow."""
+
+    def startTest(self, test):
+        super().startTest(test)
+        self.started = time.monotonic()
+
+    def stopTest(self, test):
+        super().stopTest(test)
+        if (seconds := time.monotonic() - self.started) >= 1:
+            print(f"# took {seconds:.1f} s", flush=True)
 
     def line(self, test, problem="", directive=""):
         for text in problem.splitlines():

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests of tools/setup.sh, with fake dpkg-query, apt-get, sudo and id programs."""
 import os
+import shutil
 import subprocess
 import tempfile
 import unittest
@@ -38,13 +39,13 @@ class Setup(unittest.TestCase):
         (self.state / "run").mkdir()
         self.put("missing", "")
         self.put("id", "0\n")
+        self.path = f"{directory}:{os.environ['PATH']}"
 
     def put(self, name, text):
         (self.state / name).write_text(text)
 
     def run_setup(self, *arguments):
-        env = dict(os.environ, STATE=str(self.state), PYRALOG_SETUP_ROOT=str(self.state),
-                   PATH=f"{self.state}/bin:{os.environ['PATH']}")
+        env = dict(os.environ, STATE=str(self.state), PYRALOG_SETUP_ROOT=str(self.state), PATH=str(self.path))
         done = subprocess.run(["bash", str(SETUP), *arguments], env=env, text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                               stderr=subprocess.PIPE, check=False, cwd="/")
@@ -95,7 +96,8 @@ class Setup(unittest.TestCase):
         _, long = self.run_setup("--list", "long")
         for word in ("clang", "cmocka", "rocksdb", "spin"):
             self.assertNotIn(word, run)
-        self.assertNotIn("rocksdb", test)
+        for word in ("clang", "cppcheck", "spin", "chromium", "prometheus", "rocksdb"):
+            self.assertNotIn(word, test)
         self.assertLess(set(run.split()), set(test.split()))
         self.assertLess(set(test.split()), set(peers.split()))
         self.assertLess(set(test.split()), set(long.split()))
@@ -118,6 +120,22 @@ class Setup(unittest.TestCase):
         self.put("sudo", "")
         self.assertEqual(self.run_setup("run")[0], 0)
         self.assertEqual(len(self.apt()), 1)
+
+    def test_without_dpkg(self):
+        """without dpkg, the script lists only what is missing, and succeeds once that is installed"""
+        self.path = directory = self.state / "other"
+        directory.mkdir()
+        (directory / "bash").symlink_to(shutil.which("bash"))
+        for name in ("meson", "pkg-config", "python3", "openssl", "cc"):
+            (directory / name).write_text("#!/bin/sh\n")
+            (directory / name).chmod(0o755)
+        self.put("other/cc", '#!/bin/sh\nread line; [ "$line" != "#include <lz4.h>" ]\n')
+        status, output = self.run_setup("run")
+        self.assertEqual((status, [line.strip() for line in output.splitlines()[1:]]),
+                         (2, ["the program ninja (Debian's ninja-build)", "the library with the header lz4.h (Debian's liblz4-dev)"]))
+        for name in ("cc", "ninja"):
+            shutil.copy(directory / "meson", directory / name)
+        self.assertEqual(self.run_setup("run"), (0, ""))
 
     def test_usage(self):
         """an unknown level is a usage error"""

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests of the test runner: suite.py, scheduler.py, tap.py, build.py and .ci/run."""
+"""Tests of the test runner: suite.py, scheduler.py, tap.py and build.py."""
 import argparse
 import contextlib
 import io
@@ -85,7 +85,7 @@ class Parts(unittest.TestCase):
 
     def test_modes(self):
         """a mode selects its parts and their prerequisites, and --long selects all parts"""
-        self.assertEqual([self.selected(mode) for mode in ("default", "deep", "long")], ["a", "abc", "abcd"])
+        self.assertEqual([self.selected(mode) for mode in ("default", "deep", "ci", "long")], ["a", "abc", "abc", "abcd"])
 
     def test_names(self):
         """a part selected by name brings its prerequisites, and an unknown name is an error"""
@@ -121,18 +121,36 @@ class Targets(unittest.TestCase):
                  {"name": "b", "suite": ["p:cluster"], "cmd": ["sh"], "depends": ["src/server"]}]
         with mock.patch("build.introspect", lambda _, topic: tests if topic == "tests" else targets):
             return build.select_targets(argparse.Namespace(
-                **{"kind": "release", "without": None, "suites": None, "test": None, "target": None, "tests_in": None, **options}))
+                **{"kind": "release", "without": None, "suites": None, "test": None, "programs": None, **options}))
 
     def test_subsets(self):
         """a partial build compiles only what was asked for"""
         self.assertEqual(self.selected(), [])
         self.assertEqual(self.selected(without="bench"), ["src/server", "test/a", "test/b", "test/canary"])
-        self.assertEqual(self.selected(suites="unit"), ["test/a", "test/canary"])
+        self.assertEqual(self.selected(suites="unit", programs="can.*"), ["test/a", "test/canary"])
+        self.assertEqual(self.selected(test="test/a"), ["build.ninja", "test/a"])
         self.assertEqual(self.selected(test="b"), ["build.ninja", "src/server"])
 
     def test_unknown_test(self):
         """an unknown test name is an error that lists the known names"""
         self.assertRaisesRegex(SystemExit, "choose from: a b", self.selected, test="c")
+
+
+class Configure(TempDirCase):
+    def test_reuse(self):
+        """the directory that run.sh has built is kept, until its machine file changes"""
+        self.write("tools/meson/release.ini", "first")
+        self.write("build/release/build.ninja", "")
+        self.write("build/release/meson-info/intro-buildoptions.json", '[{"name": "tests", "value": "auto"}]')
+        directory = self.root / "build/release"
+        with mock.patch("build.ROOT", self.root), \
+                mock.patch("subprocess.run", side_effect=lambda *_, **__: directory.mkdir(exist_ok=True)) as run:
+            build.configure("release")
+            self.assertIn("-Dtests=enabled", run.call_args_list[0].args[0])
+            self.assertTrue((directory / "build.ninja").exists())
+            self.write("tools/meson/release.ini", "second")
+            build.configure("release")
+            self.assertFalse((directory / "build.ninja").exists())
 
 
 class Scheduling(TempDirCase):
@@ -143,8 +161,8 @@ class Scheduling(TempDirCase):
     def test_pools(self):
         """waiting jobs overlap with computing jobs, and nothing overlaps with an exclusive job"""
         for running, allowed in (("", "one all waits alone"), ("one", "one all waits"),
-                                 ("one one", "waits"), ("all waits", "waits"),
-                                 ("waits waits", "one all"), ("alone", "")):
+                                 ("one one one", "all waits"), ("all waits", "one waits"), ("all one", "waits"),
+                                 ("waits waits waits waits", "one all"), ("alone", "")):
             queue = scheduler.Scheduler(cores=2)
             queue.running = [self.job(cpu) for cpu in running.split()]
             self.assertEqual([cpu for cpu in scheduler.CPU_CLASSES if queue.can_start(self.job(cpu))],
@@ -155,8 +173,16 @@ class Scheduling(TempDirCase):
         queue, order = scheduler.Scheduler(cores=1), []
         for cpu, priority in (("alone", 9), ("one", 1), ("one", 5)):
             queue.submit(self.job(cpu, priority=priority))
-        queue.run(lambda job: order.append(job.priority))
-        self.assertEqual(order, [5, 1, 9])
+        queue.run(order.append)
+        self.assertEqual([job.priority for job in sorted(order, key=lambda job: job.started)], [5, 1, 9])
+
+    def test_niceness(self):
+        """a computing job's session gets a lower priority, where the kernel schedules by session"""
+        job = self.job("one", "while grep -q 'nice 0' /proc/self/autogroup; do sleep 0.05; done", limit=60)
+        queue = scheduler.Scheduler()
+        queue.submit(job)
+        queue.run(lambda _: None)
+        self.assertEqual(job.status, 0)
 
     def test_hang(self):
         """a job that hangs is killed, and the failure names the running case"""
@@ -204,6 +230,7 @@ class WholeRun(TempDirCase):
     def start(self, table, *arguments, tests=(), **env):
         """Start the suite. @tests are the shell scripts of the meson tests t0, t1 and so on."""
         self.write("tools/parts.txt", table)
+        self.write("tools/setup.sh", 'echo "$1" >>"$0.levels"')
         for name in ("suite.py", "scheduler.py", "tap.py", "build.py"):
             shutil.copy(TOOLS / name, self.root / "tools")
         self.write("build/release/meson-info/intro-tests.json", json.dumps(
@@ -233,6 +260,12 @@ class WholeRun(TempDirCase):
             process.send_signal(number)
             self.check_end(process, 0, 1)
             self.assertFalse(Path("/proc", (self.root / "pid").read_text().strip()).exists())
+
+    def test_ci(self):
+        """--ci runs the default and deep parts, installs only their packages, and records their times"""
+        self.check_end(self.start("a default 1 one - true\nb deep 1 one a true\nc interop 1 one - false", "--ci"), 2, 0)
+        self.assertEqual((self.root / "tools/setup.sh.levels").read_text(), "deep\ntest\n")
+        self.assertEqual(len((self.root / "build/logs/times.txt").read_text().splitlines()), 3)
 
     def test_slow_part(self):
         """a part that is slower than planned passes"""
@@ -276,20 +309,3 @@ class WholeRun(TempDirCase):
                              tests=["false", '[ "$PYRALOG_TEST_CASE" = x ]'],
                              PATH=f"{self.root}/bin:{os.environ['PATH']}")
         self.check_end(process, 2, 0)
-
-
-class ContinuousIntegration(TempDirCase):
-    def test_totals(self):
-        """.ci/run runs both modes, adds up their totals, and fails if either fails"""
-        good = "echo 5 passed, 0 failed, 1 skipped"
-        bad = "echo 4 passed, 2 failed, 0 skipped; exit 1"
-        self.write(".ci/run", (TOOLS.parent / ".ci/run").read_text())
-        for default, deep, expected in ((good, good, (10, 0, 2)), (bad, good, (9, 2, 1)),
-                                        (good, "echo crashed", (5, 1, 1)),
-                                        (good, good + "; exit 1", (10, 1, 2))):
-            self.write("tools/test.sh", f'#!/bin/sh\ncase "$CI $*" in\n"true ") {default} ;;\n'
-                       f'"true --deep") {deep} ;;\nesac\n')
-            done = subprocess.run(["bash", self.root / ".ci/run"], capture_output=True, text=True, check=False)
-            self.assertEqual([line for line in done.stdout.splitlines() if line[0].isdigit()],
-                             ["%d passed, %d failed, %d skipped" % expected])
-            self.assertEqual(done.returncode, 1 if expected[1] else 0)

@@ -11,4 +11,4 @@ test('base', executable('test_base',
   'test_mpsc_queue.c',
   'test_strbuf.c',
   'test_varint.c',
-  dependencies: [base_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
+  dependencies: [base_dep, optimized_case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])

@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
+fake_node_lib = static_library('fake_node', 'fake_node.c', dependencies: [client_dep, fixture_dep])
 test('client', executable('test_client',
-  'fake_node.c',
   'test_assignors.c', 'test_client.c', 'test_consumer_protocol.c', 'test_epoch_history.c',
-  dependencies: [client_dep, partition_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
+  link_with: fake_node_lib, dependencies: [client_dep, partition_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
 test('client_program', executable('test_client_program',
-  'fake_node.c',
   'test_api.c',
-  dependencies: [client_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
+  link_with: fake_node_lib, dependencies: [client_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'])
 test('client_guest', executable('test_client_guest', 'test_host_process.c',
   dependencies: [client_dep, case_dep, dep_threads]), protocol: 'tap', suite: 'unit')

@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # Tests of the embedded library's public API, run once per I/O backend.
+embed_case_dep = declare_dependency(dependencies: [embed_dep, case_dep],
+  link_with: static_library('embed_case', 'embed_case.c', dependencies: [embed_dep, fixture_dep]))
+# The release build tests the real disk, so the other builds need not wait for it.
+embed_scratch = get_option('assert_slow') ? {'PYRALOG_SCRATCH': 'memory'} : {}
 embed_tests = executable('test_embed',
-  'embed_case.c',
   'test_append.c',
   'test_backup.c',
   'test_delete.c',
@@ -14,35 +17,35 @@ embed_tests = executable('test_embed',
   'test_shards.c',
   'test_store.c',
   'test_version.c',
-  dependencies: [embed_dep, case_dep])
+  dependencies: embed_case_dep)
 foreach backend : ['posix', 'uring']
-  test('embed_' + backend, embed_tests, env: {'PYRALOG_TEST_BACKEND': backend}, protocol: 'tap',
+  test('embed_' + backend, embed_tests, env: embed_scratch + {'PYRALOG_TEST_BACKEND': backend}, protocol: 'tap',
     suite: ['unit', 'threads'], timeout: 120)
 endforeach
 # These tests fork while threads are running, which ThreadSanitizer does not support, so they are not in the threads
 # suite.
-guest_tests = executable('test_embed_guest', 'embed_case.c', 'test_full.c', 'test_host_process.c',
-  dependencies: [embed_dep, case_dep, dep_threads])
+guest_tests = executable('test_embed_guest', 'test_full.c', 'test_host_process.c',
+  dependencies: [embed_case_dep, dep_threads])
 foreach backend : ['posix', 'uring']
   test('embed_guest_' + backend, guest_tests, env: {'PYRALOG_TEST_BACKEND': backend},
     protocol: 'tap', suite: 'unit', timeout: 120)
 endforeach
 # Slow and disk-bound, so it runs in the cluster suite rather than with the unit tests.
-crowd_tests = executable('test_embed_crowd', 'embed_case.c', 'test_threads.c',
-  dependencies: [embed_dep, case_dep])
+crowd_tests = executable('test_embed_crowd', 'test_threads.c',
+  dependencies: embed_case_dep)
 foreach backend : ['posix', 'uring']
   test('embed_crowd_' + backend, crowd_tests, env: {'PYRALOG_TEST_BACKEND': backend},
     protocol: 'tap', suite: 'cluster', timeout: 120)
 endforeach
 # Table tests. Some of them fork, so they are not in the threads suite.
-kv_tests = executable('test_embed_kv', 'embed_case.c', 'test_kv.c', 'test_kv_cache.c', 'test_kv_model.c',
+kv_tests = executable('test_embed_kv', 'test_kv.c', 'test_kv_cache.c', 'test_kv_model.c',
   'test_kv_txn.c',
-  dependencies: [embed_dep, case_dep, dep_threads])
+  dependencies: [embed_case_dep, dep_threads])
 foreach backend : ['posix', 'uring']
   test('embed_kv_' + backend, kv_tests, env: {'PYRALOG_TEST_BACKEND': backend},
     protocol: 'tap', suite: 'unit', timeout: 120)
 endforeach
-test('embed_kv_values', executable('test_embed_kv_values', 'embed_case.c', 'test_kv_values.c',
-  dependencies: [embed_dep, case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
-test('embed_profile', executable('test_embed_profile', 'embed_case.c', 'test_profile.c',
-  dependencies: [embed_dep, case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
+test('embed_kv_values', executable('test_embed_kv_values', 'test_kv_values.c',
+  dependencies: [embed_case_dep, dep_threads]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)
+test('embed_profile', executable('test_embed_profile', 'test_profile.c',
+  dependencies: [embed_case_dep, dep_threads, dep_cjson]), protocol: 'tap', suite: ['unit', 'threads'], timeout: 120)

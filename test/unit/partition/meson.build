@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 test('partition', executable('test_partition',
-  '../../fault/shard_case.c',
   'test_arena.c',
   'test_cache.c',
   'test_clock.c',
@@ -28,4 +27,4 @@ test('partition', executable('test_partition',
   'test_checkpoint_format.c',
   'test_backpressure.c',
   'test_prefault.c',
-  dependencies: [partition_dep, peer_codec_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
+  dependencies: [peer_codec_dep, shard_case_dep]), protocol: 'tap', suite: 'unit')

@@ -12,4 +12,4 @@ test('quorum', executable('test_quorum', files(
   'test_theorems.c',
   'test_votes.c'),
   include_directories: include_directories('..'), implicit_include_directories: false,
-  dependencies: [quorum_dep, case_dep]), protocol: 'tap', suite: 'unit')
+  dependencies: [quorum_dep, optimized_case_dep]), protocol: 'tap', suite: 'unit')

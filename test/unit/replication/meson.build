@@ -5,7 +5,7 @@ model = static_library('model',
   'model_reads.c',
   'model_twin.c',
   'model_walk.c',
-  dependencies: [replication_dep, case_dep])
+  dependencies: [replication_dep, fixture_dep])
 model_dep = declare_dependency(link_with: model, dependencies: [replication_dep, case_dep])
 
 test('replication', executable('test_replication', files(

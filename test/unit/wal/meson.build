@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The WAL tests, once per I/O backend.
-wal_tests = files(
+wal_tests = static_library('wal_tests',
   'wal_case.c',
   'test_flush.c',
   'test_format.c',
@@ -9,10 +9,11 @@ wal_tests = files(
   'test_replay.c',
   'test_prealloc.c',
   'test_dual_copy_file.c',
-  'test_wal.c')
+  'test_wal.c',
+  dependencies: [wal_dep, unoptimized_dep])
 foreach implementation : ['posix', 'uring', 'sim']
   test('wal_' + implementation, executable('test_wal_' + implementation,
-    wal_tests, '../io/backend.c', '../io/backend_' + implementation + '.c',
+    link_whole: [wal_tests, backend_libs[implementation]],
     dependencies: [wal_dep, sim_dep, case_dep]), protocol: 'tap', suite: 'unit')
 endforeach
 
