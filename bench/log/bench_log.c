@@ -49,7 +49,7 @@ static const struct setting {
     const char *name;
     size_t position;
     size_t bytes;
-} SETTINGS[] = {
+} settings[] = {
     {"fill", FIELD(fill)},
     {"is_warm", FIELD(is_warm)},
     {"is_text", FIELD(is_text)},
@@ -105,8 +105,8 @@ static uint64_t parse_value(const char *text)
 
 static void apply_setting(struct trial *trial, const char *name, uint64_t value)
 {
-    for (size_t index = 0; index < COUNT_OF(SETTINGS); index++) {
-        const struct setting *setting = &SETTINGS[index];
+    for (size_t index = 0; index < COUNT_OF(settings); index++) {
+        const struct setting *setting = &settings[index];
         if (strcmp(setting->name, name) != 0) {
             continue;
         }
