@@ -46,8 +46,7 @@ static bool has_leaked(const struct world *world, const struct world_node *node)
     for (const struct partition *log = shard->partitions; log; log = log->next) {
         pieces_max += PIECES_SEGMENT * segment_log_segments(log->segments);
     }
-    LIST_FOREACH (node, &shard->cache.evictable) {
-        struct cache_chunk *chunk = container_of(node, struct cache_chunk, evict_link);
+    LIST_FOREACH (link, &shard->cache.evictable) {
         pieces_max += PIECES_CHUNK;
     }
     return io_testing_allocations_live(sim_io(node->sim)) > pieces_max;
