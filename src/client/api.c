@@ -82,6 +82,21 @@ enum pyr_err api_client_open(const char *addresses,
     return PYR_OK;
 }
 
+static enum pyr_err open_with_profile(struct client_profile *profile,
+                                      struct profile_storage *storage,
+                                      const struct pyr_client_options *options,
+                                      struct pyr_client **ret_client,
+                                      struct pyr_error *reterr)
+{
+    struct tls_context *tls = NULL;
+    TRY(client_profile_load(profile, storage, reterr));
+    TRY(tls_context_open(&(struct tls_options){.files = profile->tls}, &tls, reterr));
+    enum pyr_err err =
+        api_client_open(profile->addresses, options, &profile->login, tls, ret_client, reterr);
+    tls_context_release(tls);
+    return err;
+}
+
 enum pyr_err pyr_client_open(const char *addresses,
                              const struct pyr_client_options *options,
                              struct pyr_client **ret_client,
@@ -96,13 +111,7 @@ enum pyr_err pyr_client_open(const char *addresses,
         .tls = {given.tls_ca_file, given.tls_cert_file, given.tls_key_file},
         .login = {given.user, given.password, given.mechanism, given.token, NULL}};
     struct profile_storage storage;
-    struct tls_context *tls = NULL;
-
-    enum pyr_err err = client_profile_load(&profile, &storage, reterr);
-    err = err ? err : tls_context_open(&(struct tls_options){.files = profile.tls}, &tls, reterr);
-    err = err ? err
-              : api_client_open(profile.addresses, &given, &profile.login, tls, ret_client, reterr);
-    tls_context_release(tls);
+    enum pyr_err err = open_with_profile(&profile, &storage, &given, ret_client, reterr);
     secret_erase(storage.secret, sizeof storage.secret);
     return err;
 }

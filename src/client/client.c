@@ -160,17 +160,17 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
 /* Add the comma-separated addresses in @text. */
 static enum pyr_err addresses_add(struct client *client, const char *text, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    while (text && *text && err == PYR_OK) {
+    while (text && *text) {
         size_t bytes = strcspn(text, ",");
         if (bytes > 0) {
-            err = links_add(client, (struct bytes){(const uint8_t *)text, bytes}, reterr);
+            TRY(links_add(client, (struct bytes){(const uint8_t *)text, bytes}, reterr));
         }
-        text += bytes + (text[bytes] == ',');
+        text += bytes + strspn(text + bytes, ",");
     }
-    return err == PYR_OK && client->node_count == 0
-               ? err_set(reterr, PYR_ERR_INVALID, "no node address given")
-               : err;
+    if (client->node_count == 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "no node address given");
+    }
+    return PYR_OK;
 }
 
 /* Initialize the client's locks and start its background thread with all signals blocked. */
@@ -200,16 +200,11 @@ static void client_free(struct client *client)
     io_free(io, client);
 }
 
-enum pyr_err client_open(const struct client_options *options,
-                         struct client **ret_client,
-                         struct pyr_error *reterr)
+static enum pyr_err client_init(struct client *client,
+                                const struct client_options *options,
+                                struct pyr_error *reterr)
 {
     struct io *io = options->io;
-
-    struct client *client = io_alloc(io, sizeof *client, _Alignof(struct client));
-    if (!client) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
-    }
     client->io = io;
     client->tls = options->tls;
     client->lanes = lane_of(options->connections > 0 ? options->connections : 1, false);
@@ -228,16 +223,21 @@ enum pyr_err client_open(const struct client_options *options,
                    .window_bytes = memory_bytes / CLIENT_WINDOW_PARTS,
                    .connections_max = 1},
         .callbacks = {.ctx = client, .on_frame = on_frame, .on_closed = on_closed}};
-    enum pyr_err err = transport_create(&transport, &client->transport, reterr);
-    if (err == PYR_OK) {
-        err = addresses_add(client, options->addresses, reterr);
+    TRY(transport_create(&transport, &client->transport, reterr));
+    TRY(addresses_add(client, options->addresses, reterr));
+    TRY(login_configure(client, &options->login, reterr));
+    return housekeeper_start(client, reterr);
+}
+
+enum pyr_err client_open(const struct client_options *options,
+                         struct client **ret_client,
+                         struct pyr_error *reterr)
+{
+    struct client *client = io_alloc(options->io, sizeof *client, _Alignof(struct client));
+    if (!client) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
-    if (err == PYR_OK) {
-        err = login_configure(client, &options->login, reterr);
-    }
-    if (err == PYR_OK) {
-        err = housekeeper_start(client, reterr);
-    }
+    enum pyr_err err = client_init(client, options, reterr);
     if (err != PYR_OK) {
         client_free(client);
         return err;

@@ -166,6 +166,7 @@ enum pyr_err link_send_urgent(struct client *client,
 }
 
 static enum pyr_err send_handshake(struct client *client,
+                                   struct client_link *link,
                                    struct connection_id connection,
                                    struct pyr_error *reterr)
 {
@@ -175,7 +176,8 @@ static enum pyr_err send_handshake(struct client *client,
                                        .as.client_hello = {.version_min = WIRE_VERSION_MIN,
                                                            .version_max = WIRE_VERSION,
                                                            .client = bytes_of_text(client->name)}};
-    return link_send_urgent(client, connection, &hello, reterr);
+    TRY(link_send_urgent(client, connection, &hello, reterr));
+    return login_begin(client, link, connection, reterr);
 }
 
 void link_ping(struct client *client, struct client_link *link, uint32_t shard, uint64_t now_ns)
@@ -218,8 +220,7 @@ static void link_open(struct client *client, struct client_node *node, struct cl
     if (err == PYR_OK) {
         /* Hold the lock while sending, so that link->connection is set before another thread
          * handles the response. */
-        err = send_handshake(client, connection, &error);
-        err = err ? err : login_begin(client, link, connection, &error);
+        err = send_handshake(client, link, connection, &error);
     }
     /* The connection was opened but the handshake was not sent, so close it to avoid a leak. */
     if (err != PYR_OK && connection.value != 0) {

@@ -517,8 +517,9 @@ enum pyr_err client_topic_await_leaders(struct client *client,
 
     client_lock(client);
     struct client_topic *topic = topic_retain(client, name);
-    enum pyr_err err = topic ? topic_await(client, topic, since_ns, deadline_ns, false, reterr)
-                             : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a topic");
+    enum pyr_err err = topic
+                           ? topic_await(client, topic, since_ns, deadline_ns, false, reterr)
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the topic");
     client_unlock(client);
     err = err == PYR_OK ? leaders_await(client, topic, deadline_ns, reterr) : err;
     client_topic_close(client, topic);

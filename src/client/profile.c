@@ -68,14 +68,18 @@ static enum pyr_err parse_value(struct parser *parser,
                                 struct pyr_error *reterr)
 {
     for (size_t key = is_in_tls ? KEY_CA : 0; key < (is_in_tls ? KEY_COUNT : KEY_CA); key++) {
-        if (strcmp(name, keys[key]) == 0) {
-            parser->values[key] = parser->values[key] ? NULL : take_string(parser);
-            return parser->values[key] ? PYR_OK
-                                       : err_set(reterr, PYR_ERR_INVALID,
-                                                 "'%s' must appear once, as a non-empty string "
-                                                 "with no escapes other than \\\" and \\\\",
-                                                 name);
+        if (strcmp(name, keys[key]) != 0) {
+            continue;
         }
+        bool is_repeated = parser->values[key] != NULL;
+        parser->values[key] = take_string(parser);
+        if (is_repeated || !parser->values[key]) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "'%s' must appear once, as a non-empty string "
+                           "with no escapes other than \\\" and \\\\",
+                           name);
+        }
+        return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_INVALID, "unknown key '%s'; expected %s", name,
                    is_in_tls ? "ca_file, cert_file or key_file"
@@ -176,12 +180,11 @@ enum pyr_err client_profile_load(struct client_profile *profile,
     if (profile->path) {
         char text[FILE_BYTES_MAX];
         struct parser parser = {.at = text};
-        enum pyr_err err = read_text(profile->path, text, reterr);
-        err = err ? err : parse_profile(&parser, reterr);
-        err = err ? err : merge(profile, storage, parser.values, reterr);
-        if (err != PYR_OK) {
+        if (read_text(profile->path, text, reterr) != PYR_OK ||
+            parse_profile(&parser, reterr) != PYR_OK ||
+            merge(profile, storage, parser.values, reterr) != PYR_OK) {
             err_wrap(reterr, "cannot use the profile '%s'", profile->path);
-            return err;
+            return PYR_ERR_INVALID;
         }
     }
     if (profile->token_file && (profile->password_file || profile->login.user)) {

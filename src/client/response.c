@@ -230,7 +230,7 @@ static bool is_copied(uint32_t kind)
     return has_rows(kind) && kind != WIRE_TABLE_READ_RESPONSE && kind != WIRE_TABLE_SCAN_RESPONSE;
 }
 
-/* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays. */
+/* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays, even after an error. */
 static enum pyr_err response_decode(struct client *client,
                                     const struct transport_buffer *frame,
                                     struct wire_message *response,
@@ -239,10 +239,10 @@ static enum pyr_err response_decode(struct client *client,
     struct frame_header header;
     struct bytes data = {frame->data, frame->count};
     struct wire_arena space = {0};
-    enum pyr_err err = frame_peek(data, frame->count, &header, NULL);
+    TRY(frame_peek(data, frame->count, &header, NULL));
     ASSERT(!*ret_rows);
 
-    if (err == PYR_OK && has_rows(header.kind)) {
+    if (has_rows(header.kind)) {
         space.bytes = (size_t)header.field_bytes * WIRE_ARENA_FACTOR;
         size_t copy_bytes = is_copied(header.kind) ? data.count : 0;
         space.data = io_alloc_raw(client->io, space.bytes + copy_bytes + 1, _Alignof(max_align_t));
@@ -253,13 +253,8 @@ static enum pyr_err response_decode(struct client *client,
             data.data = memcpy(space.data + space.bytes, data.data, copy_bytes);
         }
     }
-    err = err == PYR_OK ? wire_decode(data, &space, response, NULL) : err;
-    if (err == PYR_OK) {
-        *ret_rows = space.data;
-    } else {
-        io_free(client->io, space.data);
-    }
-    return err;
+    *ret_rows = space.data;
+    return wire_decode(data, &space, response, NULL);
 }
 
 void calls_on_response(struct client *client,
@@ -270,6 +265,7 @@ void calls_on_response(struct client *client,
     void *rows = NULL;
     if (response_decode(client, frame, &response, &rows) != PYR_OK) {
         transport_close(client->transport, connection, "received an invalid response");
+        io_free(client->io, rows);
         transport_buffer_release(frame);
         return;
     }

@@ -144,8 +144,7 @@ static bool protocols_get(struct bytes text,
     request->protocols = rows;
     while (request->protocol_count < GROUP_PROTOCOLS_MAX && protocol_next(&text, &protocol)) {
         has_chosen = has_chosen || bytes_equal(protocol.name, chosen);
-        rows[request->protocol_count++] =
-            (struct wire_group_protocol){.name = protocol.name, .metadata = protocol.metadata};
+        rows[request->protocol_count++] = protocol;
     }
     return has_chosen && text.count == 0;
 }
@@ -203,14 +202,13 @@ static enum pyr_err body_get(struct group *group,
     memcpy(group->protocol, protocol.data, protocol.count);
     group->type_bytes = head->type.count;
     group->protocol_bytes = protocol.count;
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < head->members && err == PYR_OK; index++) {
-        err = member_get(group, head->version, &rest, now_ns);
-        if (index == head->leader && err == PYR_OK) {
+    for (uint32_t index = 0; index < head->members; index++) {
+        TRY(member_get(group, head->version, &rest, now_ns));
+        if (index == head->leader) {
             group->leader = container_of(list_last(&group->members), struct group_member, node);
         }
     }
-    return err == PYR_OK && rest.count > 0 ? PYR_ERR_CORRUPT : err;
+    return rest.count > 0 ? PYR_ERR_CORRUPT : PYR_OK;
 }
 
 enum pyr_err coordinator_load(struct coordinator *coordinator,

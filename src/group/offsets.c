@@ -250,7 +250,16 @@ static enum pyr_err apply(struct offsets *offsets,
                           const struct record_view *record,
                           struct pyr_error *reterr)
 {
+    uint8_t kind = record->key.count > 0 ? record->key.data[0] : 0;
     ASSERT(!offsets->has_failed);
+
+    if (kind == ROW_KIND) {
+        TRY(check_row(record, reterr));
+    } else if (kind == MEMBERS_KIND) {
+        TRY(check_members(record, reterr));
+    } else {
+        return PYR_OK; /* Skip record kinds that a newer version added. */
+    }
     struct bytes group = group_of(record->key);
     struct group_summary before = find_group(offsets, group);
     struct group_summary after = before;
@@ -261,7 +270,7 @@ static enum pyr_err apply(struct offsets *offsets,
     bool is_found = older != NULL;
     after.bytes -= is_found ? counted_bytes(record->key, older->value_bytes) : 0;
     TRY(kv_local_table_apply(&offsets->rows, &change, record->offset, reterr));
-    if ((change.is_deletion && !is_found)) {
+    if (change.is_deletion && !is_found) {
         return PYR_OK;
     }
     if (change.is_deletion) {
@@ -290,14 +299,7 @@ enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct
     enum pyr_err err = PYR_OK;
     struct record_view record;
     while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-        uint8_t kind = record.key.count > 0 ? record.key.data[0] : 0;
-        if (kind != ROW_KIND && kind != MEMBERS_KIND) {
-            continue; /* Skip record kinds that a newer version added. */
-        }
-        err = kind == ROW_KIND ? check_row(&record, reterr) : check_members(&record, reterr);
-        if (err == PYR_OK) {
-            err = apply(offsets, &record, reterr);
-        }
+        err = apply(offsets, &record, reterr);
     }
     offsets->has_failed = err != PYR_OK;
     enum pyr_err end_err =
@@ -389,8 +391,8 @@ enum pyr_err offsets_check_space(const struct offsets *offsets,
                    shares->bytes, OFFSETS_BYTES_MAX);
 }
 
-/* Add @record, the last of its batch, with a header that names the group's @owner. Compaction keeps
- * the group's latest record, so the others need no header. */
+/* Add @record with a header that names the group's @owner, unless that is 0. Compaction keeps the
+ * group's latest record, so only the last record of a batch needs the header. */
 static enum pyr_err add_with_owner(struct builder *builder,
                                    struct record record,
                                    uint32_t owner,
@@ -423,9 +425,9 @@ static enum pyr_err check_commit(const struct offsets *offsets,
                            row.partition, row.offset, row.metadata.count);
         }
         bool is_found = offsets_find(offsets, commit->group, &row);
-        new_rows += !is_found;
         size_t metadata_bytes = commit->rows[index].metadata.count;
         if (!is_found) {
+            new_rows++;
             struct row_key key = make_key(commit->group, &row);
             added_bytes += counted_bytes(key_bytes(&key), ROW_VALUE_BYTES_MIN + metadata_bytes);
         } else if (metadata_bytes > row.metadata.count) {
@@ -449,11 +451,11 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
                             struct pyr_error *reterr)
 {
     size_t added_bytes = 0;
-    enum pyr_err err = check_commit(offsets, commit, &added_bytes, reterr);
+    TRY(check_commit(offsets, commit, &added_bytes, reterr));
     struct builder builder;
     builder_init(&builder, memory);
     uint8_t value[ROW_VALUE_BYTES_MIN + OFFSETS_METADATA_BYTES_MAX];
-    for (size_t index = 0; index < commit->row_count && err == PYR_OK; index++) {
+    for (size_t index = 0; index < commit->row_count; index++) {
         const struct wire_group_offset *row = &commit->rows[index];
         struct row_key key = make_key(commit->group, row);
         value[0] = ROW_VERSION;
@@ -465,17 +467,14 @@ enum pyr_err offsets_commit(const struct offsets *offsets,
         struct record record = {.timestamp = commit->now_ms,
                                 .key = key_bytes(&key),
                                 .value = {value, ROW_VALUE_BYTES_MIN + row->metadata.count}};
-        err = index + 1 < commit->row_count
-                  ? builder_add(&builder, &record, reterr)
-                  : add_with_owner(&builder, record, commit->owner, reterr);
+        bool is_last = index + 1 == commit->row_count;
+        TRY(add_with_owner(&builder, record, is_last ? commit->owner : 0, reterr));
     }
-    if (err == PYR_OK) {
-        *ret_batch = (struct offsets_batch){.expected_end = -1, .added_bytes = added_bytes};
-        if (commit->row_count > 0) {
-            ret_batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
-        }
+    *ret_batch = (struct offsets_batch){.expected_end = -1, .added_bytes = added_bytes};
+    if (commit->row_count > 0) {
+        ret_batch->batch = builder_seal(&builder, &BATCH_IDENTITY_NONE);
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err offsets_delete(const struct offsets *offsets,
@@ -627,19 +626,17 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
                           .count = oldest.key.count - IDLE_TIME_BYTES};
     struct bytes members = {0};
     if (!offsets_members(offsets, group, &members) || !offsets_has_members(offsets, group)) {
-        enum pyr_err err = offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr);
-        ret_batch->group = err == PYR_OK ? group : ret_batch->group;
-        return err;
+        TRY(offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr));
+        ret_batch->group = group;
+        return PYR_OK;
     }
     /* The group has members but has not committed recently. Rewrite its membership record to
      * postpone its expiry. */
     const struct group_commit rewrite = {.group = group,
                                          .now_ms = now_ms,
                                          .owner = offsets_owner(offsets, group)};
-    enum pyr_err err = offsets_store_members(&rewrite, members, memory, ret_batch, reterr);
-    if (err == PYR_OK) {
-        ret_batch->expected_end = offsets->offset_end;
-        ret_batch->group = group;
-    }
-    return err;
+    TRY(offsets_store_members(&rewrite, members, memory, ret_batch, reterr));
+    ret_batch->expected_end = offsets->offset_end;
+    ret_batch->group = group;
+    return PYR_OK;
 }

@@ -77,24 +77,21 @@ static enum pyr_err fields_put(struct wire_walk *walk,
     return PYR_OK;
 }
 
-/* Return the schema for @message's kind, or NULL if the kind, payload or version is invalid. */
-static const struct wire_kind_row *kind_check(const struct wire_message *message,
-                                              struct pyr_error *reterr,
-                                              enum pyr_err *ret_err)
+/* Check the kind, payload and version of @message, whose definition is @row. */
+static enum pyr_err kind_check(const struct wire_message *message,
+                               const struct wire_kind_row *row,
+                               struct pyr_error *reterr)
 {
-    const struct wire_kind_row *row = wire_kind_row(message->kind);
     if (!row || (message->payload.count > 0 && !row->has_payload)) {
-        *ret_err =
-            err_set(reterr, PYR_ERR_INVALID, "invalid message: %s (%u) with %zu bytes of payload",
-                    wire_kind_name(message->kind), message->kind, message->payload.count);
-        return NULL;
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid message: %s (%u) with %zu bytes of payload",
+                       wire_kind_name(message->kind), message->kind, message->payload.count);
     }
     if (message->version < row->since || message->version > WIRE_VERSION) {
-        *ret_err = err_set(reterr, PYR_ERR_VERSION, "%s is not available in protocol version %u",
-                           row->name, message->version);
-        return NULL;
+        return err_set(reterr, PYR_ERR_VERSION, "%s is not available in protocol version %u",
+                       row->name, message->version);
     }
-    return row;
+    return PYR_OK;
 }
 
 size_t wire_head_bytes(const struct wire_message *message)
@@ -121,11 +118,10 @@ size_t wire_head_bytes(const struct wire_message *message)
 
 enum pyr_err wire_check_limits(const struct wire_message *message, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    const struct wire_kind_row *row = kind_check(message, reterr, &err);
-    if (!row) {
-        return err;
-    }
+    const struct wire_kind_row *row = wire_kind_row(message->kind);
+    TRY(kind_check(message, row, reterr));
+    ASSERT(row);
+
     size_t bytes = 0;
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &message->as, message->version);
@@ -152,11 +148,10 @@ enum pyr_err wire_encode(const struct wire_message *message,
                          size_t *ret_bytes,
                          struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    const struct wire_kind_row *row = kind_check(message, reterr, &err);
-    if (!row) {
-        return err;
-    }
+    const struct wire_kind_row *row = wire_kind_row(message->kind);
+    TRY(kind_check(message, row, reterr));
+    ASSERT(row);
+
     struct frame frame = {.header = {.kind = row->kind,
                                      .version = message->version,
                                      .flags = row->is_peer ? FRAME_HAS_SENDER : 0,
@@ -171,7 +166,7 @@ enum pyr_err wire_encode(const struct wire_message *message,
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     struct bytes_mut rest = {out.data + fields_at, out.count - fields_at};
-    err = fields_put(&walk, rest, &frame.header.field_bytes, reterr);
+    enum pyr_err err = fields_put(&walk, rest, &frame.header.field_bytes, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s", row->name);
         return err;

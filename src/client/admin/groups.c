@@ -9,6 +9,7 @@
 #include "client/consumer/fetcher.h"
 #include "client/consumer/internal.h"
 #include "client/result_arena.h"
+#include "kv/entry.h"
 #include "record/consumer_protocol.h"
 
 /* -- List -- */
@@ -382,13 +383,7 @@ static int rows_compare(const void *left, const void *right)
 {
     const struct row *one = left;
     const struct row *other = right;
-    struct bytes name = one->topic->name;
-    struct bytes other_name = other->topic->name;
-    size_t shorter = MIN(name.count, other_name.count);
-    int order = memcmp(name.data, other_name.data, shorter);
-    if (order == 0) {
-        order = (name.count > other_name.count) - (name.count < other_name.count);
-    }
+    int order = kv_compare(one->topic->name, other->topic->name);
     return order != 0 ? order : (one->number > other->number) - (one->number < other->number);
 }
 

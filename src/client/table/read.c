@@ -164,13 +164,14 @@ static enum pyr_err requests_run(struct served_reader *reader,
     for (uint32_t index = 0; index < count; index++) {
         struct client_call *call = &reader->requests[index].call;
         const struct wire_table_entries *response = &call->response.as.table_entries;
-        if (err == PYR_OK && call->error.code != PYR_OK) {
+        if (err != PYR_OK) {
+            /* An earlier response has failed the read, so this one is only released. */
+        } else if (call->error.code != PYR_OK) {
             err = err_set(reterr, call->error.code, "%s", call->error.message);
-        } else if (err == PYR_OK &&
-                   call->response.kind != reader->requests[index].message.kind + 1) {
+        } else if (call->response.kind != reader->requests[index].message.kind + 1) {
             err = err_set(reterr, PYR_ERR_CORRUPT,
                           "a node sent the wrong kind of response to a read");
-        } else if (err == PYR_OK) {
+        } else {
             struct cursor *cursor = &reader->cursors[partitions[index]];
             cursor->version = cursor->is_pinned ? cursor->version : response->version_end;
             cursor->is_pinned = reader->is_pinned;
@@ -191,11 +192,11 @@ static enum pyr_err read_partitions(struct served_reader *reader,
     const struct served_table *table = reader->table;
     uint32_t partitions[CONCURRENT_MAX];
     uint32_t count = 0;
-    enum pyr_err err = reader->pin_error.code;
-    if (err != PYR_OK) {
-        return err_set(reterr, err, "cannot pin the table: %s", reader->pin_error.message);
+    if (reader->pin_error.code != PYR_OK) {
+        return err_set(reterr, reader->pin_error.code, "cannot pin the table: %s",
+                       reader->pin_error.message);
     }
-    for (uint32_t partition = 0; partition < table->partition_count && err == PYR_OK; partition++) {
+    for (uint32_t partition = 0; partition < table->partition_count; partition++) {
         struct client_request *request = &reader->requests[count];
         struct wire_table_query *query = steps->prepare(reader, partition, &request->message, arg);
         if (query) {
@@ -203,16 +204,16 @@ static enum pyr_err read_partitions(struct served_reader *reader,
             query->is_pinned = reader->cursors[partition].is_pinned;
             query->version_min =
                 query->is_pinned ? reader->cursors[partition].version : query->version_min;
-            err = served_call_init(table, partition, &request->call, reterr);
+            TRY(served_call_init(table, partition, &request->call, reterr));
             request->call.prefers_replica = reader->options.level == PYR_LEVEL_LOCAL;
             partitions[count++] = partition;
         }
-        if (err == PYR_OK && (count == CONCURRENT_MAX || partition + 1 == table->partition_count)) {
-            err = requests_run(reader, steps, arg, partitions, count, reterr);
+        if (count == CONCURRENT_MAX || partition + 1 == table->partition_count) {
+            TRY(requests_run(reader, steps, arg, partitions, count, reterr));
             count = 0;
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 static struct bytes arena_copy(struct result_arena *arena, struct bytes bytes)
@@ -432,7 +433,7 @@ static enum pyr_err scan_accept(struct served_reader *reader,
     io_free(reader->io, cursor->page);
     cursor->page = page;
     cursor->row_next = 0;
-    cursor->rows_max *= cursor->rows_max < WIRE_TABLE_ROWS_MAX ? 2 : 1;
+    cursor->rows_max = MIN(2 * cursor->rows_max, WIRE_TABLE_ROWS_MAX);
     cursor->has_more = response->has_more;
     return PYR_OK;
 }

@@ -105,7 +105,7 @@ static enum pyr_err place_read_set(struct placement *placement,
     return PYR_OK;
 }
 
-/* Convert the changes of @call to @rows. */
+/* Convert the changes of @call to @rows, and place them and the read set in one partition. */
 static enum pyr_err encode_changes(struct placement *placement,
                                    const struct kv_write_call *call,
                                    struct wire_table_change *rows,
@@ -134,6 +134,9 @@ static enum pyr_err encode_changes(struct placement *placement,
             TRY(place_key(placement, rows[index].key, reterr));
         }
     }
+    if (call->reads) {
+        TRY(place_read_set(placement, call->reads, reterr));
+    }
     return PYR_OK;
 }
 
@@ -150,13 +153,19 @@ static enum pyr_err write_send(struct served_table *table,
     struct wire_table_write *request = &message->as.table_write;
     struct table_session session = {0};
     struct client_call blank;
-    enum pyr_err err = served_call_init(table, partition, &blank, reterr);
-    if (err == PYR_OK) {
-        blank.deadline_ns = client_deadline_ns(client, 0);
-        err = session_take(table->client, table->partitions[partition].log, &session, reterr);
+    if (wire_head_bytes(message) > FRAME_FIELDS_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "the keys and values of a write exceed %" PRIu32
+                       " bytes; write less at a time",
+                       FRAME_FIELDS_BYTES_MAX);
     }
+    TRY(served_call_init(table, partition, &blank, reterr));
+    blank.deadline_ns = client_deadline_ns(client, 0);
+    TRY(session_take(table->client, table->partitions[partition].log, &session, reterr));
+
+    enum pyr_err err = PYR_OK;
     bool is_final = false;
-    for (bool is_pending = err == PYR_OK; is_pending;) {
+    for (bool is_pending = true; is_pending;) {
         request->log = session.log;
         request->timeout_ms = client_request_timeout_ms(client);
         request->producer = session.producer;
@@ -220,22 +229,14 @@ enum pyr_err served_write(struct served_table *table,
     struct wire_table_write_response result = {0};
     enum pyr_err err = encode_changes(&placement, call, rows, reterr);
     if (err == PYR_OK) {
-        err = place_read_set(&placement, &reads, reterr);
-    }
-    if (err == PYR_OK && wire_head_bytes(&message) > FRAME_FIELDS_BYTES_MAX) {
-        err =
-            err_set(reterr, PYR_ERR_TOO_LARGE,
-                    "the keys and values of a write exceed %" PRIu32 " bytes; write less at a time",
-                    FRAME_FIELDS_BYTES_MAX);
-    }
-    if (err == PYR_OK) {
         err = write_send(table, placement.partition, &message, &result, reterr);
     }
     io_free(io, rows);
-    if (err == PYR_OK && call->sum) {
+    TRY(err);
+    if (call->sum) {
         *call->sum = result.sum;
     }
-    if (err == PYR_OK && ret_receipt) {
+    if (ret_receipt) {
         *ret_receipt = (struct pyr_receipt){.offset = result.offset,
                                             .offset_end = result.offset_end,
                                             .epoch = result.epoch,
@@ -243,5 +244,5 @@ enum pyr_err served_write(struct served_table *table,
                                             .replicas_durable = result.replicas_durable,
                                             .partition = placement.partition};
     }
-    return err;
+    return PYR_OK;
 }

@@ -32,21 +32,11 @@ void group_enqueue(struct hosted_partition *hosted, struct op *op)
 
 static enum status status_of_result(enum group_result result)
 {
-    static const enum status statuses[] = {[GROUP_OK] = STATUS_OK,
-                                           [GROUP_PENDING] = STATUS_GROUP_PENDING,
-                                           [GROUP_REBALANCING] = STATUS_GROUP_REBALANCING,
-                                           [GROUP_UNKNOWN_MEMBER] = STATUS_GROUP_UNKNOWN_MEMBER,
-                                           [GROUP_STALE_GENERATION] = STATUS_GROUP_STALE_GENERATION,
-                                           [GROUP_FENCED] = STATUS_GROUP_FENCED,
-                                           [GROUP_NO_COMMON_PROTOCOL] =
-                                               STATUS_GROUP_NO_COMMON_PROTOCOL,
-                                           [GROUP_INVALID_TIMEOUT] = STATUS_GROUP_INVALID_TIMEOUT,
-                                           [GROUP_FULL] = STATUS_GROUP_FULL,
-                                           [GROUP_NOT_EMPTY] = STATUS_GROUP_NOT_EMPTY,
-                                           [GROUP_NOT_FOUND] = STATUS_GROUP_NOT_FOUND,
-                                           [GROUP_ID_RESERVED] = STATUS_GROUP_ID_RESERVED};
-
-    return statuses[result];
+    ASSERT_STATIC(STATUS_GROUP_ID_RESERVED - STATUS_GROUP_PENDING ==
+                      GROUP_ID_RESERVED - GROUP_PENDING,
+                  "each result has a status");
+    return result == GROUP_OK ? STATUS_OK
+                              : (enum status)(STATUS_GROUP_PENDING + (result - GROUP_PENDING));
 }
 
 static void copy_view(struct group_op *op, const struct group *group)
@@ -297,8 +287,9 @@ bool groups_delete_offsets(struct groups *groups, struct group_op *op)
     }
     uint32_t count = 0;
     for (uint32_t index = 0; index < args->offset_count; index++) {
-        rows[count] = args->offsets[index];
-        count += !op->is_subscribed[index];
+        if (!op->is_subscribed[index]) {
+            rows[count++] = args->offsets[index];
+        }
     }
     return write_offsets(groups, op, rows, count);
 }
@@ -471,12 +462,13 @@ bool groups_delete(struct groups *groups, struct group_op *op)
     struct pyr_error error;
     struct offsets_batch batch = {0};
     uint8_t *memory = io_alloc_raw(io, OFFSETS_BATCH_BYTES_MAX, 1);
+    if (!memory) {
+        op_complete(hosted->broker, &op->op, STATUS_NO_MEMORY);
+        return true;
+    }
     enum pyr_err err =
-        memory
-            ? offsets_delete_group(groups->offsets, op->group, partition_now_ms(hosted->partition),
-                                   (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch,
-                                   &error)
-            : err_set(&error, PYR_ERR_NO_MEMORY, "out of memory deleting a group");
+        offsets_delete_group(groups->offsets, op->group, partition_now_ms(hosted->partition),
+                             (struct bytes_mut){memory, OFFSETS_BATCH_BYTES_MAX}, &batch, &error);
     bool is_handled = true;
     op->wait.result = batch.batch.count > 0 ? GROUP_OK : GROUP_NOT_FOUND;
     if (err != PYR_OK) {

@@ -331,6 +331,9 @@ static enum pyr_err delete_records(struct hosted_partition *hosted,
     struct record_offset offset = produce->delete_before.value == -1
                                       ? partition_record_bounds(hosted->partition).committed
                                       : produce->delete_before;
+    if (produce->delete_before.value < -1) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
+    }
     TRY(replica_delete_records(hosted->replica, offset, &proposal, reterr));
     /* If the log already starts at that offset, there is no commit to wait for. */
     produce->delete_before = offset;
@@ -363,14 +366,21 @@ static enum status append_op(struct hosted_partition *hosted,
     }
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     bool is_table = produce->op.kind == OP_TABLE_WRITE;
-    enum pyr_err err = is_table ? PYR_OK : validator_check(hosted->broker, produce, reterr);
+    enum pyr_err err = PYR_OK;
+    if (!is_table) {
+        err = validator_check(hosted->broker, produce, reterr);
+    }
     tracing_enter(hosted->broker, &produce->op, TRACE_APPEND);
-    enum status status = err != PYR_OK ? validator_status(err)
-                         : is_table
-                             ? table_write_append(hosted, (struct table_write_op *)produce, reterr)
-                         : hosted->table && hosted->table->settings.is_enabled
-                             ? table_produce(hosted->table, produce, reterr)
-                             : status_of(produce_append(hosted, produce, reterr));
+    enum status status;
+    if (err != PYR_OK) {
+        status = validator_status(err);
+    } else if (is_table) {
+        status = table_write_append(hosted, (struct table_write_op *)produce, reterr);
+    } else if (hosted->table && hosted->table->settings.is_enabled) {
+        status = table_produce(hosted->table, produce, reterr);
+    } else {
+        status = status_of(produce_append(hosted, produce, reterr));
+    }
     if (status == STATUS_OK) {
         tracing_on_append(hosted, produce);
     } else {

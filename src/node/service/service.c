@@ -25,7 +25,7 @@ static const struct {
     const char *text;
 } statuses[STATUS_COUNT] = {
 
-#define STATUS(name, err, text) {err, text},
+#define STATUS(name, err, kafka, text) {err, text},
 #include "node/service/status.def"
 #undef STATUS
 };

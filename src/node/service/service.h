@@ -40,7 +40,7 @@ struct scram;
 
 enum status {
 
-#define STATUS(name, err, text) STATUS_##name,
+#define STATUS(name, err, kafka, text) STATUS_##name,
 #include "node/service/status.def"
 #undef STATUS
     STATUS_COUNT

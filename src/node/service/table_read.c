@@ -264,11 +264,29 @@ static uint64_t read_deadline_ns(const struct hosted_partition *hosted,
     return is_early ? early_ns : hosted_deadline_ns(hosted, op);
 }
 
+static enum pyr_err read_execute(struct table_host *table,
+                                 struct table_read_op *read,
+                                 struct pyr_error *reterr)
+{
+    trace_enter(&read->op.timer, TRACE_READ, table->hosted->broker->now_ns);
+    read->result.entries.version_end = table->published.version;
+    if (read->op.kind == OP_TABLE_READ) {
+        if (read->args.read.events_done != 0) {
+            TRY(release_events(table, read->args.read.events_done, reterr));
+        }
+        read_keys(table, read);
+    } else if (read->op.kind == OP_TABLE_SCAN) {
+        TRY(read_range(table, read, reterr));
+    } else {
+        read_stat(table, read);
+    }
+    return table_check_pinned(table, read, reterr);
+}
+
 /* Complete @read, or return false if it has to wait. */
 static bool read_try(struct hosted_partition *hosted, struct table_read_op *read)
 {
     struct table_host *table = hosted->table;
-    struct op *op = &read->op;
     struct pyr_error error;
 
     if (table_advance(hosted, &error) != PYR_OK) {
@@ -284,20 +302,8 @@ static bool read_try(struct hosted_partition *hosted, struct table_read_op *read
         err_wrap(&error, "the read timed out");
     }
     if (err == PYR_OK) {
-        trace_enter(&op->timer, TRACE_READ, hosted->broker->now_ns);
-        read->result.entries.version_end = table->published.version;
+        err = read_execute(table, read, &error);
     }
-    if (err == PYR_OK && op->kind == OP_TABLE_READ && read->args.read.events_done != 0) {
-        err = release_events(table, read->args.read.events_done, &error);
-    }
-    if (err == PYR_OK && op->kind == OP_TABLE_READ) {
-        read_keys(table, read);
-    } else if (err == PYR_OK && op->kind == OP_TABLE_SCAN) {
-        err = read_range(table, read, &error);
-    } else if (err == PYR_OK) {
-        read_stat(table, read);
-    }
-    err = err == PYR_OK ? table_check_pinned(table, read, &error) : err;
     read_complete(hosted, read, err == PYR_OK ? NULL : &error);
     return true;
 }

@@ -166,13 +166,14 @@ static enum pyr_err append_batch(struct hosted_partition *hosted,
 {
     struct produce_op *produce = &write->produce;
 
-    produce->batch = (struct bytes){batch.data, batch.count};
+    const struct bytes sealed = {batch.data, batch.count};
+    TRY(batch_header_read(sealed, &produce->validation.header, reterr));
+    produce->batch = sealed;
     produce->token = CONDITION_NONE;
     produce->expected_end.value = is_accepted ? CONDITION_NONE : INT64_MAX;
     produce->is_strict = true;
     produce->resume_position = write->args.resume_position;
-    enum pyr_err err = batch_header_read(produce->batch, &produce->validation.header, reterr);
-    err = err == PYR_OK ? produce_append(hosted, produce, reterr) : err;
+    enum pyr_err err = produce_append(hosted, produce, reterr);
     produce->batch.data = NULL; /* Its size is still needed for statistics. */
     return err;
 }
@@ -213,6 +214,10 @@ static enum pyr_err evaluate_and_append(struct table_host *table,
     struct pyr_error verdict = {0};
     struct bytes_mut batch = {0};
 
+    TRY(table_prepare_write(table->hosted, reterr));
+    if (table->work_left <= 0) {
+        return table_fail_busy(table, reterr);
+    }
     TRY(kv_engine_begin(engine, write->args.change_count, io_now_wall_ms(engine->io), reterr));
     bool is_accepted = evaluate(table, write, &batch, &verdict) == PYR_OK && batch.data;
     enum pyr_err err = is_accepted ? append_batch(table->hosted, write, batch, true, reterr)
@@ -256,11 +261,7 @@ enum status table_write_append(struct hosted_partition *hosted,
     if (err != PYR_OK || write->produce.response.result != REPLICA_APPENDED) {
         return status_of(err);
     }
-    err = table_prepare_write(hosted, reterr);
-    if (err == PYR_OK && hosted->table->work_left <= 0) {
-        err = table_fail_busy(hosted->table, reterr);
-    }
-    return status_of(err == PYR_OK ? evaluate_and_append(hosted->table, write, reterr) : err);
+    return status_of(evaluate_and_append(hosted->table, write, reterr));
 }
 
 /* -- Completing -- */

@@ -77,9 +77,10 @@ static void changes_submit(struct kafka_call *call, struct changes *changes)
 {
     uint32_t count = 0;
     for (uint32_t index = 0; index < changes->count; index++) {
-        changes->entries[count] = changes->entries[index];
-        changes->outcomes[count] = changes->outcomes[index];
-        count += *changes->outcomes[index].code == KAFKA_NONE;
+        if (*changes->outcomes[index].code == KAFKA_NONE) {
+            changes->entries[count] = changes->entries[index];
+            changes->outcomes[count++] = changes->outcomes[index];
+        }
     }
     changes->count = count;
     if (count > 0) {
@@ -383,10 +384,13 @@ static void alter_users(struct kafka_call *call)
         struct wire_access entry = credential_entry(credential, wanted->name);
         entry.salt = wanted->salt;
         entry.number = (uint32_t)wanted->iterations;
-        if (may_change(call, changes, entry, &outcome)) {
-            entry.stored_key.count *= credential_set_keys(credential, wanted->salted_password);
-            changes_add(call, changes, entry, outcome, KAFKA_UNACCEPTABLE_CREDENTIAL);
+        if (!may_change(call, changes, entry, &outcome)) {
+            continue;
         }
+        if (!credential_set_keys(credential, wanted->salted_password)) {
+            entry.stored_key.count = 0; /* This makes the entry invalid. */
+        }
+        changes_add(call, changes, entry, outcome, KAFKA_UNACCEPTABLE_CREDENTIAL);
     }
     changes_submit(call, changes);
 }

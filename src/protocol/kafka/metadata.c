@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "group/offsets.h"
+#include "kv/entry.h"
 #include "metadata/topics.h"
 #include "node/broker_shard.h"
 #include "node/service/admin_ops.h"
@@ -332,12 +333,7 @@ static int wanted_compare(const void *left, const void *right)
 {
     const struct wanted *one = left;
     const struct wanted *other = right;
-    size_t count = MIN(one->name.count, other->name.count);
-    int order = count > 0 ? memcmp(one->name.data, other->name.data, count) : 0;
-
-    order = order != 0
-                ? order
-                : (one->name.count > other->name.count) - (one->name.count < other->name.count);
+    int order = kv_compare(one->name, other->name);
     return order != 0 ? order : memcmp(&one->id, &other->id, sizeof one->id);
 }
 

@@ -186,17 +186,11 @@ static void delete_records(struct kafka_call *call,
     if (row->error_code != KAFKA_NONE) {
         return;
     }
-    if (before < -1) {
-        row->error_code = KAFKA_OFFSET_OUT_OF_RANGE;
-    } else {
-        deletion->op.kind = OP_DELETE_RECORDS;
-        int32_t timeout_ms = call->request.delete_records.timeout_ms;
-        deletion->op.timeout_ms = kafka_remaining_ms(call, MAX(timeout_ms, DELETE_RECORDS_MS_MIN));
-        deletion->acks = ACKS_ALL;
-        deletion->token = deletion->expected_end.value = -1;
-        deletion->delete_before.value = before;
-        kafka_submit(call, &deletion->op, on_deleted, row);
-    }
+    int32_t timeout_ms = call->request.delete_records.timeout_ms;
+    deletion->op.kind = OP_DELETE_RECORDS;
+    deletion->op.timeout_ms = kafka_remaining_ms(call, MAX(timeout_ms, DELETE_RECORDS_MS_MIN));
+    deletion->delete_before.value = before;
+    kafka_submit(call, &deletion->op, on_deleted, row);
 }
 
 void kafka_handle_delete_records(struct kafka_call *call)

@@ -95,17 +95,6 @@ static enum pyr_err find_offset_in(struct find_offset_op *find,
     return PYR_OK;
 }
 
-static enum pyr_err log_trim_in(struct produce_op *produce,
-                                const struct wire_log_trim *args,
-                                struct pyr_error *reterr)
-{
-    if (args->offset < 0) { /* The service would interpret -1 as the high watermark. */
-        return err_set(reterr, PYR_ERR_OUT_OF_RANGE, "cannot trim a log to a negative offset");
-    }
-    produce->delete_before.value = args->offset;
-    return PYR_OK;
-}
-
 /* -- Tables -- */
 
 static enum pyr_err table_read_in(struct table_read_op *read,
@@ -207,7 +196,10 @@ static enum pyr_err arguments_in(struct native_request *request,
         request->as.produce.token = message->as.raise_token.token;
         break;
     case OP_DELETE_RECORDS:
-        return log_trim_in(&request->as.produce, &message->as.log_trim, reterr);
+        /* Only in Kafka's protocol does -1 stand for the high watermark. */
+        request->as.produce.delete_before.value =
+            message->as.log_trim.offset == -1 ? INT64_MIN : message->as.log_trim.offset;
+        break;
     case OP_FETCH:
         return fetch_in(&request->as.fetch, &message->as.fetch, reterr);
     case OP_FIND_OFFSET:

@@ -84,18 +84,13 @@ static struct wire_table_write_response table_write_out(const struct table_write
 
 static uint8_t verdict_of(enum status status)
 {
-    static const uint8_t verdicts[STATUS_COUNT] = {
-        [STATUS_GROUP_PENDING] = WIRE_VERDICT_WAIT,
-        [STATUS_GROUP_REBALANCING] = WIRE_VERDICT_REJOIN,
-        [STATUS_GROUP_UNKNOWN_MEMBER] = WIRE_VERDICT_NO_MEMBER,
-        [STATUS_GROUP_STALE_GENERATION] = WIRE_VERDICT_OLD,
-        [STATUS_GROUP_FENCED] = WIRE_VERDICT_FENCED,
-        [STATUS_GROUP_NO_COMMON_PROTOCOL] = WIRE_VERDICT_PROTOCOL,
-        [STATUS_GROUP_INVALID_TIMEOUT] = WIRE_VERDICT_SESSION,
-        [STATUS_GROUP_FULL] = WIRE_VERDICT_FULL,
-        [STATUS_GROUP_NOT_EMPTY] = WIRE_VERDICT_HAS_MEMBERS,
-        [STATUS_GROUP_NOT_FOUND] = WIRE_VERDICT_NO_GROUP};
-    return verdicts[status];
+    ASSERT_STATIC(STATUS_GROUP_NOT_FOUND - STATUS_GROUP_PENDING ==
+                      WIRE_VERDICT_NO_GROUP - WIRE_VERDICT_WAIT,
+                  "each verdict has a status");
+    if (status < STATUS_GROUP_PENDING || status > STATUS_GROUP_NOT_FOUND) {
+        return WIRE_VERDICT_DONE;
+    }
+    return (uint8_t)(WIRE_VERDICT_WAIT + (status - STATUS_GROUP_PENDING));
 }
 
 static const struct wire_group_member *members_out(const struct group_op *group)

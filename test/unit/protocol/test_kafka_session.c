@@ -708,7 +708,7 @@ TEST(kafka_security, refuses_sasl_without_authentication)
 TEST(kafka_error_of, has_a_code_for_every_status)
 {
     static const char *const names[] = {
-#define STATUS(name, err, text) #name,
+#define STATUS(name, err, kafka, text) #name,
 #include "node/service/status.def"
 #undef STATUS
     };
@@ -718,6 +718,6 @@ TEST(kafka_error_of, has_a_code_for_every_status)
         status++;
     }
     if (status < STATUS_COUNT) {
-        fail_msg("protocol/kafka/errors.c has no code for STATUS_%s", names[status]);
+        fail_msg("status.def has no Kafka code for STATUS_%s", names[status]);
     }
 }
