@@ -508,18 +508,7 @@ enum pyr_err client_call_start(struct client *client,
     }
     /* A request is encoded before its node is known, so it uses the oldest version that has all its
      * fields. */
-    message->version = WIRE_VERSION_MIN;
-    if ((message->kind == WIRE_NODE_ADD && message->as.node_add.is_existing) ||
-        (message->kind == WIRE_PARTITION_MOVE && message->as.partition_move.bytes_per_s > 0)) {
-        message->version = WIRE_VERSION_CLUSTER_OPS;
-    }
-    if ((message->kind == WIRE_METADATA && message->as.metadata.page_count_max > 0) ||
-        (message->kind == WIRE_OFFSETS_FETCH && message->as.offsets.page_count_max > 0)) {
-        message->version = WIRE_VERSION_PAGES;
-    }
-    if (message->kind == WIRE_TOPIC_CREATE && message->as.topic_create.config_count > 0) {
-        message->version = WIRE_VERSION_CREATE_CONFIGS;
-    }
+    message->version = wire_version_needed(message);
     message->correlation = call->correlation;
     if (call->target == CLIENT_LEADER) {
         message->shard = call->partition->key;

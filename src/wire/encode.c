@@ -94,6 +94,28 @@ static enum pyr_err kind_check(const struct wire_message *message,
     return PYR_OK;
 }
 
+uint8_t wire_version_needed(const struct wire_message *message)
+{
+    static const struct wire_uuid zeros;
+    const struct wire_kind_row *row = wire_kind_row(message->kind);
+    if (!row) {
+        return WIRE_VERSION_MIN;
+    }
+    uint8_t version = (uint8_t)MAX(row->since, WIRE_VERSION_MIN);
+    struct wire_walk walk;
+    wire_walk_begin(&walk, row->body, &message->as, WIRE_VERSION);
+    const char *value;
+    const struct wire_field *field;
+    while ((field = wire_walk_next(&walk, &value)) != NULL) {
+        if (field->since > version &&
+            (field->limit > 0 ? wire_variable_get(field, value).count > 0
+                              : memcmp(value, &zeros, field->bytes) != 0)) {
+            version = field->since;
+        }
+    }
+    return version;
+}
+
 size_t wire_head_bytes(const struct wire_message *message)
 {
     const struct wire_kind_row *row = wire_kind_row(message->kind);

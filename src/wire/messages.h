@@ -66,9 +66,6 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_VERSION_MIN 5
 #define WIRE_VERSION     6
 
-/* The version that added paged lists. */
-#define WIRE_VERSION_PAGES 6
-
 /* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE accepts
  * them. Clients of 0.1.0 send both requests in version 4. */
 #define WIRE_VERSION_TOPIC_SETTINGS 5
@@ -168,6 +165,10 @@ const char *wire_kind_name(uint32_t kind);
 
 /** Return the highest version supported both here and in the range @least to @most, or 0. */
 uint8_t wire_version_common(uint32_t least, uint32_t most);
+
+/** Return the oldest supported version that has the kind of @message and all of its nonzero fields.
+ * The fields of array elements are not examined. */
+uint8_t wire_version_needed(const struct wire_message *message);
 
 /** Return the encoded size of @message without its payload. */
 size_t wire_head_bytes(const struct wire_message *message);

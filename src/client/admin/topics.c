@@ -207,22 +207,6 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
                           strnlen(table->indexes, TABLE_INDEXES_BYTES_MAX)}};
 }
 
-/* Send the change @message for topic @name to the controller and wait. If @adds_partitions, also
- * wait until the topic accepts appends. */
-static enum pyr_err change_submit(struct pyr_client *client,
-                                  const char *name,
-                                  struct wire_message *message,
-                                  bool adds_partitions,
-                                  struct pyr_error *reterr)
-{
-    enum pyr_err err = client_run(client->client, NULL, message, NULL, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "topic '%s'", name);
-        return err;
-    }
-    return adds_partitions ? client_topic_await_leaders(client->client, name, reterr) : PYR_OK;
-}
-
 static enum pyr_err change_check(const struct pyr_client *client,
                                  const char *name,
                                  struct pyr_error *reterr)
@@ -463,7 +447,11 @@ static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
 {
     TRY(change_check(client, name, reterr));
     struct wire_message message = {.kind = kind, .as.topic_selector.name = bytes_of_text(name)};
-    return change_submit(client, name, &message, kind == WIRE_TOPIC_RESTORE, reterr);
+    enum pyr_err err = client_run(client->client, NULL, &message, NULL, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "topic '%s'", name);
+    }
+    return err;
 }
 
 enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struct pyr_error *reterr)
@@ -475,7 +463,8 @@ enum pyr_err pyr_topic_restore(struct pyr_client *client,
                                const char *name,
                                struct pyr_error *reterr)
 {
-    return topic_delete_or_restore(client, name, WIRE_TOPIC_RESTORE, reterr);
+    TRY(topic_delete_or_restore(client, name, WIRE_TOPIC_RESTORE, reterr));
+    return client_topic_await_leaders(client->client, name, reterr);
 }
 
 enum pyr_err pyr_topic_delete_before(struct pyr_client *client,

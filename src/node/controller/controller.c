@@ -82,27 +82,26 @@ static struct controller_ctx make_context(struct metadata_manager *manager)
     };
 }
 
+static struct request_id request_of(const struct wire_admin *args)
+{
+    struct request_id id;
+    memcpy(id.value, args->request.value, REQUEST_ID_BYTES);
+    return id;
+}
+
 static enum pyr_err evaluate_creation(struct metadata_manager *manager,
                                       const struct controller_ctx *ctx,
-                                      const struct topic_op *args,
-                                      const char *name,
+                                      struct cluster_create_request creation,
                                       struct pyr_error *reterr)
 {
-    struct cluster_create_request creation = {.request = args->request,
-                                              .name = name,
-                                              .partition_count = args->partition_count,
-                                              .replication_factor = args->replication_factor,
-                                              .fields = args->fields,
-                                              .configs = args->configs,
-                                              .assignment = args->assignment};
     /* The segment size is zero, the default, except in tests that want the log compacted early. */
     const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
                                             .segment_bytes =
                                                 manager->broker->node->metadata_segment_bytes};
     /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
-    if (strcmp(name, OFFSETS_TOPIC) == 0) {
+    if (strcmp(creation.name, OFFSETS_TOPIC) == 0) {
         creation = (struct cluster_create_request){.request = creation.request,
-                                                   .name = name,
+                                                   .name = OFFSETS_TOPIC,
                                                    .is_internal = true,
                                                    .partition_count = OFFSETS_PARTITIONS,
                                                    .fields = &compacted};
@@ -115,28 +114,44 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                      struct op *op,
                                      struct pyr_error *reterr)
 {
-    const struct topic_op *args = (struct topic_op *)op;
+    const struct topic_op *topic = (struct topic_op *)op;
+    const struct wire_admin *args = &topic->args;
+    uint32_t width = args->assignment_width;
     char name[TOPIC_NAME_BYTES_MAX + 1];
-    const struct cluster_topic_selector selector = {args->request, args->topic, name};
+    const struct cluster_topic_selector selector = {request_of(args), args->topic, name};
+    const struct topic_config_changes configs = {args->configs, args->config_count,
+                                                 args->replaces_configs};
+    const struct cluster_assignment assignment = {width > 0 ? args->assigned_count / width : 0,
+                                                  width, (const void *)args->assigneds};
+    ASSERT_STATIC(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
 
     string_copy(args->name, name, sizeof name);
-    if (args->op.kind == OP_TOPIC_CREATE) {
-        return evaluate_creation(manager, ctx, args, name, reterr);
+    if (op->kind == OP_TOPIC_CREATE) {
+        const struct cluster_create_request creation = {.request = selector.request,
+                                                        .name = name,
+                                                        .partition_count = args->partition_count,
+                                                        .replication_factor =
+                                                            args->replication_factor,
+                                                        .fields = topic->fields,
+                                                        .configs = configs,
+                                                        .assignment = assignment};
+        return evaluate_creation(manager, ctx, creation, reterr);
     }
-    if (args->op.kind == OP_TOPIC_ALTER) {
+    if (op->kind == OP_TOPIC_ALTER) {
         const struct cluster_alter_request alteration = {.selector = selector,
-                                                         .version = args->version,
+                                                         .version = topic->version,
                                                          .partition_count = args->partition_count,
                                                          .replication_factor =
                                                              args->replication_factor,
-                                                         .fields = args->fields,
-                                                         .configs = args->configs,
-                                                         .assignment = args->assignment};
+                                                         .fields = topic->fields,
+                                                         .configs = configs,
+                                                         .assignment = assignment};
         return cluster_topic_alter(ctx, &alteration, &manager->change, reterr);
     }
-    return args->op.kind == OP_TOPIC_DELETE
-               ? cluster_topic_delete(ctx, &selector, &manager->change, reterr)
-               : cluster_topic_restore(ctx, &selector, &manager->change, reterr);
+    if (op->kind == OP_TOPIC_DELETE) {
+        return cluster_topic_delete(ctx, &selector, &manager->change, reterr);
+    }
+    return cluster_topic_restore(ctx, &selector, &manager->change, reterr);
 }
 
 enum pyr_err controller_reassign(struct metadata_manager *manager,
@@ -144,22 +159,22 @@ enum pyr_err controller_reassign(struct metadata_manager *manager,
                                  struct op *op,
                                  struct pyr_error *reterr)
 {
-    struct topic_op *args = (struct topic_op *)op;
-    uint32_t count = args->assignment.partition_count > 0 ? args->assignment.replica_count : 0;
-    struct cluster_reassignment move = {.log = args->op.log,
+    struct topic_op *topic = (struct topic_op *)op;
+    uint32_t count = topic->args.assigned_count;
+    struct cluster_reassignment move = {.log = op->log,
                                         .node_count = (int32_t)count,
-                                        .bytes_per_s = args->bytes_per_s};
+                                        .bytes_per_s = topic->bytes_per_s};
     if (count > REPLICATION_FACTOR_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
                        count, REPLICATION_FACTOR_MAX);
     }
     for (uint32_t index = 0; index < count; index++) {
-        move.nodes[index] = args->assignment.nodes[index];
+        move.nodes[index] = topic->args.assigneds[index].node;
     }
     enum pyr_err err =
-        cluster_partition_reassign(ctx, &move, args->reassignments, &manager->change, reterr);
+        cluster_partition_reassign(ctx, &move, topic->args.reassignments, &manager->change, reterr);
     if (err == PYR_ERR_INVALID || err == PYR_ERR_BUSY) {
-        args->rejected = REQUEST_PART_ASSIGNMENT;
+        topic->rejected = REQUEST_PART_ASSIGNMENT;
     }
     return err;
 }
@@ -169,8 +184,10 @@ enum pyr_err controller_change_access(struct metadata_manager *manager,
                                       struct op *op,
                                       struct pyr_error *reterr)
 {
-    const struct topic_op *args = (struct topic_op *)op;
-    return cluster_access_alter(ctx, &args->request, args->access, &manager->change, reterr);
+    const struct wire_admin *args = &((struct topic_op *)op)->args;
+    const struct request_id request = request_of(args);
+    const struct access_table changes = {args->changes, args->change_count};
+    return cluster_access_alter(ctx, &request, changes, &manager->change, reterr);
 }
 
 /* Return @op as a struct topic_op, or NULL if it is of another kind. */
@@ -192,7 +209,7 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
         ctx.ret_rejected = &topic->rejected;
     }
     enum pyr_err err = op_rules_of(op)->evaluate(manager, &ctx, op, reterr);
-    if (topic && topic->is_dry_run) {
+    if (topic && topic->args.is_dry_run) {
         manager->change.batch.count = 0;
     }
     return err;
@@ -367,7 +384,7 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
     struct topic_op *topic = as_topic_op(op);
 
     if (topic) {
-        topic->topic = manager->change.topic.id;
+        topic->args.topic = manager->change.topic.id;
         topic->metadata_end = metadata_image_end(manager->meta);
     }
     /* A retried request may refer to a topic that is no longer in the metadata. Then
@@ -376,8 +393,9 @@ static void complete_request(struct metadata_manager *manager, struct op *op)
         topic_op_set_result(topic, &manager->change.topic);
     }
     /* Kafka's responses have no place for a warning. */
-    for (uint32_t index = 0; topic && !topic->is_dry_run && index < topic->configs.count; index++) {
-        const struct wire_config_change *change = &topic->configs.items[index];
+    for (uint32_t index = 0; topic && !topic->args.is_dry_run && index < topic->args.config_count;
+         index++) {
+        const struct wire_config_change *change = &topic->args.configs[index];
         if (topic_config_is_ignored(change)) {
             broker_log(manager->broker, "setting_ignored",
                        "topic '%s': %s has no effect in Pyralog", manager->change.topic.name,
@@ -547,7 +565,7 @@ void controller_step(struct metadata_manager *manager)
 void controller_enqueue(struct broker_shard *broker, struct op *op)
 {
     struct metadata_manager *manager = broker->manager;
-    struct bytes name = as_topic_op(op) ? as_topic_op(op)->name : (struct bytes){0};
+    struct bytes name = as_topic_op(op) ? as_topic_op(op)->args.name : (struct bytes){0};
 
     /* A name that is too long or contains a NUL would be truncated, and could match another
      * topic. */

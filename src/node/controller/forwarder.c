@@ -22,8 +22,6 @@ static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC
 #define ACTION_COUNT COUNT_OF(actions)
 
 ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
-ASSERT_STATIC((size_t)WIRE_ASSIGNED_MAX * sizeof(struct wire_replica_node) <= BROKER_ROWS_BYTES,
-              "the arrays of an ADMIN message fit into the shard's buffer");
 
 static bool is_self(const struct broker_shard *broker, struct node_id node)
 {
@@ -37,7 +35,7 @@ static struct topic_op *find_unanswered(struct forwarder *forwarder, const struc
     struct op *op = forwarder->unanswered.first;
 
     for (int count = 0; op && count < WINDOW_OPS; count++, op = op->next) {
-        if (memcmp(((struct topic_op *)op)->request.value, id->value, REQUEST_ID_BYTES) == 0) {
+        if (memcmp(((struct topic_op *)op)->args.request.value, id->value, REQUEST_ID_BYTES) == 0) {
             return (struct topic_op *)op;
         }
     }
@@ -87,7 +85,7 @@ static void on_copy_done(struct op *op)
                                      .message = bytes_of_text(op->message),
                                      .rejected = (uint8_t)copy->rejected,
                                      .metadata_end = metadata_image_end(broker->manager->meta)};
-    memcpy(response->request.value, copy->request.value, REQUEST_ID_BYTES);
+    response->request = copy->args.request;
     if (copy->result) {
         const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
                                                .as.topic = *copy->result};
@@ -106,40 +104,20 @@ static void on_copy_done(struct op *op)
 
 /* -- Requests -- */
 
+static struct wire_message message_of(const struct wire_admin *args)
+{
+    return (struct wire_message){.kind = WIRE_ADMIN, .version = WIRE_VERSION, .as.admin = *args};
+}
+
 static bool has_copy(struct forwarder *forwarder, const struct wire_uuid *id)
 {
     bool has = false;
 
     LIST_FOREACH (link, &forwarder->session.ops) {
         const struct topic_op *copy = container_of(link, struct topic_op, op.session_link);
-        has |= memcmp(copy->request.value, id->value, REQUEST_ID_BYTES) == 0;
+        has |= memcmp(copy->args.request.value, id->value, REQUEST_ID_BYTES) == 0;
     }
     return has;
-}
-
-/* Give @copy its own copies of the arrays and the text in @request. */
-static void copy_arguments(struct topic_op *copy, const struct wire_admin *request)
-{
-    struct region *memory = &copy->op.results;
-    struct wire_config_change *items = region_alloc(memory, request->config_count, sizeof *items);
-    struct node_id *nodes = region_alloc(memory, request->assigned_count, sizeof *nodes);
-    uint32_t width = request->assignment_width;
-
-    for (uint32_t index = 0; items && index < request->config_count; index++) {
-        const struct wire_config_change *row = &request->configs[index];
-        items[index] = (struct wire_config_change){region_copy(memory, row->name),
-                                                   region_copy(memory, row->value), row->action};
-    }
-    for (uint32_t index = 0; nodes && index < request->assigned_count; index++) {
-        nodes[index] = request->assigneds[index].node;
-    }
-    copy->name = region_copy(memory, request->name);
-    copy->access =
-        access_table_copy((struct access_table){request->changes, request->change_count}, memory);
-    copy->configs =
-        (struct topic_config_changes){items, request->config_count, request->replaces_configs};
-    copy->assignment =
-        (struct cluster_assignment){width > 0 ? request->assigned_count / width : 0, width, nodes};
 }
 
 /* On the controller, submit a copy of the operation that node @from has forwarded. If that is not
@@ -162,13 +140,9 @@ static void on_request(struct broker_shard *broker,
     copy->op.timeout_ms = request->timeout_ms;
     copy->peer = from;
     copy->is_direct = true;
-    copy->is_dry_run = request->is_dry_run;
-    copy->partition_count = request->partition_count;
-    copy->replication_factor = request->replication_factor;
-    copy->reassignments = request->reassignments;
-    memcpy(copy->request.value, request->request.value, REQUEST_ID_BYTES);
-    memcpy(copy->topic.value, request->topic.value, TOPIC_ID_BYTES);
-    copy_arguments(copy, request);
+    struct wire_message message = message_of(request);
+    op_copy_message(&copy->op, &message, true);
+    copy->args = message.as.admin;
     if (copy->op.results.has_failed) {
         service_op_destroy(&copy->op);
         return;
@@ -177,65 +151,18 @@ static void on_request(struct broker_shard *broker,
     service_submit(&forwarder->session, &copy->op);
 }
 
-/* Build the ADMIN message for @topic, with its arrays in the shard's buffer. */
-static enum pyr_err build_request(struct broker_shard *broker,
-                                  const struct topic_op *topic,
-                                  struct wire_message *ret_message,
-                                  struct pyr_error *reterr)
-{
-    const struct cluster_assignment *assignment = &topic->assignment;
-    struct wire_replica_node *nodes = (void *)broker->rows;
-    uint64_t node_count = (uint64_t)assignment->partition_count * assignment->replica_count;
-    uint64_t left_ns =
-        topic->op.deadline_ns > broker->now_ns ? topic->op.deadline_ns - broker->now_ns : 0;
-    struct wire_admin *request = &ret_message->as.admin;
-
-    if (topic->configs.count > TOPIC_CONFIG_CHANGES_MAX ||
-        node_count > (uint64_t)WIRE_ASSIGNED_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "a request can change at most %d config keys and assign at most %d "
-                       "replicas of a topic",
-                       TOPIC_CONFIG_CHANGES_MAX, WIRE_ASSIGNED_MAX);
-    }
-    for (uint32_t index = 0; index < node_count; index++) {
-        nodes[index].node = assignment->nodes[index];
-    }
-    *ret_message = (struct wire_message){.kind = WIRE_ADMIN, .version = WIRE_VERSION};
-    *request = (struct wire_admin){.is_dry_run = topic->is_dry_run,
-                                   .timeout_ms = (uint32_t)(left_ns / NS_PER_MS),
-                                   .name = topic->name,
-                                   .partition_count = topic->partition_count,
-                                   .replication_factor = topic->replication_factor,
-                                   .configs = topic->configs.items,
-                                   .config_count = topic->configs.count,
-                                   .replaces_configs = topic->configs.replaces_all,
-                                   .assigneds = nodes,
-                                   .assigned_count = (uint32_t)node_count,
-                                   .assignment_width = assignment->replica_count,
-                                   .log = topic->op.log,
-                                   .reassignments = topic->reassignments,
-                                   .changes = topic->access.entries,
-                                   .change_count = topic->access.count};
-    while (request->action < ACTION_COUNT && actions[request->action] != topic->op.kind) {
-        request->action++;
-    }
-    ASSERT(request->action < ACTION_COUNT);
-    memcpy(request->request.value, topic->request.value, REQUEST_ID_BYTES);
-    memcpy(request->topic.value, topic->topic.value, TOPIC_ID_BYTES);
-    return wire_check_limits(ret_message, reterr);
-}
-
 /* Forward the topic admin request @topic to the controller, unless it was sent there recently. */
 static void send_if_due(struct broker_shard *broker, struct topic_op *topic)
 {
     struct node_id controller = manager_controller(broker->manager);
-    struct wire_message message;
 
     if (controller.value == 0 ||
-        (node_id_equal(controller, topic->peer) && broker->now_ns < topic->resend_ns) ||
-        build_request(broker, topic, &message, NULL) != PYR_OK) {
+        (node_id_equal(controller, topic->peer) && broker->now_ns < topic->resend_ns)) {
         return;
     }
+    ASSERT(topic->op.deadline_ns > broker->now_ns);
+    topic->args.timeout_ms = (uint32_t)((topic->op.deadline_ns - broker->now_ns) / NS_PER_MS);
+    struct wire_message message = message_of(&topic->args);
     topic->peer = controller;
     topic->resend_ns = broker->now_ns + RESEND_NS;
     if (is_self(broker, controller)) {
@@ -265,14 +192,14 @@ static bool awaits_leaders(struct broker_shard *broker, struct topic_op *topic)
 {
     const struct op *op = &topic->op;
     const struct metadata_view *view = service_metadata(broker);
-    bool has_new =
-        op->kind == OP_TOPIC_CREATE || (op->kind == OP_TOPIC_ALTER && topic->partition_count > 0);
+    bool has_new = op->kind == OP_TOPIC_CREATE ||
+                   (op->kind == OP_TOPIC_ALTER && topic->args.partition_count > 0);
     bool exists = op->status == STATUS_OK || op->status == STATUS_ALREADY_EXISTS;
-    if (!has_new || !exists || topic->is_dry_run ||
+    if (!has_new || !exists || topic->args.is_dry_run ||
         broker->now_ns >= op->deadline_ns - (op->deadline_ns - op->since_ns) / 4) {
         return false;
     }
-    const struct view_topic *found = view_topic_by_name(view, topic->name);
+    const struct view_topic *found = view_topic_by_name(view, topic->args.name);
     const struct view_partition *partition = view_partition(found, topic->led_count);
     while (partition && !is_electing(view, partition)) {
         partition = view_partition(found, ++topic->led_count);
@@ -325,7 +252,7 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
 void forwarder_start(struct broker_shard *broker, struct op *op)
 {
     struct topic_op *topic = (struct topic_op *)op;
-    struct wire_message message;
+    const struct wire_message message = message_of(&topic->args);
     struct pyr_error error;
 
     if (topic->is_direct) {
@@ -333,11 +260,17 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
         return;
     }
     op->deadline_ns = op_timeout_ns(op);
-    if (build_request(broker, topic, &message, &error) != PYR_OK) {
+    if (wire_check_limits(&message, &error) != PYR_OK) {
+        err_wrap(&error, "the change is too large for one request");
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
-    prng_fill(&broker->prng, (struct bytes_mut){topic->request.value, REQUEST_ID_BYTES});
+    while (actions[topic->args.action] != op->kind) {
+        topic->args.action++;
+        ASSERT(topic->args.action < ACTION_COUNT);
+    }
+    topic->args.log = op->log;
+    prng_fill(&broker->prng, (struct bytes_mut){topic->args.request.value, REQUEST_ID_BYTES});
     queue_push(&broker->manager->forwarder.unanswered, op);
 }
 

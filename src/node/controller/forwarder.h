@@ -12,6 +12,9 @@
  * often it is sent and whichever node is the controller by then (metadata/topics.h). The controller
  * treats its own operations the same way, except that the messages are function calls.
  *
+ * Native clients find the controller themselves (`is_direct`). Their requests cannot be forwarded
+ * while the controller may run release 0.1.0, whose ADMIN has no restore, topic version or quorum sizes.
+ *
  * Invariants:
  *   FWD-1  when a forwarded operation reports the controller's answer, this node's copy of the
  *          cluster metadata includes everything on which that answer was based

@@ -11,34 +11,24 @@
 #include "node/service/service.h"
 
 /* OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE and OP_TOPIC_RESTORE (metadata/topics.h), and
- * OP_REASSIGN for the partition `op.log`. OP_ACCESS_ALTER uses only `access`, `is_direct` and
- * `request`. The operation completes once this node's copy of the cluster metadata shows the change
+ * OP_REASSIGN for the partition `op.log`. Every other FORWARDABLE operation has this type too.
+ * The operation completes once this node's copy of the cluster metadata shows the change
  * and any new partitions have leaders. It stops waiting for leaders when most of its timeout has
  * passed. */
 struct topic_op {
     struct op op;
 
-    /* Arguments. A count of 0 selects the default in a creation, and changes nothing otherwise. */
-    struct topic_id topic; /* If all zeros, `name` selects the topic. */
-    struct bytes name;
-    int32_t partition_count;
-    int32_t replication_factor;
-    struct topic_config_changes configs;
-    struct cluster_assignment assignment;
-    /* For OP_REASSIGN: the partition's expected number of earlier reassignments, which detects a
-     * concurrent one. */
-    uint32_t reassignments;
-    uint64_t bytes_per_s;       /* For a direct OP_REASSIGN: see struct cluster_reassignment. */
-    bool is_dry_run;            /* Only check the change. */
-    struct access_table access; /* The entries to store or delete, in any order of users. */
+    /* The arguments, as the message that forwards them. The forwarder sets `action`, `request`, `log`
+ * and `timeout_ms`. On the controller, `topic` becomes the id of the changed topic. */
+    struct wire_admin args;
 
     /* True if the client finds the controller and retries by itself, so the operation is never
      * forwarded. A node that is not the controller then fails it with STATUS_NOT_LEADER. The
      * controller responds without waiting for new partitions to have leaders. OP_TOPIC_RESTORE and
      * the arguments below require this flag. */
     bool is_direct;
-    struct request_id request;
-    uint64_t version; /* The version that the altered topic must have, or 0 for any. */
+    uint64_t bytes_per_s; /* See struct cluster_reassignment. */
+    uint64_t version;     /* The version that the altered topic must have, or 0 for any. */
     const struct wire_settings *fields; /* See struct topic_edit. */
 
     /* Results. */

@@ -142,7 +142,7 @@ static const struct view_topic *topic_of(const struct op *op)
 {
     const struct metadata_view *view = service_metadata(op->origin);
     int32_t number = 0;
-    const struct topic_id id = is_topic_op(op) ? ((const struct topic_op *)op)->topic
+    const struct topic_id id = is_topic_op(op) ? ((const struct topic_op *)op)->args.topic
                                                : cluster_log_topic(&op->log, &number);
 
     return view_topic_by_id(view, &id);
@@ -158,8 +158,8 @@ static struct bytes resource_name(const struct op *op)
     if (op_rules_of(op)->resource == ACL_GROUP) {
         name = ((const struct group_op *)op)->group;
     } else if (is_topic_op(op) && (op->kind == OP_TOPIC_CREATE ||
-                                   topic_id_equal(&admin->topic, &(struct topic_id){0}))) {
-        name = admin->name;
+                                   topic_id_equal(&admin->args.topic, &(struct topic_id){0}))) {
+        name = admin->args.name;
     } else {
         const struct view_topic *topic = topic_of(op);
         return topic ? topic->name : (struct bytes){0};
@@ -172,7 +172,8 @@ static struct bytes resource_name(const struct op *op)
 static enum status op_check(const struct op *op, struct acl_action action, struct pyr_error *reterr)
 {
     enum status status = session_check(op->session, action, reterr);
-    bool is_named = is_topic_op(op) && action.name.data == ((const struct topic_op *)op)->name.data;
+    bool is_named =
+        is_topic_op(op) && action.name.data == ((const struct topic_op *)op)->args.name.data;
     if (status == STATUS_TOPIC_DENIED && !is_named &&
         !session_sees_topic(op->session, op->origin, action.name)) {
         (void)err_set(reterr, PYR_ERR_DENIED,
@@ -225,10 +226,10 @@ static enum status check_alter(const struct topic_op *alter,
     }
     /* A native request carries all settings, changed or not. */
     const struct cluster_topic *old = alter->is_direct && topic ? &topic->topic : NULL;
-    bool adds_partitions =
-        alter->partition_count != 0 && (!old || alter->partition_count != old->partition_count);
-    bool moves_replicas = alter->replication_factor != 0 &&
-                          (!old || alter->replication_factor != old->rules.voter_count);
+    bool adds_partitions = alter->args.partition_count != 0 &&
+                           (!old || alter->args.partition_count != old->partition_count);
+    bool moves_replicas = alter->args.replication_factor != 0 &&
+                          (!old || alter->args.replication_factor != old->rules.voter_count);
     enum status status = STATUS_OK;
 
     if (alter->is_direct || !(adds_partitions || moves_replicas)) {
@@ -303,7 +304,7 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         session_refuse(session);
         return STATUS_UNAUTHENTICATED;
     }
-    bool is_dry_run = is_topic_op(op) && ((const struct topic_op *)op)->is_dry_run;
+    bool is_dry_run = is_topic_op(op) && ((const struct topic_op *)op)->args.is_dry_run;
     if (rule->is_audited && !is_dry_run && !session->is_internal &&
         audit_admit_change(session->broker->node->access, session->is_trusted, reterr) != PYR_OK) {
         return STATUS_BUSY;
@@ -329,24 +330,13 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
 
 /* -- Listing entries -- */
 
-struct access_table access_table_copy(struct access_table table, struct region *region)
-{
-    size_t bytes = 0;
-    for (uint32_t index = 0; index < table.count; index++) {
-        bytes += access_text_bytes(table.entries[index]);
-    }
-    struct wire_access *entries = region_alloc(region, table.count, sizeof *entries);
-    uint8_t *memory = region_alloc(region, bytes, 1);
-    for (uint32_t index = 0; entries && memory && index < table.count; index++) {
-        entries[index] = access_copy(table.entries[index], &memory);
-    }
-    return (struct access_table){entries, entries && memory ? table.count : 0};
-}
-
 void access_list_start(struct broker_shard *broker, struct op *op)
 {
     const struct wire_access_list *list = &((struct message_op *)op)->args.access_list;
-    struct wire_access_response *result = &((struct message_op *)op)->result.access_response;
+    struct wire_message response = {.kind = WIRE_ACCESS_LIST_RESPONSE,
+                                    .version = WIRE_VERSION,
+                                    .as.access_response = {.error = PYR_OK}};
+    struct wire_access_response *result = &response.as.access_response;
     const struct metadata_view *view = service_metadata(broker);
 
     /* Only the controller is sure to have every change that has been acknowledged. */
@@ -359,10 +349,14 @@ void access_list_start(struct broker_shard *broker, struct op *op)
     result->metadata_end = view->applied_end;
     result->cluster_operations = operations_on(op->session, broker, ACL_CLUSTER, (struct bytes){0});
     if (!list->only_caller) {
-        const struct access_table copy = access_table_copy(view->access, &op->results);
-        result->rows = copy.entries;
-        result->row_count = copy.count;
+        result->rows = view->access.entries;
+        result->row_count = view->access.count;
     }
+    op_copy_message(op, &response, true);
+    if (op->results.has_failed) {
+        result->row_count = 0; /* The rows may still be those of the view. */
+    }
+    ((struct message_op *)op)->result = response.as;
     struct wire_access *entries = bytes_unconst(result->rows);
     for (uint32_t index = 0; index < result->row_count && !list->with_secrets; index++) {
         entries[index].salt.count = 0;
@@ -415,15 +409,15 @@ static void audit_access_changes(const struct topic_op *op, const char *note)
     struct strbuf line = strbuf_of(line_data, sizeof line_data);
     ASSERT_STATIC(LINE_BYTES <= sizeof line_data, "the joined entries fit");
 
-    for (uint32_t index = 0; index < op->access.count; index++) {
-        const struct wire_access *entry = &op->access.entries[index];
+    for (uint32_t index = 0; index < op->args.change_count; index++) {
+        const struct wire_access *entry = &op->args.changes[index];
         struct strbuf text = strbuf_of(entry_data, sizeof entry_data);
         if (access_check(entry, NULL) == PYR_OK) {
             strbuf_put(&text, entry->is_deletion ? "delete: " : "set: ");
             access_format(entry, &text);
         }
         strbuf_put(&text, note);
-        if (line.count > 0 && (op->access.count <= SINGLE_LINES_MAX ||
+        if (line.count > 0 && (op->args.change_count <= SINGLE_LINES_MAX ||
                                line.count + strlen("; ") + text.count >= LINE_BYTES)) {
             session_audit(op->op.session, "access_change", line_data);
             line = strbuf_of(line_data, sizeof line_data);
@@ -443,7 +437,7 @@ void op_audit(const struct op *op)
     char data[2 * PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(data, sizeof data);
 
-    if ((op->status != STATUS_OK && !is_unsure) || (is_topic_op(op) && admin->is_dry_run)) {
+    if ((op->status != STATUS_OK && !is_unsure) || (is_topic_op(op) && admin->args.is_dry_run)) {
         return;
     }
     /* Any user may create `__offsets`, and could fill the log by repeating that request. */

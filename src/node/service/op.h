@@ -132,7 +132,4 @@ struct bytes session_host(const struct session *session);
 /** Run OP_ACCESS_LIST. */
 void access_list_start(struct broker_shard *broker, struct op *op);
 
-/** Return a copy of @table in @region. Its count is 0 if memory runs out. */
-struct access_table access_table_copy(struct access_table table, struct region *region);
-
 #endif /* SERVICE_OP_H */

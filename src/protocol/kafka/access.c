@@ -86,7 +86,8 @@ static void changes_submit(struct kafka_call *call, struct changes *changes)
     if (count > 0) {
         struct topic_op *op =
             kafka_topic_op(call, OP_ACCESS_ALTER, (struct bytes){0}, ALTER_TIMEOUT_MS);
-        op->access = (struct access_table){changes->entries, count};
+        op->args.changes = changes->entries;
+        op->args.change_count = count;
         kafka_submit(call, &op->op, on_altered, changes);
     }
 }

@@ -41,8 +41,8 @@ static int16_t error_of(const struct topic_op *op)
     }
     switch ((uint32_t)op->op.status) {
     case STATUS_NOT_FOUND:
-        return op->name.data || op->op.kind == OP_REASSIGN ? KAFKA_UNKNOWN_TOPIC_OR_PARTITION
-                                                           : KAFKA_UNKNOWN_TOPIC_ID;
+        return op->args.name.data || op->op.kind == OP_REASSIGN ? KAFKA_UNKNOWN_TOPIC_OR_PARTITION
+                                                                : KAFKA_UNKNOWN_TOPIC_ID;
     case STATUS_ALREADY_EXISTS:
         return KAFKA_TOPIC_ALREADY_EXISTS;
     case STATUS_TOO_LARGE:
@@ -87,7 +87,7 @@ struct topic_op *kafka_topic_op(struct kafka_call *call,
 
     op->op.kind = kind;
     op->op.timeout_ms = (uint32_t)MAX(timeout_ms, TIMEOUT_MS_MIN);
-    op->name = name;
+    op->args.name = name;
     return op;
 }
 
@@ -136,6 +136,12 @@ const uint32_t *kafka_count_keys(struct kafka_call *call, const struct bytes *ke
     return counts;
 }
 
+void kafka_assign_begin(struct kafka_call *call, struct topic_op *op, uint32_t count)
+{
+    op->args.assigneds =
+        KAFKA_NEW(call, struct wire_replica_node, (size_t)count * REPLICATION_FACTOR_MAX);
+}
+
 bool kafka_assign(struct kafka_call *call,
                   struct topic_op *op,
                   uint32_t index,
@@ -143,24 +149,21 @@ bool kafka_assign(struct kafka_call *call,
                   uint32_t count,
                   struct kafka_outcome outcome)
 {
-    struct cluster_assignment *assignment = &op->assignment;
+    struct wire_admin *args = &op->args;
 
     if (count == 0 || count > REPLICATION_FACTOR_MAX ||
-        (assignment->nodes && count != assignment->replica_count)) {
+        (args->assigned_count > 0 && count != args->assignment_width)) {
         *outcome.code = KAFKA_INVALID_REPLICA_ASSIGNMENT;
         *outcome.message = kafka_format(
             call, "all partitions of a topic need the same number of replicas, from 1 to %d",
             REPLICATION_FACTOR_MAX);
         return false;
     }
-    if (!assignment->nodes) {
-        assignment->replica_count = count;
-        assignment->nodes =
-            KAFKA_NEW(call, struct node_id, (size_t)assignment->partition_count * count);
-    }
-    struct node_id *nodes = bytes_unconst(assignment->nodes + (size_t)index * count);
+    args->assignment_width = count;
+    args->assigned_count += count;
+    struct wire_replica_node *nodes = bytes_unconst(args->assigneds + (size_t)index * count);
     for (uint32_t position = 0; position < count; position++) {
-        nodes[position].value = ids[position];
+        nodes[position].node.value = ids[position];
     }
     return true;
 }

@@ -56,8 +56,11 @@ bool kafka_check_name(struct kafka_call *call, struct bytes name, struct kafka_o
  * number, and the later ones get 0. */
 const uint32_t *kafka_count_keys(struct kafka_call *call, const struct bytes *keys, uint32_t count);
 
+/** Give @op space for the replicas of @count partitions. */
+void kafka_assign_begin(struct kafka_call *call, struct topic_op *op, uint32_t count);
+
 /** Assign partition @index of the topic in @op to the @count nodes in @ids. The caller must have
- * set op->assignment.partition_count. If @count is out of range or differs between partitions,
+ * called kafka_assign_begin. If @count is out of range or differs between partitions,
  * store the error in @outcome and return false. */
 bool kafka_assign(struct kafka_call *call,
                   struct topic_op *op,

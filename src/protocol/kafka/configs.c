@@ -340,8 +340,10 @@ static void alter_resources(struct kafka_call *call,
         } else if (kafka_check_name(call, result->resource_name, outcome)) {
             struct topic_op *op =
                 kafka_topic_op(call, OP_TOPIC_ALTER, result->resource_name, ALTER_TIMEOUT_MS);
-            op->configs = changes[index];
-            op->is_dry_run = is_dry_run;
+            op->args.configs = changes[index].items;
+            op->args.config_count = changes[index].count;
+            op->args.replaces_configs = changes[index].replaces_all;
+            op->args.is_dry_run = is_dry_run;
             kafka_submit(call, &op->op, on_altered, result);
         }
     }

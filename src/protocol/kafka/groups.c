@@ -184,7 +184,7 @@ void kafka_handle_find_coordinator(struct kafka_call *call)
         struct topic_op *creation = KAFKA_NEW(call, struct topic_op, 1);
         creation->op.kind = OP_TOPIC_CREATE;
         creation->op.timeout_ms = CREATE_WAIT_MS;
-        creation->name = bytes_of_text(OFFSETS_TOPIC);
+        creation->args.name = bytes_of_text(OFFSETS_TOPIC);
         call->state = creation;
         kafka_submit(call, &creation->op, NULL, NULL);
     }

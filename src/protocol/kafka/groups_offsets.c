@@ -348,7 +348,7 @@ static void on_offsets_fetched(struct kafka_call *call, struct op *op, void *ctx
         struct topic_op *probe = KAFKA_NEW(call, struct topic_op, 1);
         probe->op.kind = OP_TOPIC_ALTER;
         probe->op.timeout_ms = CONFIRM_MS;
-        probe->is_dry_run = true;
+        probe->args.is_dry_run = true;
         kafka_submit(call, &probe->op, on_confirmed, group);
     } else {
         group->result->error_code = kafka_group_error(op);

@@ -321,8 +321,8 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
         struct topic_op *create = KAFKA_NEW(call, struct topic_op, 1);
         create->op.kind = OP_TOPIC_CREATE;
         create->op.timeout_ms = kafka_remaining_ms(call, KAFKA_AUTO_CREATE_MS);
-        create->name = wanted->name;
-        create->partition_count = (int32_t)broker_node_of(call->broker)->topic_partitions;
+        create->args.name = wanted->name;
+        create->args.partition_count = (int32_t)broker_node_of(call->broker)->topic_partitions;
         kafka_submit(call, &create->op, on_created, wanted);
     }
 }

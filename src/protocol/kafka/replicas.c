@@ -80,7 +80,7 @@ static bool try_resize(struct kafka_call *call,
                                          call->request.alter_partition_reassignments.timeout_ms);
     bool *is_seen = KAFKA_NEW(call, bool, count);
     struct kafka_reassignable_partition_response ignored = {0};
-    op->assignment.partition_count = count;
+    kafka_assign_begin(call, op, count);
     for (uint32_t index = 0; index < count; index++) {
         const struct kafka_reassignable_partition *row = &wanted->partitions[index];
         uint32_t number = (uint32_t)row->partition_index;
@@ -91,8 +91,8 @@ static bool try_resize(struct kafka_call *call,
         }
         is_seen[number] = true;
     }
-    op->topic = topic->topic.id;
-    op->replication_factor = (int32_t)op->assignment.replica_count;
+    op->args.topic = topic->topic.id;
+    op->args.replication_factor = (int32_t)op->args.assignment_width;
     kafka_submit(call, &op->op, on_resized, response);
     return true;
 }
@@ -132,8 +132,8 @@ static void reassign_partition(struct kafka_call *call,
                                          call->request.alter_partition_reassignments.timeout_ms);
 
     op->op.log = partition->log;
-    op->reassignments = partition->reassignments;
-    op->assignment.partition_count = 1;
+    op->args.reassignments = partition->reassignments;
+    kafka_assign_begin(call, op, 1);
     if (!wanted->replicas && !partition->is_reassigning) {
         kafka_reject(KAFKA_OUTCOME(row), KAFKA_NO_REASSIGNMENT_IN_PROGRESS,
                      "the partition is not being reassigned");

@@ -24,7 +24,7 @@ static void on_created(struct kafka_call *call, struct op *op, void *ctx)
     if (op->status != STATUS_OK || !topic) {
         return;
     }
-    if (!creation->is_dry_run) {
+    if (!creation->args.is_dry_run) {
         memcpy(row->topic_id.value, topic->id.value, TOPIC_ID_BYTES);
     }
     row->num_partitions = topic->partition_count;
@@ -55,7 +55,7 @@ static bool take_assignments(struct kafka_call *call,
                             "with a replica assignment, the number of partitions and the "
                             "replication factor must be -1");
     }
-    op->assignment.partition_count = count;
+    kafka_assign_begin(call, op, count);
     for (uint32_t index = 0; index < count; index++) {
         const struct kafka_create_topics_request_assignment *row = &wanted->assignments[index];
         uint32_t number = (uint32_t)row->partition_index;
@@ -68,8 +68,8 @@ static bool take_assignments(struct kafka_call *call,
             return false;
         }
     }
-    op->partition_count = (int32_t)count;
-    op->replication_factor = (int32_t)op->assignment.replica_count;
+    op->args.partition_count = (int32_t)count;
+    op->args.replication_factor = (int32_t)op->args.assignment_width;
     return true;
 }
 
@@ -90,7 +90,8 @@ static bool take_creation(struct kafka_call *call,
                                 "the value of a topic configuration must not be null");
         }
     }
-    op->configs = (struct topic_config_changes){items, wanted->configs_count, false};
+    op->args.configs = items;
+    op->args.config_count = wanted->configs_count;
     if (wanted->assignments_count > 0) {
         return take_assignments(call, wanted, op, outcome);
     }
@@ -102,10 +103,10 @@ static bool take_creation(struct kafka_call *call,
         return kafka_reject(outcome, KAFKA_INVALID_PARTITIONS,
                             "the number of partitions must be at least 1, or -1 for the default");
     }
-    op->replication_factor = MAX(wanted->replication_factor, 0);
-    op->partition_count = wanted->num_partitions > 0
-                              ? wanted->num_partitions
-                              : (int32_t)broker_node_of(call->broker)->topic_partitions;
+    op->args.replication_factor = MAX(wanted->replication_factor, 0);
+    op->args.partition_count = wanted->num_partitions > 0
+                                   ? wanted->num_partitions
+                                   : (int32_t)broker_node_of(call->broker)->topic_partitions;
     return true;
 }
 
@@ -131,7 +132,7 @@ void kafka_handle_create_topics(struct kafka_call *call)
             kafka_topic_op(call, OP_TOPIC_CREATE, names[index], request->timeout_ms);
         row->name = names[index];
         KAFKA_ROWS(call, row, configs, 0);
-        op->is_dry_run = request->validate_only;
+        op->args.is_dry_run = request->validate_only;
         if (check_unique(counts[index], KAFKA_OUTCOME(row)) &&
             kafka_check_name(call, row->name, KAFKA_OUTCOME(row)) &&
             take_creation(call, &request->topics[index], op, KAFKA_OUTCOME(row))) {
@@ -172,7 +173,7 @@ static void delete_topic(struct kafka_call *call, struct kafka_delete_topics_res
     } else if (has_id || check_existing_name(row->name, KAFKA_OUTCOME(row))) {
         struct topic_op *op = kafka_topic_op(call, OP_TOPIC_DELETE, row->name,
                                              call->request.delete_topics.timeout_ms);
-        memcpy(op->topic.value, row->topic_id.value, TOPIC_ID_BYTES);
+        memcpy(op->args.topic.value, row->topic_id.value, TOPIC_ID_BYTES);
         kafka_submit(call, &op->op, on_deleted, row);
     }
 }
@@ -229,10 +230,10 @@ static void grow_topic(struct kafka_call *call,
     struct topic_op *op = kafka_topic_op(call, OP_TOPIC_ALTER, wanted->name, request->timeout_ms);
     bool is_valid = check_existing_name(wanted->name, KAFKA_OUTCOME(row));
 
-    op->is_dry_run = request->validate_only;
+    op->args.is_dry_run = request->validate_only;
     /* The service takes 0 as "no change", so pass -1 to have the count rejected. */
-    op->partition_count = wanted->count != 0 ? wanted->count : -1;
-    op->assignment.partition_count = wanted->assignments_count;
+    op->args.partition_count = wanted->count != 0 ? wanted->count : -1;
+    kafka_assign_begin(call, op, wanted->assignments_count);
     if (is_valid && wanted->assignments && wanted->assignments_count == 0) {
         is_valid = kafka_reject(KAFKA_OUTCOME(row), KAFKA_INVALID_REPLICA_ASSIGNMENT,
                                 "the replica assignment is empty");

@@ -130,55 +130,53 @@ static void group_in(struct group_op *group, struct wire_message *message)
 
 /* -- Administration -- */
 
-static void settings_in(struct topic_op *topic,
-                        const struct wire_settings *fields,
-                        const struct wire_config_change *configs,
-                        uint32_t count)
+/* Copy @field from the body @from to the field of @args that has the same name, if any. */
+static void copy_to_admin(const struct wire_field *field, const char *from, struct wire_admin *args)
 {
-    topic->replication_factor = (int32_t)fields->replication_factor;
-    topic->fields = (const void *)region_copy(&topic->op.results,
-                                              (struct bytes){(const void *)fields, sizeof *fields})
-                        .data;
-    topic->configs.items = configs;
-    topic->configs.count = count;
+    const struct wire_body *admin = wire_kind_row(WIRE_ADMIN)->body;
+
+    for (const struct wire_field *to = admin->fields; to < admin->fields + admin->field_count;
+         to++) {
+        if (strcmp(to->name, field->name) != 0) {
+            continue;
+        }
+        struct wire_variable value = wire_variable_get(field, from + field->at);
+        ASSERT(to->bytes == field->bytes && to->body == field->body);
+        if (field->type == WIRE_TYPE_ROWS) {
+            wire_rows_set(to, (char *)args + to->at, value.rows, (uint32_t)value.count);
+        } else {
+            memcpy((char *)args + to->at, from + field->at,
+                   field->type == WIRE_TYPE_TEXT ? sizeof value.text : field->bytes);
+        }
+    }
 }
 
 static void topic_in(struct topic_op *topic, const struct wire_message *message)
 {
-    const struct wire_topic_create *create = &message->as.topic_create;
-    const struct wire_topic_alter *alter = &message->as.topic_alter;
-    const struct wire_topic_selector *selector = &message->as.topic_selector;
+    const struct wire_body *body = wire_kind_row(message->kind)->body;
+    const struct wire_partition_move *move = &message->as.partition_move;
+    const struct wire_settings *fields = NULL;
 
     topic->is_direct = true;
-    if (message->kind == WIRE_TOPIC_CREATE) {
-        memcpy(topic->request.value, create->request.value, REQUEST_ID_BYTES);
-        topic->name = create->name;
-        topic->partition_count = (int32_t)create->partition_count;
-        settings_in(topic, &create->settings, create->configs, create->config_count);
+    for (uint32_t index = 0; index < body->field_count; index++) {
+        copy_to_admin(&body->fields[index], (const char *)&message->as, &topic->args);
+    }
+    if (message->kind == WIRE_PARTITION_MOVE) {
+        topic->args.reassignments = move->moves;
+        topic->args.assigneds = move->nodes;
+        topic->args.assigned_count = move->node_count;
+        topic->bytes_per_s = move->bytes_per_s;
+    } else if (message->kind == WIRE_TOPIC_CREATE) {
+        fields = &message->as.topic_create.settings;
     } else if (message->kind == WIRE_TOPIC_ALTER) {
-        memcpy(topic->request.value, alter->request.value, REQUEST_ID_BYTES);
-        memcpy(topic->topic.value, alter->topic.value, TOPIC_ID_BYTES);
-        topic->version = alter->version;
-        topic->partition_count = (int32_t)alter->partition_count;
-        settings_in(topic, &alter->settings, alter->configs, alter->config_count);
-    } else {
-        memcpy(topic->request.value, selector->request.value, REQUEST_ID_BYTES);
-        memcpy(topic->topic.value, selector->topic.value, TOPIC_ID_BYTES);
-        topic->name = selector->name;
+        fields = &message->as.topic_alter.settings;
+        topic->version = message->as.topic_alter.version;
     }
-}
-
-/* Copy the node IDs of the @count elements of @rows into an array owned by @op, and return it. */
-static const struct node_id *nodes_in(struct op *op,
-                                      const struct wire_replica_node *rows,
-                                      uint32_t count)
-{
-    struct node_id *nodes = region_alloc(&op->results, count, sizeof *nodes);
-
-    for (uint32_t index = 0; nodes && index < count; index++) {
-        nodes[index] = rows[index].node;
+    if (fields) {
+        const struct bytes given = {(const void *)fields, sizeof *fields};
+        topic->fields = (const void *)region_copy(&topic->op.results, given).data;
+        topic->args.replication_factor = (int32_t)fields->replication_factor;
     }
-    return nodes;
 }
 
 static enum pyr_err arguments_in(struct native_request *request,
@@ -186,8 +184,6 @@ static enum pyr_err arguments_in(struct native_request *request,
                                  struct pyr_error *reterr)
 {
     struct op *op = &request->as.op;
-    const struct wire_partition_move *move = &message->as.partition_move;
-    const struct wire_access_alter *alter = &message->as.access_alter;
 
     switch ((uint32_t)op->kind) {
     case OP_PRODUCE:
@@ -215,26 +211,12 @@ static enum pyr_err arguments_in(struct native_request *request,
     case OP_METADATA:
         native_metadata_in(&request->as.metadata, op->origin, &message->as.metadata);
         break;
-    case OP_TOPIC_CREATE:
-    case OP_TOPIC_ALTER:
-    case OP_TOPIC_DELETE:
-    case OP_TOPIC_RESTORE:
-        topic_in(&request->as.topic, message);
-        break;
-    case OP_REASSIGN:
-        request->as.topic.is_direct = true;
-        request->as.topic.reassignments = move->moves;
-        request->as.topic.bytes_per_s = move->bytes_per_s;
-        request->as.topic.assignment = (struct cluster_assignment){
-            1, move->node_count, nodes_in(op, move->nodes, move->node_count)};
-        break;
-    case OP_ACCESS_ALTER:
-        request->as.topic.is_direct = true;
-        memcpy(request->as.topic.request.value, alter->request.value, REQUEST_ID_BYTES);
-        request->as.topic.access = (struct access_table){alter->changes, alter->change_count};
-        break;
     default:
-        request->as.message.args = message->as;
+        if (op_rules_of(op)->is_forwardable) {
+            topic_in(&request->as.topic, message);
+        } else {
+            request->as.message.args = message->as;
+        }
         break;
     }
     if (op_rules_of(op)->process) {

@@ -153,7 +153,8 @@ static void success_out(const struct native_request *request, union wire_any *bo
         break;
     default:
         if (op_rules_of(&request->as.op)->is_forwardable) {
-            memcpy(body->topic_response.topic.value, request->as.topic.topic.value, TOPIC_ID_BYTES);
+            memcpy(body->topic_response.topic.value, request->as.topic.args.topic.value,
+                   TOPIC_ID_BYTES);
         } else {
             *body = request->as.message.result;
         }

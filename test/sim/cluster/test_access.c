@@ -236,7 +236,7 @@ TEST(access, refuses_every_operation)
         op->done = on_done;
         op->ctx = &is_done;
         if (op->kind >= OP_TOPIC_CREATE && op->kind <= OP_TOPIC_RESTORE) {
-            ((struct topic_op *)op)->name = bytes_of_text(ASK_TOPIC);
+            ((struct topic_op *)op)->args.name = bytes_of_text(ASK_TOPIC);
         }
         session_init(&session, broker, "10.0.0.1:1");
         if (has_user) {

@@ -79,8 +79,7 @@ static struct pending run(struct cluster_sim *cluster,
 static struct topic_op change_of(enum op_kind kind, int32_t partitions)
 {
     return (struct topic_op){.op.kind = kind,
-                             .name = ask_text("__orders"),
-                             .partition_count = partitions};
+                             .args = {.name = ask_text("__orders"), .partition_count = partitions}};
 }
 
 static struct cluster_sim *start_cluster(uint64_t seed, int32_t *ret_controller)
@@ -101,7 +100,7 @@ TEST(forwarder, completes_when_the_change_is_visible)
 
     for (int32_t number = 0; number < NODES; number++) {
         struct topic_op change = change_of(OP_TOPIC_CREATE, 2);
-        change.is_dry_run = true;
+        change.args.is_dry_run = true;
         CHECK(!run(cluster, number, &change.op, STATUS_OK).has_topic);
         change = change_of(OP_TOPIC_CREATE, 2);
         CHECK(run(cluster, number, &change.op, STATUS_OK).has_leaders);
@@ -163,7 +162,8 @@ static void configure(struct cluster_sim *cluster, const char *name, const char 
                                             TOPIC_CONFIG_ACTION_SET};
     struct topic_op change = change_of(OP_TOPIC_ALTER, 0);
 
-    change.configs = (struct topic_config_changes){&item, 1, false};
+    change.args.configs = &item;
+    change.args.config_count = 1;
     run(cluster, 0, &change.op, STATUS_OK);
     cluster_sim_run(cluster, 2 * NS_PER_S);
 }

@@ -114,3 +114,11 @@ TEST(wire_ops, have_the_fields_that_their_target_needs)
         }
     }
 }
+
+TEST(wire_version_needed, is_that_of_the_newest_field_in_use)
+{
+    struct wire_message message = {.kind = WIRE_NODE_ADD, .as.node_add.node = {4}};
+    CHECK_INT(wire_version_needed(&message), 5);
+    message.as.node_add.is_existing = true;
+    CHECK_INT(wire_version_needed(&message), 6);
+}
