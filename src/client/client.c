@@ -180,7 +180,10 @@ static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *r
     client_cond_init(&client->wakeup);
     client_cond_init(&client->progress);
     int error = kernel_thread_start(&client->housekeeper, "pyr-client", housekeeper_run, client);
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "start the client's thread");
+    if (error != 0) {
+        return err_set_errno(reterr, error, "start the client's thread");
+    }
+    return PYR_OK;
 }
 
 /* Free @client. Its background thread must not be running. */

@@ -118,13 +118,13 @@ MUST_CHECK enum pyr_err client_topic_open(struct client *client,
                                           struct client_topic **ret_topic,
                                           struct pyr_error *reterr);
 
-/** Like client_topic_open, but use the metadata that @call, a successful request for this one
- * topic, has just returned. This avoids the wait for a refresh, which is rate-limited. */
-MUST_CHECK enum pyr_err client_topic_open_from(struct client *client,
-                                               const char *name,
-                                               const struct client_call *call,
-                                               struct client_topic **ret_topic,
-                                               struct pyr_error *reterr);
+/** Like client_topic_open, but fetch the metadata at once instead of waiting for a refresh, which is
+ * rate-limited. The caller must release @ret_call, which has that metadata, even after an error. */
+MUST_CHECK enum pyr_err client_topic_open_fresh(struct client *client,
+                                                const char *name,
+                                                struct client_call *ret_call,
+                                                struct client_topic **ret_topic,
+                                                struct pyr_error *reterr);
 
 /** Open the @count topics @names like client_topic_open, with one metadata request. On error none
  * is left open. */

@@ -369,12 +369,13 @@ static enum pyr_err topic_timeout_error(struct client *client,
         return PYR_ERR_IO;
     }
     enum pyr_err err = client->last_error.code;
-    return err != PYR_OK && err != PYR_ERR_TIMEOUT
-               ? err_set(reterr, err, "%s", client->last_error.message)
-               : err_set(reterr, PYR_ERR_BUSY,
-                         "no node returned metadata for topic '%s': has the cluster "
-                         "formed, and are enough nodes up?",
-                         topic->name);
+    if (err != PYR_OK && err != PYR_ERR_TIMEOUT) {
+        return err_set(reterr, err, "%s", client->last_error.message);
+    }
+    return err_set(reterr, PYR_ERR_BUSY,
+                   "no node returned metadata for topic '%s': has the cluster "
+                   "formed, and are enough nodes up?",
+                   topic->name);
 }
 
 /* Wait for the controller's answer to a metadata request for @topic sent at or after @since_ns. If
@@ -453,17 +454,18 @@ enum pyr_err client_topic_open(struct client *client,
     return PYR_OK;
 }
 
-enum pyr_err client_topic_open_from(struct client *client,
-                                    const char *name,
-                                    const struct client_call *call,
-                                    struct client_topic **ret_topic,
-                                    struct pyr_error *reterr)
+enum pyr_err client_topic_open_fresh(struct client *client,
+                                     const char *name,
+                                     struct client_call *ret_call,
+                                     struct client_topic **ret_topic,
+                                     struct pyr_error *reterr)
 {
-    const struct wire_metadata_response *response = &call->response.as.metadata_response;
+    TRY(api_fetch_metadata(client, name, ret_call, reterr));
+    const struct wire_metadata_response *response = &ret_call->response.as.metadata_response;
 
     client_lock(client);
     struct client_topic *held = topic_retain(client, name);
-    if (held && nodes_apply(client, call, response)) {
+    if (held && nodes_apply(client, ret_call, response)) {
         topic_update(client, held, response->topics);
     }
     client_unlock(client);
@@ -517,11 +519,16 @@ enum pyr_err client_topic_await_leaders(struct client *client,
 
     client_lock(client);
     struct client_topic *topic = topic_retain(client, name);
-    enum pyr_err err = topic
-                           ? topic_await(client, topic, since_ns, deadline_ns, false, reterr)
-                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the topic");
+    enum pyr_err err;
+    if (topic) {
+        err = topic_await(client, topic, since_ns, deadline_ns, false, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the topic");
+    }
     client_unlock(client);
-    err = err == PYR_OK ? leaders_await(client, topic, deadline_ns, reterr) : err;
+    if (err == PYR_OK) {
+        err = leaders_await(client, topic, deadline_ns, reterr);
+    }
     client_topic_close(client, topic);
     err = err == PYR_ERR_DENIED ? PYR_OK : err; /* A user may create a topic that it cannot see. */
     if (err == PYR_OK || err == PYR_ERR_TIMEOUT || err == PYR_ERR_NOT_FOUND) {

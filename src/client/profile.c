@@ -37,7 +37,9 @@ static bool take(struct parser *parser, char wanted)
 {
     parser->at += strspn(parser->at, " \t\r\n");
     bool is_next = *parser->at == wanted;
-    parser->at += is_next && wanted != '\0';
+    if (is_next && wanted != '\0') {
+        parser->at++;
+    }
     return is_next;
 }
 
@@ -48,7 +50,9 @@ static const char *take_string(struct parser *parser)
     char *end = string;
     while (string && *parser->at != '"') {
         bool is_escape = *parser->at == '\\';
-        parser->at += is_escape;
+        if (is_escape) {
+            parser->at++;
+        }
         if ((uint8_t)*parser->at < ' ' || (is_escape && !strchr("\"\\/", *parser->at))) {
             return NULL;
         }
@@ -107,12 +111,13 @@ static enum pyr_err parse_profile(struct parser *parser, struct pyr_error *reter
             return PYR_ERR_INVALID;
         }
     }
-    return depth == 0 && take(parser, '\0')
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_INVALID,
-                         "syntax error at byte %td: expected a JSON object of strings, in which "
-                         "only 'tls' is an object",
-                         parser->at - start);
+    if (depth == 0 && take(parser, '\0')) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "syntax error at byte %td: expected a JSON object of strings, in which "
+                   "only 'tls' is an object",
+                   parser->at - start);
 }
 
 static enum pyr_err read_text(const char *path,

@@ -105,8 +105,10 @@ static bool can_retry(struct client *client, struct client_call *call, const str
     case PYR_ERR_BUSY: /* If the call may go to any node, try the next node. */
         client->controller =
             status->has_no_metadata && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
-        client->round_robin += call->target == CLIENT_ANY ||
-                               (call->target == CLIENT_CONTROLLER && client->controller == 0);
+        if (call->target == CLIENT_ANY ||
+            (call->target == CLIENT_CONTROLLER && client->controller == 0)) {
+            client->round_robin++;
+        }
         return true;
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:

@@ -141,7 +141,9 @@ void apply_leader_hint(struct client *client, const struct client_call *call, st
     if (call->target == CLIENT_CONTROLLER) {
         client->controller = leader.value;
     }
-    client->round_robin += leader.value == 0 || is_unknown;
+    if (leader.value == 0 || is_unknown) {
+        client->round_robin++;
+    }
     /* Try an unresponsive controller again if other nodes still name it: it may only be slow. */
     if (link && link->is_unresponsive) {
         link->is_unresponsive = false;

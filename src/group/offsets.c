@@ -138,7 +138,10 @@ static enum pyr_err check_members(const struct record_view *record, struct pyr_e
         return err_set(reterr, PYR_ERR_CORRUPT, "malformed group record key of %zu bytes",
                        record->key.count);
     }
-    return record_is_null(record->value) ? PYR_OK : group_record_head(record->value, &head, reterr);
+    if (!record_is_null(record->value)) {
+        return group_record_head(record->value, &head, reterr);
+    }
+    return PYR_OK;
 }
 
 /* Validate an offset record. */
@@ -282,7 +285,9 @@ static enum pyr_err apply(struct offsets *offsets,
         owner.value.count == sizeof after.owner) {
         after.owner = get_le32(owner.value.data);
     }
-    after.rows += !is_found;
+    if (!is_found) {
+        after.rows++;
+    }
     after.bytes += counted_bytes(record->key, record->value.count);
     after.time_ms = MAX(record->timestamp, before.time_ms);
     return set_group(offsets, group, before, after, reterr);
@@ -441,7 +446,10 @@ static enum pyr_err check_commit(const struct offsets *offsets,
                        OFFSETS_GROUP_ROWS_MAX);
     }
     *ret_added_bytes = added_bytes;
-    return added_bytes > 0 ? offsets_check_space(offsets, commit, added_bytes, reterr) : PYR_OK;
+    if (added_bytes > 0) {
+        return offsets_check_space(offsets, commit, added_bytes, reterr);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err offsets_commit(const struct offsets *offsets,
@@ -527,11 +535,12 @@ bool offsets_group_next(const struct offsets *offsets, struct bytes *group)
 
 enum pyr_err offsets_group_check(struct bytes group, struct pyr_error *reterr)
 {
-    return is_group_name(group)
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_INVALID,
-                         "a group name must be 1 to %d bytes long and contain no NUL",
-                         GROUP_NAME_BYTES_MAX);
+    if (!is_group_name(group)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "a group name must be 1 to %d bytes long and contain no NUL",
+                       GROUP_NAME_BYTES_MAX);
+    }
+    return PYR_OK;
 }
 
 bool offsets_has_group(const struct offsets *offsets, struct bytes group)

@@ -50,9 +50,8 @@ enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr)
         return PYR_OK;
     }
     TRY(api_check_fork(client, reterr));
-    enum pyr_err err = api_fetch_metadata(client->client, vtab->name, &call, reterr);
-    err =
-        err ? err : client_topic_open_from(client->client, vtab->name, &call, &vtab->topic, reterr);
+    enum pyr_err err =
+        client_topic_open_fresh(client->client, vtab->name, &call, &vtab->topic, reterr);
     if (err == PYR_OK) {
         const struct wire_settings *settings = &call.response.as.metadata_response.topics->settings;
         struct log_id log = client_partition_log(

@@ -159,10 +159,11 @@ enum pyr_err wire_check_limits(const struct wire_message *message, struct pyr_er
             wire_walk_enter(&walk, field, more.rows, (uint32_t)more.count);
         }
     }
-    return bytes <= FRAME_FIELDS_BYTES_MAX
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes exceed the limit of %u", bytes,
-                         FRAME_FIELDS_BYTES_MAX);
+    if (bytes > FRAME_FIELDS_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes exceed the limit of %u", bytes,
+                       FRAME_FIELDS_BYTES_MAX);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err wire_encode(const struct wire_message *message,

@@ -226,9 +226,10 @@ enum pyr_err pyr_group_reset(struct pyr_client *client,
 {
     const struct position place = {.offset = offset};
 
-    return offset >= PYR_READ_FIRST
-               ? group_reset(client, group, topic, partition, &place, reterr)
-               : err_set(reterr, PYR_ERR_INVALID, "invalid offset %" PRId64, offset);
+    if (offset < PYR_READ_FIRST) {
+        return err_set(reterr, PYR_ERR_INVALID, "invalid offset %" PRId64, offset);
+    }
+    return group_reset(client, group, topic, partition, &place, reterr);
 }
 
 enum pyr_err pyr_group_reset_time(struct pyr_client *client,
@@ -503,7 +504,9 @@ static bool ends_open(struct client *client,
     topics = 0;
     bool all_exist = true;
     for (uint32_t index = 0; index < count && all_exist; index++) {
-        topics += index > 0 && rows[index].topic != rows[index - 1].topic;
+        if (index > 0 && rows[index].topic != rows[index - 1].topic) {
+            topics++;
+        }
         all_exist = rows[index].partition < client_topic_partitions(client, ends->topics[topics]);
         if (all_exist) {
             ends->partitions[index] =

@@ -345,7 +345,9 @@ enum pyr_err pyr_leader_move(struct pyr_client *client,
             (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
         }
     } while (err == PYR_ERR_BUSY && io_now_mono_ns(client->io) < deadline_ns);
-    err = err == PYR_ERR_BUSY ? err_recode(reterr, PYR_ERR_TIMEOUT) : err;
+    if (err == PYR_ERR_BUSY) {
+        err = err_recode(reterr, PYR_ERR_TIMEOUT);
+    }
     client_call_release(client->client, &call);
     if (err != PYR_OK) {
         err_wrap(reterr, "%s-%" PRIu32, topic, partition);

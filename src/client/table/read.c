@@ -311,11 +311,12 @@ static enum pyr_err lookup_accept(struct served_reader *reader,
     }
     lookup->pending -= page->row_count;
     lookup->bytes += page->bytes;
-    return lookup->bytes <= LOOKUP_BYTES_MAX
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_TOO_LARGE,
-                         "the result of a multi-get exceeds %d bytes; look up fewer keys at a time",
-                         LOOKUP_BYTES_MAX);
+    if (lookup->bytes > LOOKUP_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "the result of a multi-get exceeds %d bytes; look up fewer keys at a time",
+                       LOOKUP_BYTES_MAX);
+    }
+    return PYR_OK;
 }
 
 /* Sort @keys into @lookup by partition, with a counting sort. */

@@ -57,8 +57,7 @@ enum pyr_err served_connect(struct pyr_client *client,
     struct client_call call;
     TRY(api_check_fork(client, reterr));
     TRY(api_check_topic(name, reterr));
-    enum pyr_err err = api_fetch_metadata(client->client, name, &call, reterr);
-    err = err ? err : client_topic_open_from(client->client, name, &call, &topic, reterr);
+    enum pyr_err err = client_topic_open_fresh(client->client, name, &call, &topic, reterr);
     if (err == PYR_OK) {
         err = served_create(client, topic, call.response.as.metadata_response.topics, ret_table,
                             reterr);
@@ -66,8 +65,10 @@ enum pyr_err served_connect(struct pyr_client *client,
     client_call_release(client->client, &call);
     if (err != PYR_OK) {
         client_topic_close(client->client, topic);
-        return err == PYR_ERR_NOT_FOUND ? err_set(reterr, err, "there is no table '%s'", name)
-                                        : err;
+        if (err == PYR_ERR_NOT_FOUND) {
+            return err_set(reterr, err, "there is no table '%s'", name);
+        }
+        return err;
     }
     (*ret_table)->level = level;
     return PYR_OK;
@@ -135,8 +136,9 @@ void served_observe(struct served_table *table, uint32_t partition, int64_t vers
 
 enum pyr_err served_check_key(size_t bytes, struct pyr_error *reterr)
 {
-    return bytes <= KV_KEY_BYTES_MAX
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_TOO_LARGE, "a key has %zu bytes, but the maximum is %zu",
-                         bytes, KV_KEY_BYTES_MAX);
+    if (bytes > KV_KEY_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a key has %zu bytes, but the maximum is %zu",
+                       bytes, KV_KEY_BYTES_MAX);
+    }
+    return PYR_OK;
 }

@@ -39,7 +39,10 @@ static enum pyr_err session_take(struct pyr_client *client,
     enum pyr_err err = client_producer_id_request(client->client, 0, &id, reterr);
     *ret_session = (struct table_session){.log = log, .producer = id.producer, .epoch = id.epoch};
     /* The write has not been sent, so its outcome is known (CLI-2). */
-    return err == PYR_ERR_TIMEOUT ? err_recode(reterr, PYR_ERR_BUSY) : err;
+    if (err == PYR_ERR_TIMEOUT) {
+        return err_recode(reterr, PYR_ERR_BUSY);
+    }
+    return err;
 }
 
 /* Return @session to the pool. A full pool forgets its least recently used session. */

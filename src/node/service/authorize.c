@@ -239,8 +239,10 @@ static enum status check_alter(const struct topic_op *alter,
     if (status == STATUS_OK && adds_partitions) {
         status = op_check(op, action, reterr);
     }
-    return status == STATUS_OK && moves_replicas ? op_check(op, ON_CLUSTER(ACL_ALTER), reterr)
-                                                 : status;
+    if (status == STATUS_OK && moves_replicas) {
+        return op_check(op, ON_CLUSTER(ACL_ALTER), reterr);
+    }
+    return status;
 }
 
 /* Check @op, whose rules ask for @action. */
@@ -270,7 +272,10 @@ static enum status check_arguments(const struct op *op,
         if (list->with_secrets) {
             return deny(session, ACL_CLUSTER, "to be a superuser to read credentials", reterr);
         }
-        return list->only_caller ? STATUS_OK : op_check(op, action, reterr);
+        if (list->only_caller) {
+            return STATUS_OK;
+        }
+        return op_check(op, action, reterr);
     case OP_FETCH: /* No record has this offset: it is how a client asks for the end offset. */
         action.operation = second.operation =
             ((const struct fetch_op *)op)->offset.value == INT64_MAX ? ACL_DESCRIBE : ACL_READ;
@@ -290,8 +295,10 @@ static enum status check_arguments(const struct op *op,
         return op_check(op, second, reterr);
     }
     bool has_offsets = op->kind >= OP_OFFSETS_COMMIT && op->kind <= OP_OFFSETS_DELETE;
-    return status == STATUS_OK && has_offsets ? check_offsets((const struct group_op *)op, reterr)
-                                              : status;
+    if (status == STATUS_OK && has_offsets) {
+        return check_offsets((const struct group_op *)op, reterr);
+    }
+    return status;
 }
 
 enum status op_authorize(const struct op *op, struct pyr_error *reterr)

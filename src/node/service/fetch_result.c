@@ -142,7 +142,9 @@ size_t fetch_cached_bytes(const struct partition_view *view, size_t enough)
  * follows the last range in memory and extends it. */
 static void pack_piece(struct packer *packer, struct bytes data, bool continues)
 {
-    packer->piece_count += !continues;
+    if (!continues) {
+        packer->piece_count++;
+    }
     if (packer->result) {
         struct bytes *last = &packer->pieces[packer->piece_count - 1];
         *last = continues ? (struct bytes){last->data, last->count + data.count} : data;

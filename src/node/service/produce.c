@@ -425,10 +425,13 @@ static enum status check_batch(const struct hosted_partition *hosted,
     struct batch_header header;
 
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
-    enum pyr_err err = produce->is_restored
-                           ? batch_validate_restored(produce->batch, produce->expected_end.value,
-                                                     validation, reterr)
-                           : batch_validate_header(produce->batch, validation, reterr);
+    enum pyr_err err;
+    if (produce->is_restored) {
+        err = batch_validate_restored(produce->batch, produce->expected_end.value, validation,
+                                      reterr);
+    } else {
+        err = batch_validate_header(produce->batch, validation, reterr);
+    }
     if (err == PYR_OK && produce->batch.count > limits->batch_bytes_max) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
@@ -461,7 +464,10 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
 
     struct produce_op *produce = (struct produce_op *)op;
     struct pyr_error error;
-    enum status status = op->kind == OP_PRODUCE ? check_batch(hosted, produce, &error) : STATUS_OK;
+    enum status status = STATUS_OK;
+    if (op->kind == OP_PRODUCE) {
+        status = check_batch(hosted, produce, &error);
+    }
     if (status != STATUS_OK) {
         op_fail_as(hosted->broker, op, status, error.message);
         return;

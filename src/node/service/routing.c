@@ -213,7 +213,9 @@ void service_submit(struct session *session, struct op *op)
     op->away_count = 1;
     op->is_long_poll = would_wait && service->long_poll_count < LONG_POLLS_MAX;
     op->is_canceled = would_wait && !op->is_long_poll;
-    service->long_poll_count += op->is_long_poll;
+    if (op->is_long_poll) {
+        service->long_poll_count++;
+    }
     service->pending_count++;
     list_push_back(&session->ops, &op->session_link);
     if (op->shard != broker->index) {
@@ -321,7 +323,10 @@ static void overrule(struct op *op, enum status status, const char *message)
 static bool is_still_allowed(struct op *op)
 {
     struct pyr_error error;
-    enum status status = op->status == STATUS_OK ? op_authorize(op, &error) : STATUS_OK;
+    enum status status = STATUS_OK;
+    if (op->status == STATUS_OK) {
+        status = op_authorize(op, &error);
+    }
     if (status != STATUS_OK) { /* ACC-2 */
         overrule(op, status, error.message);
     }

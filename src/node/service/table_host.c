@@ -465,9 +465,10 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     if (table->work_left <= 0 || table->is_shrinking) {
         hosted_wake(hosted);
     }
-    return table->failure.code == PYR_OK
-               ? PYR_OK
-               : err_set(reterr, table->failure.code, "%s", table->failure.message);
+    if (table->failure.code != PYR_OK) {
+        return err_set(reterr, table->failure.code, "%s", table->failure.message);
+    }
+    return PYR_OK;
 }
 
 struct bytes table_cached_batches(struct partition *partition, int64_t offset)
@@ -596,7 +597,10 @@ enum status table_produce(struct table_host *table,
     table_sweep(table); /* Busy producers may leave no other moment between two batches. */
     enum pyr_err err = produced_run_begin(table, produce, reterr);
     if (err != PYR_OK) {
-        return err == PYR_ERR_NO_MEMORY ? refuse_batch(table, produce, reterr) : status_of(err);
+        if (err == PYR_ERR_NO_MEMORY) {
+            return refuse_batch(table, produce, reterr);
+        }
+        return status_of(err);
     }
     err = run_continue(table, reterr);
     bool is_full = err == PYR_ERR_TOO_LARGE;
@@ -624,7 +628,10 @@ enum status table_produce(struct table_host *table,
         table->retry_raw = replica_status(hosted->replica).end;
         return status_of(table_fail_full(table, PYR_ERR_BUSY, reterr));
     }
-    return is_full ? refuse_batch(table, produce, reterr) : status_of(err);
+    if (is_full) {
+        return refuse_batch(table, produce, reterr);
+    }
+    return status_of(err);
 }
 
 /* -- Life cycle -- */

@@ -108,10 +108,11 @@ static enum pyr_err check_page(const struct table_host *table,
     if (page->has_more) {
         *(args->is_backward ? &first : &last) = page->resume;
     }
-    return may_have_deleted(table, pinned, args->prefix, first, last)
-               ? fail_changed("the range at key", first.count > 0 ? first : args->prefix, pinned,
-                              reterr)
-               : PYR_OK;
+    if (may_have_deleted(table, pinned, args->prefix, first, last)) {
+        return fail_changed("the range at key", first.count > 0 ? first : args->prefix, pinned,
+                            reterr);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err table_check_pinned(const struct table_host *table,
@@ -126,7 +127,10 @@ enum pyr_err table_check_pinned(const struct table_host *table,
         return PYR_OK;
     }
     if (read->op.kind == OP_TABLE_SCAN) {
-        return read->args.scan.is_estimate ? PYR_OK : check_page(table, read, reterr);
+        if (!read->args.scan.is_estimate) {
+            return check_page(table, read, reterr);
+        }
+        return PYR_OK;
     }
     for (uint32_t index = 0; read->op.kind == OP_TABLE_READ && index < result->row_count; index++) {
         struct bytes key = read->args.read.keys[index].key;

@@ -86,13 +86,18 @@ static enum pyr_err stage_change(struct table_host *table,
     enum pyr_err err = table_memory_limit_change(&table->memory, table->engine.table, row->key,
                                                  !is_event && row->kind != WIRE_CHANGE_DELETE);
     if (err == PYR_OK) {
-        err = row->kind == WIRE_CHANGE_ADD
-                  ? kv_engine_stage_add(&table->engine, &change, row->amount, ret_sum, reterr)
-                  : kv_engine_stage(&table->engine, &change, reterr);
+        if (row->kind == WIRE_CHANGE_ADD) {
+            err = kv_engine_stage_add(&table->engine, &change, row->amount, ret_sum, reterr);
+        } else {
+            err = kv_engine_stage(&table->engine, &change, reterr);
+        }
     }
     table_memory_lift_limit(&table->memory, table->engine.table);
     table_count_work(table, row->key.count + row->value.count);
-    return err == PYR_ERR_NO_MEMORY ? table_fail_full(table, err, reterr) : err;
+    if (err == PYR_ERR_NO_MEMORY) {
+        return table_fail_full(table, err, reterr);
+    }
+    return err;
 }
 
 /* Encode the engine's staged records into *@ret_batch, which the caller must free with io_free. */
@@ -220,8 +225,12 @@ static enum pyr_err evaluate_and_append(struct table_host *table,
     }
     TRY(kv_engine_begin(engine, write->args.change_count, io_now_wall_ms(engine->io), reterr));
     bool is_accepted = evaluate(table, write, &batch, &verdict) == PYR_OK && batch.data;
-    enum pyr_err err = is_accepted ? append_batch(table->hosted, write, batch, true, reterr)
-                                   : append_rejection(table->hosted, write, &verdict, reterr);
+    enum pyr_err err;
+    if (is_accepted) {
+        err = append_batch(table->hosted, write, batch, true, reterr);
+    } else {
+        err = append_rejection(table->hosted, write, &verdict, reterr);
+    }
     if (err == PYR_OK && response->result == REPLICA_APPENDED) {
         table->changes_accepted += engine->write.record_count;
         table_confirm(table, response);

@@ -162,7 +162,9 @@ static bool take_sample(struct tracing *tracing, const struct op *op, uint64_t n
     bool is_taken = is_slow(tracing, op)
                         ? tracing->sample_count < options->traces_per_s
                         : is_wanted && 2 * tracing->sample_count < options->traces_per_s;
-    tracing->sample_count += is_taken;
+    if (is_taken) {
+        tracing->sample_count++;
+    }
     return is_taken;
 }
 

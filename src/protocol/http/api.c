@@ -382,29 +382,27 @@ static enum pyr_err get_groups(struct http_request *request, struct pyr_error *r
 {
     struct client *client = request->client->client;
     struct pyr_groups *groups = NULL;
-    enum pyr_err err = pyr_groups_read(request->client, &groups, reterr);
+    TRY(pyr_groups_read(request->client, &groups, reterr));
     uint64_t deadline_ns = client_deadline_ns(client, LAG_MS);
     struct json json = json_start(request->out);
     const struct listing listing = groups_begin(request->out, &json);
-    for (size_t index = 0; err == PYR_OK && index < groups->group_count; index++) {
+    for (size_t index = 0; index < groups->group_count; index++) {
         bool has_time = io_now_mono_ns(client_io(client)) < deadline_ns;
         int64_t lag = has_time ? group_lag(request->client, groups->groups[index].name) : -1;
         group_put_entry(listing, &groups->groups[index], lag);
     }
     json_finish(&json);
     pyr_groups_free(groups);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err get_group(struct http_request *request, struct pyr_error *reterr)
 {
     struct pyr_group *group = NULL;
-    enum pyr_err err = pyr_group_read(request->client, request->args[0], &group, reterr);
-    if (err == PYR_OK) {
-        group_describe(request->out, true, request->args[0], group);
-    }
+    TRY(pyr_group_read(request->client, request->args[0], &group, reterr));
+    group_describe(request->out, true, request->args[0], group);
     pyr_group_free(group);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err reset_group(struct http_request *request, struct pyr_error *reterr)

@@ -27,8 +27,12 @@ enum pyr_err body_parse_text(const char *subject,
                            "%s contains a NUL character; encode such a value in base64", subject);
         }
         is_in_string ^= text[at] == '"';
-        values += !is_in_string && strchr(",[{", text[at]) != NULL;
-        at += text[at] == '\\';
+        if (!is_in_string && strchr(",[{", text[at]) != NULL) {
+            values++;
+        }
+        if (text[at] == '\\') {
+            at++;
+        }
     }
     if (values > VALUES_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "%s has too many JSON values (maximum %d)",
@@ -157,9 +161,11 @@ struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *
 enum pyr_err body_finish(const cJSON *object, struct pyr_error *error)
 {
     if (!cJSON_IsObject(object)) {
-        return error->code ? error->code
-                           : err_set(error, PYR_ERR_INVALID,
-                                     "each element of an array in the body must be an object");
+        if (error->code) {
+            return error->code;
+        }
+        return err_set(error, PYR_ERR_INVALID,
+                       "each element of an array in the body must be an object");
     }
     for (const cJSON *field = object->child; field; field = field->next) {
         if (field->string[0] != '\0') {

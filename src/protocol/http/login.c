@@ -139,7 +139,9 @@ static uint32_t count_of(const struct http_logins *logins, enum login_state stat
 {
     uint32_t count = 0;
     for (size_t index = 0; index < LOGINS_MAX; index++) {
-        count += logins->logins[index].state == state;
+        if (logins->logins[index].state == state) {
+            count++;
+        }
     }
     return count;
 }
@@ -250,13 +252,17 @@ static enum pyr_err login_try(struct http_logins *logins,
     char user[sizeof login->user] = "";
     struct pyr_client *rejected = login->client;
     login->client = NULL;
-    enum pyr_err err =
-        logins->is_stopping
-            ? err_set(&login->error, PYR_ERR_CLOSED, "the node is stopping")
-            : http_api_open_client(logins->options.api, credentials, &login->client, &login->error);
+    enum pyr_err err;
+    if (logins->is_stopping) {
+        err = err_set(&login->error, PYR_ERR_CLOSED, "the node is stopping");
+    } else {
+        err = http_api_open_client(logins->options.api, credentials, &login->client, &login->error);
+    }
     (void)pthread_mutex_unlock(&logins->lock);
     pyr_client_close(rejected);
-    err = err ? err : ask_cluster(request, user, &login->error);
+    if (err == PYR_OK) {
+        err = ask_cluster(request, user, &login->error);
+    }
     (void)pthread_mutex_lock(&logins->lock);
     memcpy(login->user, user, sizeof user);
     return err;
@@ -292,8 +298,12 @@ static bool may_verify(const struct http_logins *logins, const struct http_login
     uint32_t host_count = 0;
     for (size_t index = 0; index < LOGINS_MAX; index++) {
         const struct http_login *other = &logins->logins[index];
-        client_count += other->client != NULL;
-        host_count += other->state == LOGIN_PENDING && strcmp(other->caller, login->caller) == 0;
+        if (other->client != NULL) {
+            client_count++;
+        }
+        if (other->state == LOGIN_PENDING && strcmp(other->caller, login->caller) == 0) {
+            host_count++;
+        }
     }
     return client_count < CLIENTS_MAX && host_count < HOST_PENDING_MAX &&
            count_of(logins, LOGIN_PENDING) < PENDING_MAX;
@@ -399,6 +409,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
                               struct pyr_error *reterr)
 {
     struct http_secret secret = {.is_token = false};
+    uint64_t *paid_ns = NULL;
     enum pyr_err err = PYR_OK;
     if (!logins->options.api->tls) {
         return err_set(reterr, PYR_ERR_DENIED,
@@ -414,12 +425,12 @@ enum pyr_err http_login_begin(struct http_logins *logins,
         err = err_set(reterr, PYR_ERR_UNAUTHENTICATED,
                       "not logged in: send a user and password (Basic) or a token (Bearer) in the "
                       "Authorization header");
+        goto done;
     }
-    uint64_t *paid_ns = NULL;
-    if (err == PYR_OK && !session && !secret.is_token) {
+    if (!session && !secret.is_token) {
         paid_ns = &logins->paid_ns[slot_of(logins, request->address, secret.text)];
     }
-    err = err ? err : login_acquire(logins, request, &secret, paid_ns, reterr);
+    err = login_acquire(logins, request, &secret, paid_ns, reterr);
     if (err == PYR_OK) {
         ASSERT(request->login);
         request->client = request->login->client;
@@ -432,6 +443,7 @@ enum pyr_err http_login_begin(struct http_logins *logins,
         }
         request->login->is_audited = true;
     }
+done:
     (void)pthread_mutex_unlock(&logins->lock);
     secret_erase(&secret, sizeof secret);
     return err;

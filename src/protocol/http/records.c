@@ -30,10 +30,8 @@ static enum pyr_err topic_open(struct http_request *request,
 {
     const char *name = request->args[0];
     struct client_call call;
-    TRY(api_check_topic(name, reterr));
-    enum pyr_err err = api_fetch_metadata(request->client->client, name, &call, reterr);
-    err =
-        err ? err : client_topic_open_from(request->client->client, name, &call, ret_topic, reterr);
+    enum pyr_err err =
+        client_topic_open_fresh(request->client->client, name, &call, ret_topic, reterr);
     client_call_release(request->client->client, &call);
     return err;
 }
@@ -96,7 +94,8 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     cJSON *body = request->state;
     struct upload *upload = calloc(1, sizeof *upload);
     if (!upload) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the records");
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory for the records of a produce request");
     }
     struct pyr_append append = {.records = upload->records};
     append.partition =
@@ -115,10 +114,19 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
     struct pyr_receipt receipt = {.offset = 0};
     struct client_topic *topic = NULL;
     enum pyr_err err = body_finish(body, reterr);
-    err = err ? err : topic_open(request, &topic, reterr);
-    err = err ? err
-              : pyr_producer_open(request->client, request->args[0], &options, &producer, reterr);
-    err = err ? err : pyr_producer_append_if(producer, &append, &receipt, reterr);
+    if (err != PYR_OK) {
+        goto done;
+    }
+    err = topic_open(request, &topic, reterr);
+    if (err != PYR_OK) {
+        goto done;
+    }
+    err = pyr_producer_open(request->client, request->args[0], &options, &producer, reterr);
+    if (err != PYR_OK) {
+        goto done;
+    }
+    err = pyr_producer_append_if(producer, &append, &receipt, reterr);
+done:
     pyr_producer_close(producer);
     client_topic_close(request->client->client, topic);
     free(upload);
@@ -172,37 +180,34 @@ static enum pyr_err consumer_seek(struct http_request *request,
 {
     struct client *client = request->client->client;
     int64_t time_ms = -1;
-    enum pyr_err err = http_query_int(request, "time", 0, INT64_MAX, &time_ms, reterr);
-    err = err ? err : http_query_int(request, "offset", -INT64_MAX, INT64_MAX, &offset, reterr);
-    if (err == PYR_OK && time_ms >= 0) {
+    TRY(http_query_int(request, "time", 0, INT64_MAX, &time_ms, reterr));
+    TRY(http_query_int(request, "offset", -INT64_MAX, INT64_MAX, &offset, reterr));
+    if (time_ms >= 0) {
         return pyr_consumer_assign_time(request->state, request->args[0], number, time_ms, reterr);
     }
-    if (err == PYR_OK && offset < 0 && http_query(request, "offset")) {
+    if (offset < 0 && http_query(request, "offset")) {
         int64_t end = 0;
-        err = client_find_offset(client, client_topic_partition(client, topic, (uint32_t)number),
-                                 CLIENT_POSITION_END, 0, &end, reterr);
+        TRY(client_find_offset(client, client_topic_partition(client, topic, (uint32_t)number),
+                               CLIENT_POSITION_END, 0, &end, reterr));
         offset = MAX(end + offset, 0);
     }
-    return err ? err
-               : pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
+    return pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
 }
 
-/* Make the state of @request a consumer of the @partition of its topic, or of all if it is NULL. */
-static enum pyr_err consumer_start(struct http_request *request,
-                                   const char *partition,
-                                   bool is_tail,
-                                   struct pyr_error *reterr)
+static enum pyr_err consumer_open(struct http_request *request,
+                                  struct client_topic *topic,
+                                  const char *partition,
+                                  bool is_tail,
+                                  struct pyr_error *reterr)
 {
-    struct client *client = request->client->client;
-    struct client_topic *topic = NULL;
-    TRY(topic_open(request, &topic, reterr));
-    struct parse_range range = {0, (int64_t)client_topic_partitions(client, topic) - 1};
-    enum pyr_err err = PYR_OK;
+    struct parse_range range = {
+        0, (int64_t)client_topic_partitions(request->client->client, topic) - 1};
     if (partition && parse_number(partition, range, &range.min, reterr) != PYR_OK) {
         err_wrap(reterr, "no such partition");
-        err = err_recode(reterr, PYR_ERR_NOT_FOUND);
-    } else if (!partition && range.max >= TAIL_PARTITIONS_MAX) {
-        err = err_set(
+        return err_recode(reterr, PYR_ERR_NOT_FOUND);
+    }
+    if (!partition && range.max >= TAIL_PARTITIONS_MAX) {
+        return err_set(
             reterr, PYR_ERR_INVALID,
             "a tail can follow %d partitions; choose one with ?partition=", TAIL_PARTITIONS_MAX);
     }
@@ -211,17 +216,27 @@ static enum pyr_err consumer_start(struct http_request *request,
     pyr_consumer_options_init(&options);
     options.fetch_bytes = is_tail ? TAIL_FETCH_BYTES : options.fetch_bytes;
     struct pyr_consumer *consumer = NULL;
-    err = err ? err : pyr_consumer_open(request->client, &options, &consumer, reterr);
-    if (err == PYR_OK) {
-        consumer->budget = *request->budget;
-    }
+    TRY(pyr_consumer_open(request->client, &options, &consumer, reterr));
+    consumer->budget = *request->budget;
     request->state = consumer;
     request->release = consumer_release;
-    for (int64_t number = range.min; number <= range.max && err == PYR_OK; number++) {
-        err = consumer_seek(request, topic, (int32_t)number,
-                            is_tail ? PYR_READ_END : PYR_READ_FIRST, reterr);
+    for (int64_t number = range.min; number <= range.max; number++) {
+        TRY(consumer_seek(request, topic, (int32_t)number, is_tail ? PYR_READ_END : PYR_READ_FIRST,
+                          reterr));
     }
-    client_topic_close(client, topic);
+    return PYR_OK;
+}
+
+/* Make the state of @request a consumer of the @partition of its topic, or of all if it is NULL. */
+static enum pyr_err consumer_start(struct http_request *request,
+                                   const char *partition,
+                                   bool is_tail,
+                                   struct pyr_error *reterr)
+{
+    struct client_topic *topic = NULL;
+    TRY(topic_open(request, &topic, reterr));
+    enum pyr_err err = consumer_open(request, topic, partition, is_tail, reterr);
+    client_topic_close(request->client->client, topic);
     return err;
 }
 
@@ -255,8 +270,9 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
     struct page page = {.key = http_query(request, "key"), .left = 100};
     struct pyr_batch batch = {.topic = NULL};
     struct client *client = request->client->client;
-    enum pyr_err err = http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr);
-    err = err ? err : consumer_start(request, request->args[1], false, reterr);
+    TRY(http_query_int(request, "limit", 1, RECORDS_MAX, &page.left, reterr));
+    TRY(consumer_start(request, request->args[1], false, reterr));
+    enum pyr_err err = PYR_OK;
     uint64_t search_ns = client_deadline_ns(client, SEARCH_MS);
     uint64_t timeout_ns = client_deadline_ns(client, 0);
     struct json json = json_start(request->out);
@@ -277,11 +293,12 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
     /* Give the fetched batches back now: the client may take long to read the response. */
     pyr_consumer_close(request->state);
     request->state = NULL;
-    return err != PYR_OK || batch.topic
-               ? err
-               : err_set(reterr, PYR_ERR_TIMEOUT,
-                         "timed out: the partition's leader does not respond, the user is over its "
-                         "quota, or other reads of large batches use this node's memory; retry");
+    if (err != PYR_OK || batch.topic) {
+        return err;
+    }
+    return err_set(reterr, PYR_ERR_TIMEOUT,
+                   "timed out: the partition's leader does not respond, the user is over its "
+                   "quota, or other reads of large batches use this node's memory; retry");
 }
 
 bool records_end_stream(FILE *out, const struct pyr_error *error)

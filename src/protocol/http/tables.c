@@ -77,10 +77,10 @@ enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *
 {
     static const char *const levels[] = {"leader", "local", "quorum"};
     static const char *const encodings[] = {"utf8", "hex"};
-    enum pyr_err err = http_api_prepare(request, reterr);
-    struct table_request *table = err ? NULL : calloc(1, sizeof *table);
+    TRY(http_api_prepare(request, reterr));
+    struct table_request *table = calloc(1, sizeof *table);
     if (!table) {
-        return err ? err : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the request");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a request to a table");
     }
     table->body = request->state;
     request->state = table;
@@ -94,15 +94,12 @@ enum pyr_err http_table_prepare(struct http_request *request, struct pyr_error *
     if (strcmp(request->method, "GET") != 0) {
         reject_unknown_parameters(request, reterr);
     }
-    err = reterr->code;
-    err =
-        err ? err : pyr_kv_connect(request->client, request->args[0], &options, &table->kv, reterr);
-    err = err ? err : pyr_kv_reader_open(table->kv, &table->reader, reterr);
-    if (err == PYR_OK) {
-        pyr_kv_describe(table->kv, &table->info);
-        reterr->code = PYR_OK; /* The handlers collect errors as body.h describes. */
-    }
-    return err;
+    TRY(reterr->code);
+    TRY(pyr_kv_connect(request->client, request->args[0], &options, &table->kv, reterr));
+    TRY(pyr_kv_reader_open(table->kv, &table->reader, reterr));
+    pyr_kv_describe(table->kv, &table->info);
+    reterr->code = PYR_OK; /* The handlers collect errors as body.h describes. */
+    return PYR_OK;
 }
 
 /* Return the key in @text, which may be NULL. A hexadecimal key is decoded in place. */
@@ -178,17 +175,15 @@ static enum pyr_err get_key(struct http_request *request, struct pyr_error *rete
     struct pyr_receipt seen = {.partition = pyr_kv_partition(table->kv, key.data, key.bytes)};
     struct pyr_kv_read_options options = {table->level, &seen, 1, NULL};
     struct pyr_kv_entry entry;
-    enum pyr_err err = reterr->code;
-    err = err ? err : http_query_int(request, "offset_end", 0, INT64_MAX, &seen.offset_end, reterr);
+    TRY(reterr->code);
+    TRY(http_query_int(request, "offset_end", 0, INT64_MAX, &seen.offset_end, reterr));
     pyr_kv_reader_set_options(table->reader, &options);
-    err = err ? err : pyr_kv_get(table->reader, key.data, key.bytes, &entry, reterr);
-    if (err == PYR_OK) {
-        struct json json = json_to_file(request->out);
-        table_put_entry(&json, &entry, seen.partition, true);
-        json_finish(&json);
-    }
+    TRY(pyr_kv_get(table->reader, key.data, key.bytes, &entry, reterr));
+    struct json json = json_to_file(request->out);
+    table_put_entry(&json, &entry, seen.partition, true);
+    json_finish(&json);
     pyr_kv_release(table->reader);
-    return err;
+    return PYR_OK;
 }
 
 /* Looks up one key at a time, so that the node holds only one value besides the response. */
@@ -198,15 +193,16 @@ static enum pyr_err get_many(struct http_request *request, struct pyr_error *ret
     const cJSON *item = take_list(table->body, "keys", reterr);
     struct json json = json_start(request->out);
     json_begin_array(&json, "entries");
-    for (; item && reterr->code == PYR_OK && !ferror(request->out); item = item->next) {
+    for (; item && !ferror(request->out); item = item->next) {
         struct pyr_kv_key key = decode_key(cJSON_GetStringValue(item), table->is_hex, reterr);
         struct pyr_kv_entry entry = {.value = NULL};
         if (!key.data) {
             return err_set(reterr, PYR_ERR_INVALID, "field 'keys': expected only strings");
         }
-        reterr->code =
-            reterr->code ? reterr->code : pyr_kv_get_many(table->reader, &key, 1, &entry, reterr);
-        if (reterr->code == PYR_OK && entry.value) {
+        TRY(reterr->code);
+        TRY(pyr_kv_get_many(table->reader, &key, 1, &entry, reterr));
+        reterr->code = PYR_OK;
+        if (entry.value) {
             table_put_entry(&json, &entry, pyr_kv_partition(table->kv, key.data, key.bytes), true);
         }
     }
@@ -222,21 +218,21 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
     int64_t limit = 100;
     int64_t is_backward = 0;
     int64_t is_keys_only = 0;
-    enum pyr_err err = reterr->code;
-    err = err ? err : http_query_int(request, "limit", 1, ENTRIES_MAX, &limit, reterr);
-    err = err ? err : http_query_int(request, "backward", 0, 1, &is_backward, reterr);
-    err = err ? err : http_query_int(request, "keys_only", 0, 1, &is_keys_only, reterr);
+    TRY(reterr->code);
+    TRY(http_query_int(request, "limit", 1, ENTRIES_MAX, &limit, reterr));
+    TRY(http_query_int(request, "backward", 0, 1, &is_backward, reterr));
+    TRY(http_query_int(request, "keys_only", 0, 1, &is_keys_only, reterr));
     range.limit = (uint64_t)limit;
     range.is_backward = is_backward;
     range.is_keys_only = is_keys_only;
-    err = err ? err : pyr_kv_scan(table->reader, &range, reterr);
+    TRY(pyr_kv_scan(table->reader, &range, reterr));
     struct pyr_kv_entry entry;
     int64_t count = 0;
     size_t bytes = 0;
     bool is_full = false;
     struct json json = json_start(request->out);
     json_begin_array(&json, "entries");
-    while (err == PYR_OK && !is_full && pyr_kv_next(table->reader, &entry)) {
+    while (!is_full && pyr_kv_next(table->reader, &entry)) {
         table_put_entry(&json, &entry, pyr_kv_partition(table->kv, entry.key, entry.key_bytes),
                         !is_keys_only);
         bytes += entry.key_bytes + entry.value_bytes;
@@ -249,7 +245,7 @@ static enum pyr_err scan_keys(struct http_request *request, struct pyr_error *re
         json_put_hex(&json, "next", (struct bytes){next.data, next.bytes});
     }
     json_finish(&json);
-    err = err ? err : pyr_kv_scan_error(table->reader, reterr);
+    enum pyr_err err = pyr_kv_scan_error(table->reader, reterr);
     /* Free the scan's memory now, because the client may take long to read the response. */
     pyr_kv_release(table->reader);
     return err;
@@ -292,10 +288,10 @@ static enum pyr_err changes_write(struct http_request *request,
 {
     const struct table_request *table = request->state;
     struct pyr_receipt receipt = {.offset = 0};
-    enum pyr_err err = reterr->code;
-    err = err ? err : pyr_kv_write(table->kv, changes, count, &receipt, reterr);
+    TRY(reterr->code);
+    TRY(pyr_kv_write(table->kv, changes, count, &receipt, reterr));
     records_put_receipt(request->out, request->args[0], &receipt);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err put_key(struct http_request *request, struct pyr_error *reterr)
@@ -315,9 +311,9 @@ static enum pyr_err delete_key(struct http_request *request, struct pyr_error *r
     if (request->body.count > 0) {
         return err_set(reterr, PYR_ERR_INVALID, "a DELETE has no body; give if_version in the URL");
     }
-    enum pyr_err err = http_query_int(request, "if_version", 0, INT64_MAX, &change.version, reterr);
+    TRY(http_query_int(request, "if_version", 0, INT64_MAX, &change.version, reterr));
     change.condition = change.version >= 0 ? PYR_KV_IF_VERSION : PYR_KV_ALWAYS;
-    return err ? err : changes_write(request, &change, 1, reterr);
+    return changes_write(request, &change, 1, reterr);
 }
 
 static enum pyr_err write_batch(struct http_request *request, struct pyr_error *reterr)
@@ -326,7 +322,7 @@ static enum pyr_err write_batch(struct http_request *request, struct pyr_error *
     struct pyr_kv_write *changes = calloc(ENTRIES_MAX, sizeof *changes);
     size_t count = 0;
     if (!changes) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the changes");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch of table changes");
     }
     for (cJSON *item = take_list(table->body, "changes", reterr); item; item = item->next) {
         changes[count++] = change_take(item, body_take_bytes(item, "key", reterr), reterr);
@@ -345,20 +341,20 @@ static enum pyr_err increment_key(struct http_request *request, struct pyr_error
     int64_t amount = body_take_int(table->body, "amount", range, reterr);
     struct bytes key = body_take_bytes(table->body, "key", reterr);
     int64_t sum = 0;
-    enum pyr_err err = body_finish(table->body, reterr);
-    if (err == PYR_OK && !key.data) {
+    TRY(body_finish(table->body, reterr));
+    if (!key.data) {
         return err_set(reterr, PYR_ERR_INVALID, "field 'key': a string is required");
     }
     amount = has_amount ? amount : 1;
     const struct pyr_kv_write write = {.key = key.data, .key_bytes = key.count};
     struct pyr_receipt receipt = {.offset = 0};
-    err = err ? err : pyr_kv_increment(table->kv, &write, amount, &sum, &receipt, reterr);
+    TRY(pyr_kv_increment(table->kv, &write, amount, &sum, &receipt, reterr));
     struct json json = json_start(request->out);
     json_put_int(&json, "sum", sum);
     json_put_raw(&json, "receipt", "");
     records_put_receipt(request->out, request->args[0], &receipt);
     json_finish(&json);
-    return err;
+    return PYR_OK;
 }
 
 /* -- Watching -- */
@@ -423,12 +419,15 @@ enum pyr_err http_table_watch_open(struct pyr_kv *kv,
                    *end == (index + 1 < info.partitions ? ',' : '\0');
         at = end + 1;
     }
-    enum pyr_err err =
-        is_valid ? pyr_kv_watch_resume(kv, range, versions, info.partitions, ret_watch, reterr)
-                 : err_set(reterr, PYR_ERR_INVALID,
-                           "the position '%.64s' is not 'start', 'end', or a comma-separated list "
-                           "of %s, one for each partition",
-                           position, plural(info.partitions, "version").text);
+    enum pyr_err err;
+    if (is_valid) {
+        err = pyr_kv_watch_resume(kv, range, versions, info.partitions, ret_watch, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "the position '%.64s' is not 'start', 'end', or a comma-separated list "
+                      "of %s, one for each partition",
+                      position, plural(info.partitions, "version").text);
+    }
     free(versions);
     return err;
 }
@@ -439,21 +438,17 @@ static enum pyr_err watch_table(struct http_request *request, struct pyr_error *
     const char *from =
         request->last_event_id ? request->last_event_id : http_query(request, "from");
     const struct pyr_kv_range range = query_range(request, reterr);
-    enum pyr_err err = reterr->code;
+    TRY(reterr->code);
     if (table->info.partitions > WATCH_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "an HTTP watch can follow at most %d partitions; use pyralog kv watch",
                        WATCH_PARTITIONS_MAX);
     }
-    err =
-        err ? err
-            : http_table_watch_open(table->kv, &range, from ? from : "end", &table->watch, reterr);
-    if (err == PYR_OK) {
-        served_watch_set_budget(kv_watch_served(table->watch), request->budget);
-        event_finish(request->out, table);
-        request->next = watch_stream_next;
-    }
-    return err;
+    TRY(http_table_watch_open(table->kv, &range, from ? from : "end", &table->watch, reterr));
+    served_watch_set_budget(kv_watch_served(table->watch), request->budget);
+    event_finish(request->out, table);
+    request->next = watch_stream_next;
+    return PYR_OK;
 }
 
 /* test/cluster/test_http_api.py checks that this table and openapi.json agree. */

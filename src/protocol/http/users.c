@@ -27,19 +27,18 @@ static enum pyr_err get_entries(struct http_request *request, struct pyr_error *
 static enum pyr_err put_password(struct http_request *request, struct pyr_error *reterr)
 {
     const char *password = body_take_text(request->state, "password", reterr);
-    enum pyr_err err = body_finish(request->state, reterr);
+    TRY(body_finish(request->state, reterr));
     (void)fputs("{}\n", request->out);
-    return err ? err
-               : users_set_password(request->client->client, request->args[0], password, reterr);
+    return users_set_password(request->client->client, request->args[0], password, reterr);
 }
 
 static enum pyr_err create_token(struct http_request *request, struct pyr_error *reterr)
 {
     char token[SECRET_BYTES_MAX] = "";
     const char *name = body_take_text(request->state, "name", reterr);
-    enum pyr_err err = body_finish(request->state, reterr);
-    err = err ? err
-              : users_create_token(request->client->client, request->args[0], name, token, reterr);
+    TRY(body_finish(request->state, reterr));
+    enum pyr_err err =
+        users_create_token(request->client->client, request->args[0], name, token, reterr);
     json_print_one(request->out, "token", token);
     secret_erase(token, sizeof token);
     request->status = 201;
@@ -65,11 +64,13 @@ static enum pyr_err alter_quotas(struct http_request *request, struct pyr_error 
                                               .kind = ACCESS_QUOTA,
                                               .type = (uint8_t)type,
                                               .number = (uint64_t)rate};
-        count += rate >= 0;
+        if (rate >= 0) {
+            count++;
+        }
     }
-    enum pyr_err err = body_finish(request->state, reterr);
+    TRY(body_finish(request->state, reterr));
     (void)fputs("{}\n", request->out);
-    return err ? err : client_access_alter(request->client->client, entries, count, reterr);
+    return client_access_alter(request->client->client, entries, count, reterr);
 }
 
 static struct bytes take_or(cJSON *body,
@@ -105,10 +106,10 @@ static struct wire_access take_acl(cJSON *body, struct pyr_error *error)
 static enum pyr_err create_acl(struct http_request *request, struct pyr_error *reterr)
 {
     const struct wire_access acl = take_acl(request->state, reterr);
-    enum pyr_err err = body_finish(request->state, reterr);
+    TRY(body_finish(request->state, reterr));
     (void)fputs("{}\n", request->out);
     request->status = 201;
-    return err ? err : client_access_alter(request->client->client, &acl, 1, reterr);
+    return client_access_alter(request->client->client, &acl, 1, reterr);
 }
 
 static bool has_acl(struct access_table table, const struct wire_access *acl)
@@ -132,8 +133,8 @@ static enum pyr_err delete_acl(struct http_request *request, struct pyr_error *r
     struct client_call call = {.target = CLIENT_ANY};
     struct access_table table;
     struct wire_access acl = take_acl(request->state, reterr);
-    enum pyr_err err = body_finish(request->state, reterr);
-    err = err ? err : users_read(client, &call, &table, reterr);
+    TRY(body_finish(request->state, reterr));
+    enum pyr_err err = users_read(client, &call, &table, reterr);
     if (err == PYR_OK && !has_acl(table, &acl)) {
         err =
             err_set(reterr, PYR_ERR_NOT_FOUND, "no ACL has exactly these fields; see /api/v1/acls");
@@ -141,7 +142,8 @@ static enum pyr_err delete_acl(struct http_request *request, struct pyr_error *r
     client_call_release(client, &call);
     acl.is_deletion = true;
     (void)fputs("{}\n", request->out);
-    return err ? err : client_access_alter(client, &acl, 1, reterr);
+    TRY(err);
+    return client_access_alter(client, &acl, 1, reterr);
 }
 
 /* test/cluster/test_http_api.py checks that this table and openapi.json agree. */

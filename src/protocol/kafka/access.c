@@ -144,7 +144,9 @@ static struct access_table find_acls(struct kafka_call *call,
     const struct access_table all = service_metadata(call->broker)->access;
     uint32_t count = 0;
     for (uint32_t index = 0; index < all.count; index++) {
-        count += matches(filter, &all.entries[index]);
+        if (matches(filter, &all.entries[index])) {
+            count++;
+        }
     }
     struct wire_access *found = KAFKA_NEW(call, struct wire_access, count);
     for (uint32_t index = 0, at = 0; at < count; index++) {
@@ -288,7 +290,9 @@ static bool describe_user(struct kafka_call *call, struct bytes user, struct kaf
     for (uint32_t type = CREDENTIAL_SHA_256; type <= CREDENTIAL_SHA_512; type++) {
         int32_t iterations = iterations_of(call, user, type);
         infos[row->credential_infos_count] = (struct kafka_scram_info){(int8_t)type, iterations};
-        row->credential_infos_count += iterations > 0;
+        if (iterations > 0) {
+            row->credential_infos_count++;
+        }
     }
     return row->credential_infos_count > 0;
 }
@@ -338,7 +342,9 @@ static bool may_change(struct kafka_call *call,
     while (at < response->results_count && !bytes_equal(response->results[at].user, entry.user)) {
         at++;
     }
-    response->results_count += at == response->results_count;
+    if (at == response->results_count) {
+        response->results_count++;
+    }
     response->results[at].user = entry.user;
     *ret_outcome = KAFKA_OUTCOME(&response->results[at]);
 

@@ -190,9 +190,10 @@ static enum pyr_err take_message(struct decoder *decoder,
             take_value(decoder, field, kafka_is_nullable(field, walk.version), walk.value);
         }
     }
-    return decoder->err == PYR_OK
-               ? PYR_OK
-               : report(decoder, walk.field ? walk.field->name : "tagged_fields", reterr);
+    if (decoder->err != PYR_OK) {
+        return report(decoder, walk.field ? walk.field->name : "tagged_fields", reterr);
+    }
+    return PYR_OK;
 }
 
 /* The client id never uses the compact string encoding, so call this before setting

@@ -72,7 +72,9 @@ static void add_piece(struct encoder *encoder, struct bytes piece)
     if (encoder->pieces && piece.count > 0) {
         encoder->pieces[encoder->piece_count] = piece;
     }
-    encoder->piece_count += piece.count > 0;
+    if (piece.count > 0) {
+        encoder->piece_count++;
+    }
 }
 
 /* The output is a list of byte ranges (pieces), like an iovec array. Add the bytes written since

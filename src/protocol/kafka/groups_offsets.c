@@ -87,7 +87,9 @@ static uint32_t add_commits(struct kafka_call *call,
         rows[count].offset = given->committed_offset < 0 ? -1 : given->committed_offset;
         rows[count].epoch = MAX(0, given->committed_leader_epoch);
         rows[count].metadata = given->committed_metadata;
-        count += error == KAFKA_NONE;
+        if (error == KAFKA_NONE) {
+            count++;
+        }
     }
     return count;
 }

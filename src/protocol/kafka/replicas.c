@@ -248,7 +248,9 @@ static void list_reassignments(struct kafka_call *call)
     for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_ongoing_topic_reassignment *row = &response->topics[response->topics_count];
         list_topic(call, &wanted.topics[index], row);
-        response->topics_count += row->partitions_count > 0;
+        if (row->partitions_count > 0) {
+            response->topics_count++;
+        }
     }
 }
 
@@ -360,8 +362,9 @@ static void start_topic_elections(struct kafka_call *call,
             kafka_report_missing(call, KAFKA_OUTCOME(row));
         }
         /* A response about all partitions leaves out those that need no election. */
-        result->partition_result_count +=
-            !is_for_all || row->error_code != KAFKA_ELECTION_NOT_NEEDED;
+        if (!is_for_all || row->error_code != KAFKA_ELECTION_NOT_NEEDED) {
+            result->partition_result_count++;
+        }
     }
 }
 
@@ -453,7 +456,9 @@ static void describe_log_dir(struct kafka_call *call)
     for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_describe_log_dirs_topic *row = &result->topics[result->topics_count];
         describe_topic_usage(call, &wanted.topics[index], row);
-        result->topics_count += row->partitions_count > 0;
+        if (row->partitions_count > 0) {
+            result->topics_count++;
+        }
     }
 }
 

@@ -269,9 +269,13 @@ static bool encode_response(struct call_state *state)
      * sending, the response counts toward the server's separate limit for responses. */
     state->region.bytes_max = (size_t)call_charge(state).bytes_max / 2;
     set_throttle_time(state);
-    enum pyr_err err = state->is_bare ? encode_bare(state, &frame, &error)
-                                      : kafka_encode_response(&state->header, &state->call.response,
-                                                              &state->region, &frame, &error);
+    enum pyr_err err;
+    if (state->is_bare) {
+        err = encode_bare(state, &frame, &error);
+    } else {
+        err = kafka_encode_response(&state->header, &state->call.response, &state->region, &frame,
+                                    &error);
+    }
     (void)call_charge(state);
     if (err != PYR_OK) {
         err_wrap(&error, "cannot encode the response");

@@ -58,11 +58,12 @@ static enum pyr_err produce_in(struct produce_op *produce,
 
 static enum pyr_err level_check(uint8_t level, struct pyr_error *reterr)
 {
-    return level <= READ_QUORUM
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_INVALID,
-                         "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
-                         level);
+    if (level > READ_QUORUM) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "invalid read level %u: expected 0 (local), 1 (leader) or 2 (quorum)",
+                       level);
+    }
+    return PYR_OK;
 }
 
 static enum pyr_err fetch_in(struct fetch_op *fetch,

@@ -139,7 +139,9 @@ static void response_fill(struct region *rows,
         if (topic) {
             topic_fill(rows, topic, version, row);
         }
-        response->topic_count += topic || args->topic_count > 0;
+        if (topic || args->topic_count > 0) {
+            response->topic_count++;
+        }
     }
 }
 

@@ -91,7 +91,9 @@ static void request_start(struct native_request *request)
 {
     struct protocol_session *session = request->session;
 
-    session->large_count += request->is_large;
+    if (request->is_large) {
+        session->large_count++;
+    }
     service_submit(&session->session, &request->as.op);
 }
 
@@ -107,7 +109,9 @@ static void request_free(struct native_request *request)
 {
     struct protocol_session *session = request->session;
 
-    session->large_count -= request->is_large;
+    if (request->is_large) {
+        session->large_count--;
+    }
     if (request->is_large && session->waiting_first) {
         request_start(waiting_pop(session));
     }
