@@ -104,19 +104,10 @@ struct run {
 
 static uint64_t responses_total; /* Includes those that arrive during a warm-up. */
 
-static const char *setting(const char *name)
-{
-    const char *value = getenv(name);
-    if (!value) {
-        bench_fail("%s is not set: bench/run --row=P1 starts nodes and sets it", name);
-    }
-    return value;
-}
-
 /* Choose the partition of @client, which is connection number @index. */
 static void choose_partition(struct client *client, uint32_t index)
 {
-    const char *list = setting("PYRALOG_LOG");
+    const char *list = bench_setting("PYRALOG_LOG");
     size_t stride = 2 * sizeof client->log.value + 1;
     if ((strlen(list) + 1) % stride != 0) {
         bench_fail("PYRALOG_LOG: '%s' is not a list of log ids", list);
@@ -129,7 +120,7 @@ static void choose_partition(struct client *client, uint32_t index)
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
         client->log.value[at] = (uint8_t)strtoul(pair, NULL, HEX);
     }
-    client->shard_key = (uint32_t)strtoul(setting("PYRALOG_SHARD_KEY"), NULL, 10) + partition;
+    client->shard_key = (uint32_t)strtoul(bench_setting("PYRALOG_SHARD_KEY"), NULL, 10) + partition;
 }
 
 /* Connect to @address, "127.0.0.1:9192". */
@@ -354,7 +345,7 @@ static void clients_serve(struct run *run, const struct load *load, uint64_t end
 
 static void client_open(struct run *run, uint32_t index)
 {
-    run->clients[index].fd = connect_to(setting("PYRALOG_NODE"));
+    run->clients[index].fd = connect_to(bench_setting("PYRALOG_NODE"));
     queue_message(&run->clients[index],
                   &(struct wire_message){
                       .kind = WIRE_CLIENT_HELLO,
@@ -376,7 +367,7 @@ static double load_run(const struct bench_options *options,
     run.offset_last = offset_last;
     run.prng = prng_of(1, 1);
     run.batch = batch_of(load.records);
-    run.is_synced = strcmp(setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early;
+    run.is_synced = strcmp(bench_setting("PYRALOG_ACKS"), "all") == 0 && !load.is_early;
     run.pace_ns = load.pace_ns;
     run.latency = latency;
     run.counted_from_ns = UINT64_MAX;
@@ -411,7 +402,7 @@ static void measure(const char *name,
     bench_print(&(struct bench_result){.name = name,
                                        .value = rate,
                                        .unit = "records/s",
-                                       .sync = setting("PYRALOG_SYNC"),
+                                       .sync = bench_setting("PYRALOG_SYNC"),
                                        .latency = latency,
                                        .against = best > 0 ? "the device, for all copies" : NULL,
                                        .against_value = best});
@@ -471,17 +462,17 @@ static double device_rate(const struct bench_options *options)
     device_close(&device, options);
     double record_bytes = (double)batch_of(1000).count / 1000;
     return bench_rate(LARGE_WRITES * DEVICE_WRITE_BYTES_MAX, spent_ns) /
-           (record_bytes * strtod(setting("PYRALOG_COPIES"), NULL));
+           (record_bytes * strtod(bench_setting("PYRALOG_COPIES"), NULL));
 }
 
 static void one(const char *name, const struct bench_options *options)
 {
     struct histogram *latency = bench_histogram();
-    bool is_alone = strcmp(setting("PYRALOG_COPIES"), "1") == 0;
+    bool is_alone = strcmp(bench_setting("PYRALOG_COPIES"), "1") == 0;
     uint64_t best_ns = write_ns(options, 50) + (ping_ns() * (is_alone ? 1 : 2));
     struct bench_result figure = {.name = name,
                                   .unit = "records/s",
-                                  .sync = setting("PYRALOG_SYNC"),
+                                  .sync = bench_setting("PYRALOG_SYNC"),
                                   .latency = latency};
     figure.value =
         load_run(options, (struct load){.clients = 1, .records = 1, .window = 1}, latency);
@@ -596,31 +587,13 @@ static void half(const char *name, const struct bench_options *options)
         .name = name,
         .value = (double)histogram_percentile(latencies[1], 99) / 1e3,
         .unit = "us",
-        .sync = setting("PYRALOG_SYNC"),
+        .sync = bench_setting("PYRALOG_SYNC"),
         .latency = latencies[1],
         .against = "p99 without sync + 2 device writes at their p99",
         .against_value = (double)(early_ns + 2 * write_ns(options, 99)) / 1e3});
     for (int index = 0; index < 3; index++) {
         free(latencies[index]);
     }
-}
-
-/* Return the CPU time that all nodes have used so far. */
-static double nodes_cpu_ns(void)
-{
-    double total_ns = 0;
-    char *end = NULL;
-    for (const char *at = setting("PYRALOG_PROCESSES"); *at; at = end + (*end == ',')) {
-        clockid_t clock_id = 0;
-        struct timespec used;
-        pid_t process = (pid_t)strtol(at, &end, 10);
-        if (end == at || clock_getcpuclockid(process, &clock_id) != 0 ||
-            clock_gettime(clock_id, &used) != 0) {
-            bench_fail("PYRALOG_PROCESSES: cannot read the CPU time of '%s'", at);
-        }
-        total_ns += (double)used.tv_sec * 1e9 + (double)used.tv_nsec;
-    }
-    return total_ns;
 }
 
 /* Measure the nodes' CPU time per record at a fixed rate, so that all runs batch alike. */
@@ -633,20 +606,20 @@ static void server_cpu(const char *name, const struct bench_options *options)
     struct histogram *latency = bench_histogram();
     (void)load_run(&(struct bench_options){0}, load, latency); /* Warm up. */
     uint64_t begin_ns = bench_now_ns();
-    double cpu_ns = nodes_cpu_ns();
+    double cpu_ns = (double)bench_server_cpu_ns();
     double rate = load_run(options, load, latency);
-    double cores = (nodes_cpu_ns() - cpu_ns) / (double)(bench_now_ns() - begin_ns);
+    double cores = ((double)bench_server_cpu_ns() - cpu_ns) / (double)(bench_now_ns() - begin_ns);
     bench_print(&(struct bench_result){.name = name,
                                        .value = cores / rate * 1e6,
                                        .unit = "us",
-                                       .sync = setting("PYRALOG_SYNC")});
+                                       .sync = bench_setting("PYRALOG_SYNC")});
     free(latency);
 }
 
 /* Return the bytes that the only node has sent to the device so far. */
 static double node_written_bytes(void)
 {
-    return (double)bench_io_counter(setting("PYRALOG_PROCESSES"), "write_bytes:");
+    return (double)bench_io_counter(bench_setting("PYRALOG_PROCESSES"), "write_bytes:");
 }
 
 /* Measure the write amplification of large batches. */
@@ -663,7 +636,7 @@ static void device_bytes(const char *name, const struct bench_options *options)
     bench_print(&(struct bench_result){.name = name,
                                        .value = (node_written_bytes() - before) / appended,
                                        .unit = "bytes per byte",
-                                       .sync = setting("PYRALOG_SYNC")});
+                                       .sync = bench_setting("PYRALOG_SYNC")});
     free(latency);
 }
 

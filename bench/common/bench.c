@@ -4,12 +4,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -321,4 +323,48 @@ _Noreturn void bench_fail(const char *format, ...)
     va_end(arguments);
     (void)fputc('\n', stderr);
     exit(EXIT_FAILURE);
+}
+
+const char *bench_setting(const char *name)
+{
+    const char *value = getenv(name);
+    if (!value) {
+        bench_fail("%s is not set: bench/run starts the servers and sets it", name);
+    }
+    return value;
+}
+
+uint64_t bench_server_cpu_ns(void)
+{
+    uint64_t sum_ns = 0;
+    for (const char *next = bench_setting("PYRALOG_PROCESSES"); *next;) {
+        char *end = NULL;
+        pid_t process = (pid_t)strtol(next, &end, 10);
+        clockid_t clock = 0;
+        struct timespec used;
+        if (end == next || clock_getcpuclockid(process, &clock) != 0 ||
+            clock_gettime(clock, &used) != 0) {
+            bench_fail("PYRALOG_PROCESSES: process %d is not running", (int)process);
+        }
+        sum_ns += (uint64_t)used.tv_sec * UINT64_C(1000000000) + (uint64_t)used.tv_nsec;
+        next = end + (*end == ',');
+    }
+    return sum_ns;
+}
+
+void bench_crash(const struct bench_options *options,
+                 void (*child_main)(const struct bench_options *options))
+{
+    pid_t child = fork();
+    if (child < 0) {
+        bench_fail("fork: %s", strerror(errno));
+    }
+    if (child == 0) {
+        child_main(options);
+    }
+    int status = 0;
+    if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
+        WTERMSIG(status) != SIGKILL) {
+        bench_fail("the child process exited before it was killed");
+    }
 }

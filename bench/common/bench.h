@@ -109,4 +109,14 @@ void bench_must(enum pyr_err err, const struct pyr_error *error, const char *wha
 /** Print a formatted message and exit with a failure status. */
 _Noreturn void bench_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
+/** Return the environment variable @name, or exit if it is not set. */
+const char *bench_setting(const char *name);
+
+/** Return the CPU time that the processes in $PYRALOG_PROCESSES have used. */
+uint64_t bench_server_cpu_ns(void);
+
+/** Run @child_main in a child process, and wait until it has killed itself with SIGKILL. */
+void bench_crash(const struct bench_options *options,
+                 void (*child_main)(const struct bench_options *options));
+
 #endif /* COMMON_BENCH_H */

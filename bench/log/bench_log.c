@@ -11,12 +11,10 @@
  * Under `batch` and `os`, some appends are still in memory when timing stops, as those policies
  * allow. Reads come from segments in a warm page cache, and verify checksums.
  */
-#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/macros.h"
@@ -302,23 +300,17 @@ static void measure_paced(const char *name, const struct bench_options *options)
     close_trial(&trial);
 }
 
+static void fill_and_die(const struct bench_options *options)
+{
+    struct trial trial = open_trial(options);
+    fill(&trial);
+    (void)raise(SIGKILL);
+}
+
 static void measure_recovery(const char *name, const struct bench_options *options)
 {
     (void)name;
-    pid_t child = fork();
-    if (child < 0) {
-        bench_fail("fork: %s", strerror(errno));
-    }
-    if (child == 0) {
-        struct trial writer = open_trial(options);
-        fill(&writer);
-        (void)raise(SIGKILL);
-    }
-    int status = 0;
-    if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
-        WTERMSIG(status) != SIGKILL) {
-        bench_fail("the child process exited before it was killed");
-    }
+    bench_crash(options, fill_and_die);
     struct trial trial = parse_trial(options);
     uint64_t begin_ns = bench_begin();
     embedded_reopen(&trial.embedded, options, &trial.wanted);

@@ -21,7 +21,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/bytes.h"
@@ -96,23 +95,6 @@ static _Noreturn void make_logs_and_die(const struct bench_options *options)
     }
     (void)kill(getpid(), SIGKILL);
     abort();
-}
-
-static void crash(const struct bench_options *options,
-                  void (*child_main)(const struct bench_options *options))
-{
-    pid_t child = fork();
-    if (child < 0) {
-        bench_fail("fork: %s", strerror(errno));
-    }
-    if (child == 0) {
-        child_main(options);
-    }
-    int status = 0;
-    if (waitpid(child, &status, 0) != child || !WIFSIGNALED(status) ||
-        WTERMSIG(status) != SIGKILL) {
-        bench_fail("the child process exited before it was killed");
-    }
 }
 
 static int read_file(const char *path, const struct stat *info, int kind, struct FTW *walk)
@@ -239,7 +221,7 @@ struct seconds {
 /* Crash, prepare the page cache, then time the reference and the recovery. */
 static struct seconds recover(const struct bench_options *options, const struct source *source)
 {
-    crash(options, append_and_die);
+    bench_crash(options, append_and_die);
     struct embedded_options wanted = crash_options();
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted.name, path, sizeof path);
@@ -294,7 +276,7 @@ static void from_device(const char *name, const struct bench_options *options)
 
 static void many_logs(const char *name, const struct bench_options *options, __nftw_func_t prepare)
 {
-    crash(options, make_logs_and_die);
+    bench_crash(options, make_logs_and_die);
     struct embedded_options wanted = crash_options();
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted.name, path, sizeof path);

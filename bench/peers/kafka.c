@@ -25,7 +25,6 @@ enum {
     PACED_RECORDS_PER_S = 20000,
     CONSUMED_AT_ONCE = 500,
     TIMEOUT_MS = 120000,
-    DECIMAL = 10,
 };
 
 #define NS_A_SECOND UINT64_C(1000000000)
@@ -51,34 +50,6 @@ struct producer {
     struct histogram *latency; /* Of the records that were acknowledged between these times. */
 };
 
-static const char *setting(const char *name)
-{
-    const char *value = getenv(name);
-    if (!value) {
-        bench_fail("%s is not set: bench/run --row=K1 starts the servers and sets it", name);
-    }
-    return value;
-}
-
-/* Return the CPU time that all servers have used. */
-static uint64_t server_cpu_ns(void)
-{
-    uint64_t sum_ns = 0;
-    for (const char *next = setting("PYRALOG_PROCESSES"); *next;) {
-        char *end = NULL;
-        pid_t process = (pid_t)strtol(next, &end, DECIMAL);
-        clockid_t clock = 0;
-        struct timespec used;
-        if (end == next || clock_getcpuclockid(process, &clock) != 0 ||
-            clock_gettime(clock, &used) != 0) {
-            bench_fail("PYRALOG_PROCESSES: process %d is not running", (int)process);
-        }
-        sum_ns += (uint64_t)used.tv_sec * NS_A_SECOND + (uint64_t)used.tv_nsec;
-        next = end + (*end == ',');
-    }
-    return sum_ns;
-}
-
 static void sleep_until(uint64_t time_ns)
 {
     const struct timespec time = {(time_t)(time_ns / NS_A_SECOND), (long)(time_ns % NS_A_SECOND)};
@@ -97,7 +68,7 @@ static void configure(rd_kafka_conf_t *config, const char *name, const char *val
 static rd_kafka_t *client_open(rd_kafka_type_t type, rd_kafka_conf_t *config)
 {
     char problem[256];
-    configure(config, "bootstrap.servers", setting("PYRALOG_BOOTSTRAP"));
+    configure(config, "bootstrap.servers", bench_setting("PYRALOG_BOOTSTRAP"));
     configure(config, "socket.nagle.disable", "true");
     rd_kafka_t *client = rd_kafka_new(type, config, problem, sizeof problem);
     if (!client) {
@@ -152,7 +123,7 @@ static void producer_open(struct producer *producer, struct load load)
     rd_kafka_conf_set_dr_msg_cb(config, on_delivery);
     rd_kafka_conf_set_opaque(config, producer);
     producer->client = client_open(RD_KAFKA_PRODUCER, config);
-    producer->topic = rd_kafka_topic_new(producer->client, setting("PYRALOG_TOPIC"), NULL);
+    producer->topic = rd_kafka_topic_new(producer->client, bench_setting("PYRALOG_TOPIC"), NULL);
     send_record(producer, 0);
 }
 
@@ -207,9 +178,9 @@ static void produce(const char *name, const struct bench_options *options, struc
         }
     }
     sleep_until(from_ns);
-    uint64_t before_ns = server_cpu_ns();
+    uint64_t before_ns = bench_server_cpu_ns();
     sleep_until(from_ns + span_ns);
-    uint64_t cpu_ns = server_cpu_ns() - before_ns;
+    uint64_t cpu_ns = bench_server_cpu_ns() - before_ns;
 
     struct histogram *latency = bench_histogram();
     for (struct producer *one = producers; one < end; one++) {
@@ -292,23 +263,23 @@ static void consume(const char *name, const struct bench_options *options)
     configure(config, "queued.min.messages", "10000000");
     configure(config, "queued.max.messages.kbytes", "2000000");
     rd_kafka_t *client = client_open(RD_KAFKA_CONSUMER, config);
-    rd_kafka_topic_t *topic = rd_kafka_topic_new(client, setting("PYRALOG_TOPIC"), NULL);
+    rd_kafka_topic_t *topic = rd_kafka_topic_new(client, bench_setting("PYRALOG_TOPIC"), NULL);
     int64_t first = 0;
     int64_t end = 0;
     /* The query also connects to the leader before the measurement. */
-    if (rd_kafka_query_watermark_offsets(client, setting("PYRALOG_TOPIC"), 0, &first, &end,
+    if (rd_kafka_query_watermark_offsets(client, bench_setting("PYRALOG_TOPIC"), 0, &first, &end,
                                          TIMEOUT_MS) ||
         rd_kafka_consume_start(topic, 0, first) != 0) {
-        bench_fail("cannot start to consume '%s'", setting("PYRALOG_TOPIC"));
+        bench_fail("cannot start to consume '%s'", bench_setting("PYRALOG_TOPIC"));
     }
-    uint64_t before_ns = server_cpu_ns();
+    uint64_t before_ns = bench_server_cpu_ns();
     uint64_t begin_ns = bench_now_ns();
     uint64_t bytes = 0;
     for (bool is_last = false; !is_last;) {
         bytes += consume_some(topic, &is_last);
     }
     double rate = bench_rate(bytes, bench_now_ns() - begin_ns);
-    uint64_t cpu_ns = server_cpu_ns() - before_ns;
+    uint64_t cpu_ns = bench_server_cpu_ns() - before_ns;
     bench_print(&(struct bench_result){.name = name, .value = rate, .unit = "bytes/s"});
     bench_print(&(struct bench_result){.name = "server CPU",
                                        .value = (double)cpu_ns / (double)bytes,

@@ -69,15 +69,6 @@ struct protocol {
     size_t (*parse)(struct connection *connection, struct bytes in);
 };
 
-static const char *setting(const char *name)
-{
-    const char *text = getenv(name);
-    if (!text) {
-        bench_fail("%s is not set: bench/run --row=L5 starts the servers and sets it", name);
-    }
-    return text;
-}
-
 static void queue(struct connection *connection, const void *data, size_t bytes)
 {
     memcpy(connection->out + connection->out_bytes, data, bytes);
@@ -101,13 +92,13 @@ static void native_queue(struct connection *connection, struct wire_message *mes
 
 static void native_greet(struct connection *connection)
 {
-    const char *digits = setting("PYRALOG_LOG");
+    const char *digits = bench_setting("PYRALOG_LOG");
     struct log_id log = {0};
     for (size_t at = 0; at < sizeof log.value && strlen(digits) == 2 * sizeof log.value; at++) {
         const char pair[] = {digits[2 * at], digits[2 * at + 1], '\0'};
         log.value[at] = (uint8_t)strtoul(pair, NULL, 16);
     }
-    bool is_alone = strcmp(setting("PYRALOG_COPIES"), "1") == 0;
+    bool is_alone = strcmp(bench_setting("PYRALOG_COPIES"), "1") == 0;
     connection->query =
         (struct wire_table_query){.log = log,
                                   .level = is_alone ? WIRE_LEVEL_LEADER : WIRE_LEVEL_QUORUM,
@@ -371,7 +362,7 @@ static void serve(struct run *run, uint64_t end_ns)
 
 static void run_open(struct run *run)
 {
-    const char *port = strrchr(setting("PYRALOG_NODE"), ':');
+    const char *port = strrchr(bench_setting("PYRALOG_NODE"), ':');
     const struct sockaddr_in to = {.sin_family = AF_INET,
                                    .sin_port =
                                        htons((uint16_t)strtoul(port ? port + 1 : "", NULL, 10)),
@@ -390,7 +381,7 @@ static void run_open(struct run *run)
             connect(connection->fd, (const struct sockaddr *)&to, sizeof to) != 0 ||
             setsockopt(connection->fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on) != 0 ||
             epoll_ctl(run->epoll, EPOLL_CTL_ADD, connection->fd, &event) != 0) {
-            bench_fail("%s: %s", setting("PYRALOG_NODE"), strerror(errno));
+            bench_fail("%s: %s", bench_setting("PYRALOG_NODE"), strerror(errno));
         }
         run->protocol->greet(connection);
         advance(run, connection);

@@ -261,20 +261,6 @@ void sim_disk_destroy(struct sim_disk *disk)
     free(disk);
 }
 
-void sim_disk_wipe(struct sim_disk *disk)
-{
-    struct sim_disk *fresh = sim_disk_create();
-    struct sim_disk old = *disk;
-
-    for (size_t index = 0; index < old.node_count; index++) {
-        ASSERT(old.live[index].opens == 0);
-    }
-    *disk = *fresh;
-    *fresh = old;
-    disk->blocks_max = old.blocks_max;
-    sim_disk_destroy(fresh);
-}
-
 /* -- Space -- */
 
 static uint64_t blocks_used(const struct sim_disk *disk)

@@ -61,9 +61,6 @@ struct sim_disk *sim_disk_crash(const struct sim_disk *disk, enum sim_crash how,
 /** Limit the free space on @disk to @blocks of 4 KiB. UINT64_MAX removes the limit. */
 void sim_disk_set_space(struct sim_disk *disk, uint64_t blocks);
 
-/** Erase @disk, as if it had been replaced. No file may be open. */
-void sim_disk_wipe(struct sim_disk *disk);
-
 /** Return the number of linked files on @disk, not counting directories. */
 size_t sim_disk_file_count(const struct sim_disk *disk);
 
