@@ -4,7 +4,7 @@
 
     tools/tidy.py [--root DIR] [PATH]...   print "path:line: rule Rnn: message, do this instead"
     tools/tidy.py --tap                    the same as TAP, one case a rule, for the suite
-    tools/tidy.py --write                  write docs/internals/invariants.md again
+    tools/tidy.py --invariants             list the invariants that the headers state
 
 PATHs limit what is printed to files below them. The exit status is 1 if anything was found. The
 rules are in tools/tidy/, one file per group; CONTRIBUTING.md sums them up.
@@ -42,12 +42,13 @@ def main(arguments):
     parser = argparse.ArgumentParser(prog="tools/tidy.py")
     parser.add_argument("--root", default=str(Path(__file__).resolve().parent.parent))
     parser.add_argument("--tap", action="store_true")
-    parser.add_argument("--write", action="store_true")
+    parser.add_argument("--invariants", action="store_true")
     parser.add_argument("path", nargs="*")
     options = parser.parse_args(arguments)
     tree = Tree(options.root)
-    if options.write:
-        (tree.root / rules_docs.INVARIANTS_PAGE).write_text(rules_docs.invariants_page(tree))
+    if options.invariants:
+        print(rules_docs.invariants_page(tree), end="")
+        return 0
     if options.tap:
         return 1 if print_tap(tree) else 0
     problems = [problem for rule in rules() for problem in rule(tree)]

@@ -79,7 +79,6 @@ class Planted(unittest.TestCase):
         self.put("test/unit/wal/test_ring.c", TEST)
         self.put("meson.build", HASH_SPDX)
         self.put("README.md", "# Title\n")
-        self.put(rules_docs.INVARIANTS_PAGE, rules_docs.invariants_page(Tree(self.root)))
 
     def put(self, name, text):
         path = self.root / name
@@ -255,19 +254,17 @@ class Planted(unittest.TestCase):
         self.finds("R62", "reason")
 
     def test_invariants(self):
-        """invariants that are cited nowhere, stated twice or nowhere, or not on their page"""
+        """invariants that are cited nowhere, or stated twice or nowhere"""
         self.edit("src/wal/ring.c", " /* WAL-1 */", "")
         self.finds("R9", "WAL-1 is cited by no")
         self.edit("src/wal/ring.c", "a ring of things.", "a ring.\n *\n *   WAL-1  again")
         self.finds("R9", "stated before")
         self.put("src/wal/ring.c", CODE.replace("WAL-1", "WAL-2"))
         self.finds("R9", "WAL-2 is stated nowhere")
-        self.edit("src/wal/ring.h", "which\n *          takes", "that\n *          takes")
-        self.finds("R9", "tools/tidy.py --write")
 
     def test_invariants_page(self):
         """an invariant of two lines is one row of the page"""
-        page = (self.root / rules_docs.INVARIANTS_PAGE).read_text()
+        page = rules_docs.invariants_page(Tree(self.root))
         self.assertIn("| WAL-1 | there is never more than one thing, which takes two lines to say. |",
                       page)
 

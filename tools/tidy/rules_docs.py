@@ -6,7 +6,6 @@ from .source import Problem
 
 INVARIANT = re.compile(r"^\s*\*\s+([A-Z]{2,8}-\d+)\s\s+(\S.*)$")
 CITATION = re.compile(r"\b[A-Z]{2,8}-\d+\b")
-INVARIANTS_PAGE = "docs/internals/invariants.md"
 # What a claim of speed looks like in README.md.
 CLAIM = re.compile(r"\d[\d,.]*\s*(records/s|[KMG]i?B/s|GB/s|/s\b|us\b|ms\b|x faster)")
 
@@ -78,10 +77,10 @@ def key(name):
 
 
 def invariants_page(tree):
-    """Return the text that docs/internals/invariants.md must have."""
+    """Return all invariants as Markdown tables."""
     names, _ = stated(tree)
     lines = ["# Invariants", "",
-             "Made by `tools/tidy.py --write` from the opening comments; each is cited by an "
+             "Made by `tools/tidy.py --invariants` from the opening comments; each is cited by an "
              "assertion or a test.", ""]
     for prefix in sorted({name.split("-")[0] for name in names}):
         mine = sorted((name for name in names if name.split("-")[0] == prefix), key=key)
@@ -90,13 +89,6 @@ def invariants_page(tree):
         lines += [f"| {name} | {names[name][2].replace('|', chr(92) + '|')} |" for name in mine]
         lines.append("")
     return "\n".join(lines).rstrip("\n") + "\n"
-
-
-def invariants_current(tree):
-    """R9: docs/internals/invariants.md is what the code says."""
-    if tree.read(INVARIANTS_PAGE) != invariants_page(tree):
-        yield Problem(INVARIANTS_PAGE, 1, "R9",
-                      "is not what the code says now: run tools/tidy.py --write and commit it")
 
 
 def declarations(source):
@@ -173,4 +165,4 @@ def claims(tree):
         line += paragraph.count("\n")
 
 
-RULES = [invariants, invariants_current, prototypes, benchmarks, claims]
+RULES = [invariants, prototypes, benchmarks, claims]
