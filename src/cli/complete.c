@@ -57,6 +57,7 @@ const char *complete_operands(const struct args_command *command)
                                            {"NODE ADDRESS", ""},
                                            {"HOST", ""},
                                            {"KIND", ""},
+                                           {"OPERATION", ""},
                                            {"STATEMENTS", ""},
                                            {"USER", ""},
                                            {"ACTION USER NAME", ""}};
