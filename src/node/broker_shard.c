@@ -176,7 +176,9 @@ static void on_handshake(struct broker_shard *broker, const struct wire_message 
     if (is_good && peer && peer->boot_id == sender->boot_id) {
         return; /* The peer has not restarted; this is another connection from the same process. */
     }
-    peer = is_good && !peer ? add_peer(broker, sender->node) : peer;
+    if (is_good && !peer) {
+        peer = add_peer(broker, sender->node);
+    }
     if (!is_good || !peer) {
         broker_log(broker, "handshake_rejected",
                    "rejected handshake from node %d: it is invalid, no protocol version matches, "

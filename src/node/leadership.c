@@ -17,13 +17,6 @@ enum { ROWS_MAX = 256 };
 /* Disks of equal size fill up and recover almost together, and then a transfer is of no use. */
 #define FULL_DISK_WAIT_NS UINT64_C(2000000000)
 
-static bool is_leader(const struct hosted_partition *hosted)
-{
-    int32_t epoch = 0;
-
-    return replica_leads(hosted->replica, &epoch);
-}
-
 /* Return the index of the voter @node, or QUORUM_NO_MEMBER. */
 static int32_t voter_find(const struct hosted_partition *hosted, struct node_id node)
 {
@@ -44,7 +37,7 @@ void leader_move_start(struct hosted_partition *hosted, struct op *op)
     struct pyr_error error;
     int32_t number = voter_find(hosted, to);
     enum pyr_err err = PYR_OK;
-    if (!is_leader(hosted)) {
+    if (!replica_leads(hosted->replica, NULL)) {
         err = err_set(&error, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                       hosted->name);
     } else if (number == QUORUM_NO_MEMBER) {
@@ -63,8 +56,9 @@ void leader_move_start(struct hosted_partition *hosted, struct op *op)
 void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request)
 {
     struct hosted_partition *hosted = hosted_find(broker, &request->log);
-    int32_t number =
-        hosted && is_leader(hosted) ? voter_find(hosted, request->node) : QUORUM_NO_MEMBER;
+    int32_t number = hosted && replica_leads(hosted->replica, NULL)
+                         ? voter_find(hosted, request->node)
+                         : QUORUM_NO_MEMBER;
 
     if (hosted && number >= 0) {
         replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
@@ -208,7 +202,7 @@ static bool get_balance_candidate(struct hosted_partition *hosted,
 static bool transfer_from_full_disk(struct hosted_partition *hosted)
 {
     const struct replica_status status = replica_status(hosted->replica);
-    uint32_t voters = is_leader(hosted) ? disk_space_voters(hosted) : 0;
+    uint32_t voters = replica_leads(hosted->replica, NULL) ? disk_space_voters(hosted) : 0;
     if (voters == 0 || __builtin_popcount(voters) < hosted_write_quorum(hosted)) {
         hosted->full_disk_ns = 0;
         return false;

@@ -17,16 +17,6 @@ enum {
 
 /* -- Targets -- */
 
-static void clear_target(struct hosted_partition *hosted)
-{
-    struct broker_shard *broker = hosted->broker;
-    ASSERT(broker->reassignment_count > 0);
-    ASSERT(hosted->has_target);
-
-    hosted->has_target = false;
-    broker->reassignment_count--;
-}
-
 void reassignment_set_target(struct hosted_partition *hosted,
                              const struct quorum_config *wanted,
                              uint32_t move)
@@ -44,7 +34,9 @@ void reassignment_set_target(struct hosted_partition *hosted,
 void reassignment_cancel(struct hosted_partition *hosted)
 {
     if (hosted->has_target) {
-        clear_target(hosted);
+        ASSERT(hosted->broker->reassignment_count > 0);
+        hosted->has_target = false;
+        hosted->broker->reassignment_count--;
     }
 }
 
@@ -63,8 +55,7 @@ static bool is_wanted_here(const struct hosted_partition *hosted)
 static void report_completion(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
-    int32_t epoch = 0;
-    bool is_led = replica_leads(hosted->replica, &epoch) && is_wanted_here(hosted);
+    bool is_led = replica_leads(hosted->replica, NULL) && is_wanted_here(hosted);
     bool is_first = hosted->move_reported_ns == 0;
 
     if (is_led && is_first) {
@@ -73,7 +64,7 @@ static void report_completion(struct hosted_partition *hosted)
     }
     if (hosted->move == 0) {
         hosted->move_reported_ns = 0;
-        clear_target(hosted);
+        reassignment_cancel(hosted);
         return;
     }
     if (!is_led || (!is_first && broker->now_ns < hosted->move_reported_ns + REPORT_INTERVAL_NS)) {
@@ -87,11 +78,7 @@ static void report_completion(struct hosted_partition *hosted)
     msg->kind = SHARD_MSG_REASSIGNED;
     msg->log = hosted->id;
     msg->move = hosted->move;
-    if (broker->index == 0) {
-        broker_on_shard_msg(broker, msg);
-    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
-        shard_msg_free(broker, msg);
-    }
+    (void)shard_msg_send(broker, msg);
 }
 
 /* If this node leads but is being removed, transfer leadership to a target replica. Return whether
@@ -142,7 +129,7 @@ static bool advance_reassignment(struct hosted_partition *hosted)
     enum pyr_err err = replica_reconfigure(hosted->replica, &hosted->wanted, -1, &error);
     /* The target replica set is invalid, so retrying would not help. */
     if (err == PYR_ERR_INVALID) {
-        clear_target(hosted);
+        reassignment_cancel(hosted);
         broker_log(broker, "members_refused", "%s", error.message);
     }
     return err == PYR_ERR_BUSY && (replica_status(hosted->replica).end > end ||
@@ -156,8 +143,7 @@ void reassignment_step(struct broker_shard *broker)
     }
     broker->reassignment_ns = broker->now_ns + POLL_NS;
     struct hosted_partition *meta = broker->manager ? broker->manager->log : NULL;
-    int32_t epoch = 0;
-    if (meta && !replica_leads(meta->replica, &epoch) && !MUTANT(target_outlives_controller)) {
+    if (meta && !replica_leads(meta->replica, NULL) && !MUTANT(target_outlives_controller)) {
         /* This node does not lead the metadata log, so its plan for reassigning that log would go
          * stale. */
         reassignment_cancel(meta);
@@ -175,10 +161,9 @@ void reassignment_step(struct broker_shard *broker)
 void reassignment_update_metadata_log(struct metadata_manager *manager)
 {
     struct replica_id members[METADATA_MEMBERS_MAX];
-    int32_t epoch = 0;
 
     /* A controller that is still replaying the log would drop the voters that it has not seen. */
-    if (!replica_leads(manager->log->replica, &epoch) || !manager_is_caught_up(manager)) {
+    if (!replica_leads(manager->log->replica, NULL) || !manager_is_caught_up(manager)) {
         return;
     }
     /* The nodes that stay come first, so that a node that is leaving is never a voter. */
@@ -210,12 +195,10 @@ void manager_on_reassigned(struct metadata_manager *manager,
                            const struct log_id *log,
                            uint32_t move)
 {
-    int32_t epoch = 0;
-
     if (!manager->log) {
         return;
     }
-    if (replica_leads(manager->log->replica, &epoch)) {
+    if (replica_leads(manager->log->replica, NULL)) {
         /* If the list is full, drop the report; the leader will repeat it. */
         bool has_space = manager->completed_move_count < COMPLETED_MOVES_MAX;
         if (has_space) {

@@ -31,6 +31,19 @@ enum {
 
 /* -- Starting and stopping replicas -- */
 
+/* Close the replica of the log @id, if it has one, and move the log to the trash. */
+static enum pyr_err delete_log(struct broker_shard *broker,
+                               const struct log_id *id,
+                               const char *name,
+                               struct pyr_error *reterr)
+{
+    struct hosted_partition *hosted = hosted_find(broker, id);
+    if (hosted && hosted_close(hosted) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", name);
+    }
+    return shard_partition_delete(broker->shard, name, reterr);
+}
+
 /* Prepare to open the log that @msg identifies by name and id. Delete any log with the same name
  * but a different id. If the wanted log was deleted and is still in the trash, restore it. */
 static enum pyr_err clear_name_conflict(struct broker_shard *broker,
@@ -42,11 +55,7 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
         return PYR_OK;
     }
     if (partition) { /* A log of the same name is left over from a deleted topic. */
-        struct hosted_partition *hosted = hosted_find(broker, &partition->id);
-        if (hosted && hosted_close(hosted) != PYR_OK) {
-            return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
-        }
-        TRY(shard_partition_delete(broker->shard, msg->name, reterr));
+        TRY(delete_log(broker, &partition->id, msg->name, reterr));
     }
     enum pyr_err err = shard_partition_restore(broker->shard, msg->name, &msg->log, reterr);
     if (err == PYR_ERR_NOT_FOUND && deleted_has(broker->shard, &msg->log)) {
@@ -85,25 +94,6 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
     return err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
 }
 
-/* Delete @partition, which belongs to an earlier assignment than @msg. */
-static enum pyr_err delete_old_assignment(struct broker_shard *broker,
-                                          const struct shard_msg *msg,
-                                          const struct partition *partition,
-                                          struct pyr_error *reterr)
-{
-    struct hosted_partition *hosted = hosted_find(broker, &partition->id);
-    const struct log_id log = partition->id;
-    char name[LOG_NAME_BYTES_MAX];
-
-    memcpy(name, partition->name, sizeof name);
-    if (hosted && hosted_close(hosted) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", name);
-    }
-    TRY(shard_partition_delete(broker->shard, name, reterr));
-    shard_deleted_expire(broker->shard, &log, msg->options.assignment_epoch - 1);
-    return PYR_OK;
-}
-
 /* Before starting the replica that @msg describes, remove any local replica left from an earlier
  * assignment. Sets *@ret_is_due to false if the replica must not be started: @msg is outdated, or
  * this node's metadata has not caught up yet. */
@@ -125,7 +115,8 @@ static enum pyr_err prepare_assignment(struct broker_shard *broker,
         return PYR_OK;
     }
     if (is_there && partition->assignment_epoch < msg->options.assignment_epoch) {
-        TRY(delete_old_assignment(broker, msg, partition, reterr));
+        TRY(delete_log(broker, &msg->log, msg->name, reterr));
+        shard_deleted_expire(broker->shard, &msg->log, msg->options.assignment_epoch - 1);
         return err_set(reterr, PYR_ERR_BUSY, "removing the previous replica of log '%s'",
                        msg->name);
     }
@@ -182,12 +173,8 @@ static enum pyr_err stop_replica(struct broker_shard *broker,
     if (msg->has_moved && is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
         return PYR_OK; /* The partition has since been assigned to this node again. */
     }
-    struct hosted_partition *hosted = hosted_find(broker, &msg->log);
-    if (hosted && hosted_close(hosted) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' still has reads in progress", msg->name);
-    }
     if (is_there) {
-        TRY(shard_partition_delete(broker->shard, msg->name, reterr));
+        TRY(delete_log(broker, &msg->log, msg->name, reterr));
     }
     if (is_there && msg->has_moved) {
         broker_log(broker, "replica_left",
@@ -222,8 +209,12 @@ static enum pyr_err try_op(struct broker_shard *broker, struct shard_msg *msg)
     if (op_is_blocked(broker->replica_ops, msg)) {
         return PYR_ERR_BUSY;
     }
-    enum pyr_err err = msg->kind == SHARD_MSG_START_REPLICA ? start_replica(broker, msg, &error)
-                                                            : stop_replica(broker, msg, &error);
+    enum pyr_err err = PYR_OK;
+    if (msg->kind == SHARD_MSG_START_REPLICA) {
+        err = start_replica(broker, msg, &error);
+    } else {
+        err = stop_replica(broker, msg, &error);
+    }
     if (err != PYR_OK && err != PYR_ERR_BUSY && msg->retry_ns == 0) {
         broker_log(broker, "replica_failed", "%s", error.message);
     }
@@ -290,13 +281,7 @@ static bool send_stray_check(struct broker_shard *broker, const struct log_id *i
     msg->log = *id;
     msg->from = broker->index;
     string_copy(string_bytes(name), msg->name, sizeof msg->name);
-    if (broker->index == 0) {
-        broker_on_shard_msg(broker, msg);
-    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
-        shard_msg_free(broker, msg);
-        return false;
-    }
-    return true;
+    return shard_msg_send(broker, msg);
 }
 
 /* Periodically ask shard 0, which holds the cluster metadata, whether each local log was deleted or
@@ -357,6 +342,17 @@ void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
     broker->replica_ops_last = msg;
 }
 
+bool shard_msg_send(struct broker_shard *broker, struct shard_msg *msg)
+{
+    if (broker->index == 0) {
+        broker_on_shard_msg(broker, msg);
+    } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {
+        shard_msg_free(broker, msg);
+        return false;
+    }
+    return true;
+}
+
 void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg)
 {
     io_free(broker->io, msg);
@@ -367,8 +363,7 @@ void shard_msg_free(struct broker_shard *broker, struct shard_msg *msg)
 void replica_manager_stop(struct broker_shard *broker)
 {
     for (struct hosted_partition *one = broker->all; one; one = one->all_next) {
-        int32_t epoch = 0;
-        if (replica_leads(one->replica, &epoch)) {
+        if (replica_leads(one->replica, NULL)) {
             hosted_transfer_leadership(one);
         }
     }
@@ -377,9 +372,7 @@ void replica_manager_stop(struct broker_shard *broker)
 /* Return whether this node still leads @hosted and another voter could take over. */
 static bool is_transferring(const struct hosted_partition *hosted)
 {
-    int32_t epoch = 0;
-
-    return replica_leads(hosted->replica, &epoch) &&
+    return replica_leads(hosted->replica, NULL) &&
            replica_status(hosted->replica).voters->member_count > 1;
 }
 

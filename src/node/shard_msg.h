@@ -56,4 +56,7 @@ struct shard_msg {
     struct leader_report leader; /* For LEADER_CHANGED. */
 };
 
+/** Pass @msg to shard 0, which may be this shard. On failure, free it and return false. */
+bool shard_msg_send(struct broker_shard *broker, struct shard_msg *msg);
+
 #endif /* NODE_SHARD_MSG_H */

@@ -143,9 +143,7 @@ static enum pyr_err move_rename(struct log_move *move,
 {
     const struct shard *shard = move->shard;
     int error = io_rename(shard->io, from, to);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "rename '%s' to '%s'", from, to);
-    }
+    TRY(err_check_errno(reterr, error, "rename '%s' to '%s'", from, to));
     error = io_sync_dir(shard->io, shard->dir->path);
     move->has_failed_sync = error != 0;
     return error == 0

@@ -103,20 +103,6 @@ static enum pyr_err shard_start(struct shard *shard,
     return wal_start(shard->wal, reterr);
 }
 
-static void init_lists(struct shard *shard)
-{
-    list_init(&shard->scheduled);
-    list_init(&shard->blocked);
-    list_init(&shard->inline_logs.creations);
-    list_init(&shard->inline_logs.commits);
-    list_init(&shard->election_turns.first_tries);
-    list_init(&shard->election_turns.retries);
-    list_init(&shard->leader_turns.first_tries);
-    list_init(&shard->leader_turns.retries);
-    list_init(&shard->flush.dirty);
-    list_init(&shard->deleted_held);
-}
-
 enum pyr_err shard_open(struct io_loop *loop,
                         const struct shard_options *options,
                         struct shard **ret_shard,
@@ -135,7 +121,6 @@ enum pyr_err shard_open(struct io_loop *loop,
     shard->loop = loop;
     shard->dir = options->dir;
     shard->options = *options;
-    init_lists(shard);
     cache_init(&shard->cache, io, options->cache_bytes_max);
     prefault_init(&shard->prefault, loop, &shard->cache);
     file_cache_init(&shard->files, io,

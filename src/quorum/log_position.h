@@ -64,4 +64,11 @@ bool quorum_read_target(const struct quorum_set *set,
  * round and its leader's node id. */
 void quorum_position_put_text(struct strbuf *text, struct quorum_position position);
 
+/** Return the later of two positions. */
+static inline struct quorum_position quorum_position_max(struct quorum_position left,
+                                                         struct quorum_position right)
+{
+    return quorum_position_compare(left, right) > 0 ? left : right;
+}
+
 #endif /* QUORUM_LOG_POSITION_H */

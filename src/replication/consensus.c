@@ -506,12 +506,17 @@ void consensus_step_general(struct consensus *consensus, const struct consensus_
     update_deadline(consensus, event->kind == CONSENSUS_EVENT_TIME, event->now_ns);
 }
 
+bool consensus_is_established(const struct consensus *consensus)
+{
+    return consensus->role == CONSENSUS_LEADER && consensus->leadership.epoch_start >= 0 &&
+           consensus->committed > consensus->leadership.epoch_start;
+}
+
 bool consensus_can_reconfigure(const struct consensus *consensus)
 {
-    bool is_committed = consensus->leadership.epoch_start >= 0 &&
-                        consensus->committed > consensus->leadership.epoch_start &&
-                        consensus->committed >= consensus->config_end; /* RPL-9 */
-    return consensus_accepts_proposals(consensus) && consensus->set.half_count == 1 && is_committed;
+    return consensus_accepts_proposals(consensus) && consensus_is_established(consensus) &&
+           consensus->set.half_count == 1 &&
+           consensus->committed >= consensus->config_end; /* RPL-9 */
 }
 
 bool consensus_accepts_proposals(const struct consensus *consensus)
@@ -525,10 +530,7 @@ bool consensus_accepts_proposals(const struct consensus *consensus)
  * is not the leader, or if its epoch-start batch is not yet committed. */
 static uint64_t confirmed_since_ns(const struct consensus *consensus, uint64_t own_ns)
 {
-    bool is_established = consensus->role == CONSENSUS_LEADER &&
-                          consensus->leadership.epoch_start >= 0 &&
-                          consensus->committed > consensus->leadership.epoch_start;
-    if (!is_established) {
+    if (!consensus_is_established(consensus)) {
         return 0;
     }
     uint64_t confirmed_ns[QUORUM_MEMBERS_MAX];

@@ -535,8 +535,14 @@ static inline uint64_t consensus_deadline_ns(const struct consensus *consensus)
  * the next CONFIG event. */
 int32_t consensus_find(const struct consensus *consensus, const struct replica_id *member);
 
+/** Like consensus_find(), but only for voters and learners. */
+int32_t consensus_find_member(const struct consensus *consensus, const struct replica_id *member);
+
 /** Return the identity of the peer with index @number. The pointer is valid until the next step. */
 const struct replica_id *consensus_peer(const struct consensus *consensus, int32_t number);
+
+/** Return whether this replica leads and has committed the first batch of its epoch. */
+bool consensus_is_established(const struct consensus *consensus);
 
 /** Return whether a membership change may start, either of the voters (by Raft's joint consensus)
  * or of the learners only. This replica must be the leader and must have committed a batch of its

@@ -133,4 +133,11 @@ int64_t epochs_next_probe_offset(const struct epoch_table *table,
                                  struct quorum_position theirs,
                                  int64_t tried);
 
+/** Return whether the log has a batch that ends at @position. */
+static inline bool epochs_contain(const struct epoch_table *table, struct quorum_position position)
+{
+    return position.end <= table->offset_end &&
+           epochs_before(table, position.end) == position.epoch;
+}
+
 #endif /* REPLICATION_EPOCH_CACHE_H */

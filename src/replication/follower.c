@@ -59,9 +59,7 @@ static bool log_has_position(const struct consensus *consensus, struct quorum_po
 {
     ASSERT(before.epoch <= consensus->promised_epoch);
 
-    bool is_present = before.end <= consensus->epochs.offset_end &&
-                      epochs_before(&consensus->epochs, before.end) == before.epoch;
-    return is_present || before.end < consensus->log_start.end;
+    return epochs_contain(&consensus->epochs, before) || before.end < consensus->log_start.end;
 }
 
 /* Return whether the leader's log, which has @epoch at @offset, contradicts the part of this

@@ -147,8 +147,7 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
         consensus->role == CONSENSUS_LEADER && consensus->buffered > consensus->committed &&
         consensus->number != QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
         consensus->committed >= consensus->config_end &&
-        consensus->durable >= consensus->config_end && consensus->leadership.epoch_start >= 0 &&
-        consensus->committed > consensus->leadership.epoch_start &&
+        consensus->durable >= consensus->config_end && consensus_is_established(consensus) &&
         consensus_has_durable_batch_in_epoch(consensus);
     if (!is_stable) {
         return QUORUM_END_UNKNOWN;
@@ -217,8 +216,7 @@ static bool is_removal_committed(const struct consensus *consensus)
     ASSERT(consensus->role == CONSENSUS_LEADER);
 
     return consensus->number == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
-           consensus->leadership.epoch_start >= 0 &&
-           consensus->committed > consensus->leadership.epoch_start &&
+           consensus_is_established(consensus) &&
            consensus->committed >= consensus->config_end; /* RPL-9 */
 }
 

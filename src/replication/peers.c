@@ -58,16 +58,11 @@ void peers_init(struct consensus *consensus,
     assign_indexes(consensus, config, next);
 }
 
-int32_t consensus_find(const struct consensus *consensus, const struct replica_id *member)
+int32_t consensus_find_member(const struct consensus *consensus, const struct replica_id *member)
 {
     ASSERT(consensus->peer_count >= consensus->set.member_count);
     ASSERT(consensus->peer_count <= CONSENSUS_PEERS_MAX);
 
-    if (!epoch_node_is_valid(member->node)) {
-        /* Reject an invalid id from the network, which could match an unused entry of
-         * `non_members`. */
-        return QUORUM_NO_MEMBER;
-    }
     int32_t voters = consensus->set.member_count;
     int32_t number = quorum_set_find(&consensus->set, member);
     for (int32_t peer = voters; number == QUORUM_NO_MEMBER && peer < consensus->peer_count;
@@ -76,8 +71,15 @@ int32_t consensus_find(const struct consensus *consensus, const struct replica_i
             number = peer;
         }
     }
-    bool is_followed =
-        number == QUORUM_NO_MEMBER && replica_id_equal(&consensus->non_members[0], member);
+    return number;
+}
+
+int32_t consensus_find(const struct consensus *consensus, const struct replica_id *member)
+{
+    int32_t number = consensus_find_member(consensus, member);
+    /* An invalid id from the network could match an unused entry of `non_members`. */
+    bool is_followed = number == QUORUM_NO_MEMBER && epoch_node_is_valid(member->node) &&
+                       replica_id_equal(&consensus->non_members[0], member);
     return is_followed ? CONSENSUS_NON_MEMBER_LEADER : number;
 }
 
@@ -148,13 +150,11 @@ static int32_t admit_non_member(struct consensus *consensus, const struct consen
 
 int32_t peers_sender(struct consensus *consensus, const struct consensus_event *event)
 {
-    const struct replica_id *from = &event->from->from;
-
-    int32_t number = quorum_set_find(&consensus->set, from);
+    int32_t number = consensus_find(consensus, &event->from->from);
     if (number == QUORUM_NO_MEMBER) {
-        number = consensus_find(consensus, from);
+        number = admit_non_member(consensus, event);
     }
-    return number != QUORUM_NO_MEMBER ? number : admit_non_member(consensus, event);
+    return number;
 }
 
 bool peers_is_removed(const struct consensus *consensus,

@@ -262,8 +262,8 @@ void progress_on_sent(struct consensus *consensus, const struct consensus_event 
     }
 }
 
-/* Handle a successful APPEND response: @member has the log up to answer->durable, and possibly more
- * in memory. */
+/* Handle a successful APPEND response: @member has the log up to response->durable, and possibly
+ * more in memory. */
 static void on_matched(struct consensus *consensus,
                        const struct consensus_append_response *response,
                        int32_t member,
@@ -301,7 +301,7 @@ static void on_matched(struct consensus *consensus,
     }
 }
 
-/* Handle a response saying that @member lacks the batch before answer->position. */
+/* Handle a response saying that @member lacks the batch before response->position. */
 static void on_diverged(struct consensus *consensus,
                         const struct consensus_append_response *response,
                         int32_t member,
@@ -439,11 +439,11 @@ void consensus_restore_peer_report(struct consensus *consensus,
                                    const struct replica_id *member,
                                    struct quorum_position reported)
 {
-    int32_t peer = consensus_find(consensus, member);
+    int32_t peer = consensus_find_member(consensus, member);
     ASSERT(consensus->role == CONSENSUS_FOLLOWER);
     ASSERT(consensus->peer_count <= consensus->progress_max);
 
-    bool is_peer = peer != QUORUM_NO_MEMBER && peer < consensus->peer_count;
+    bool is_peer = peer != QUORUM_NO_MEMBER;
     if (is_peer && quorum_position_compare(reported, consensus->progress[peer].reported) > 0) {
         consensus->progress[peer].reported = reported;
     }
@@ -497,21 +497,13 @@ static void rows_swap(struct consensus *consensus, struct row_owners *owners, in
     consensus->confirmed_ns[b] = confirmed_ns;
 }
 
-static bool remains_peer(const struct consensus *consensus, const struct replica_id *owner)
-{
-    int32_t number = consensus_find(consensus, owner);
-    ASSERT(number >= QUORUM_NO_MEMBER);
-    ASSERT(number <= CONSENSUS_NON_MEMBER_LEADER);
-    return number != QUORUM_NO_MEMBER && number < consensus->peer_count;
-}
-
 /* Initialize the leader's state for a newly added peer, at index @peer of the per-peer arrays.
  * Adding a peer can renumber the others, so that index may still hold another peer's state. If so,
  * first move that state to an unused index; one always exists. */
 static void init_row(struct consensus *consensus, struct row_owners *owners, int32_t peer)
 {
     int32_t free = peer;
-    while (remains_peer(consensus, &owners->members[free])) {
+    while (consensus_find_member(consensus, &owners->members[free]) != QUORUM_NO_MEMBER) {
         free++;
         ASSERT(free < consensus->progress_max);
     }

@@ -88,9 +88,7 @@ struct quorum_position recovering_upper_bound(const struct consensus *consensus)
     if (consensus_is_recovering(consensus) && !MUTANT(recovering_reports_end)) {
         log = consensus->recovery.possible_log_end;
     }
-    return quorum_position_compare(consensus->rollback.previous_log_end, log) > 0
-               ? consensus->rollback.previous_log_end
-               : log;
+    return quorum_position_max(consensus->rollback.previous_log_end, log);
 }
 
 /* Return a bitmask of the voters that crash recovery does not ask for their log end: any voter on
@@ -238,8 +236,6 @@ void recovering_on_response(struct consensus *consensus,
         return;
     }
     consensus->recovery.responded |= UINT32_C(1) << member;
-    if (quorum_position_compare(log_end->log, consensus->recovery.highest) > 0) {
-        consensus->recovery.highest = log_end->log;
-    }
+    consensus->recovery.highest = quorum_position_max(log_end->log, consensus->recovery.highest);
     finish_round_if_complete(consensus);
 }

@@ -190,9 +190,7 @@ struct quorum_position rollback_check_read_position(const struct consensus *cons
     bool has_less = quorum_position_compare(consensus->rollback.highest_peer_log, log) > 0 &&
                     !MUTANT(reads_without_furthest);
     log = has_less ? consensus->rollback.highest_peer_log : log;
-    return quorum_position_compare(consensus->rollback.previous_log_end, log) > 0
-               ? consensus->rollback.previous_log_end
-               : log;
+    return quorum_position_max(consensus->rollback.previous_log_end, log);
 }
 
 bool rollback_check_blocks_election(const struct consensus *consensus,

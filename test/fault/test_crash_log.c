@@ -184,8 +184,8 @@ static void mark(size_t *count)
     for (size_t at = durable; at < state_count; at++) {
         end = states[at].end < end ? states[at].end : end;
     }
-    CHECK_INT(partition_durable_end(replica), end);
-    CHECK_INT(partition_promise_durable(replica), states[durable].promise);
+    CHECK_INT(replica->offset_durable, end);
+    CHECK_INT(replica->epoch_durable, states[durable].promise);
     durable_at[*count] = durable;
     newest_at[*count] = state_count - 1;
     sim_record_mark(fixture.disk, (*count)++);

@@ -84,7 +84,7 @@ TEST(replica_peer_acks, waits_for_longest_log_without_hints)
     CHECK_INT(trio_await_leader(), leader);
     trio_await_sync();
 
-    CHECK(partition_durable_end(trio.nodes[one].log) >= proposal.offset_end);
+    CHECK(trio.nodes[one].log->offset_durable >= proposal.offset_end);
     trio_check_equal();
     trio_deinit();
 }
@@ -97,7 +97,7 @@ static void remove_leader(int leader, int one, int other)
         .voters = {trio.nodes[one].self, trio.nodes[other].self}};
     struct replica_config config = {0};
     while (config.is_changing || config.config.rules.voter_count != 2 ||
-           partition_durable_end(trio.nodes[one].log) < config.offset_end) {
+           trio.nodes[one].log->offset_durable < config.offset_end) {
         enum pyr_err err = replica_reconfigure(trio.nodes[leader].replica, &wanted, -1, NULL);
         CHECK(err == PYR_OK || err == PYR_ERR_BUSY);
         trio_tick();

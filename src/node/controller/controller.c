@@ -533,11 +533,10 @@ static bool run_periodic_task(struct metadata_manager *manager)
 
 void controller_step(struct metadata_manager *manager)
 {
-    int32_t epoch = 0;
     if (!poll_pending_change(manager)) {
         return;
     }
-    if (!replica_leads(manager->log->replica, &epoch)) {
+    if (!replica_leads(manager->log->replica, NULL)) {
         if (manager->has_down_timers) {
             memset(manager->unreachable_ns, 0, sizeof manager->unreachable_ns);
             manager->has_down_timers = false;

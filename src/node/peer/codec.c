@@ -1,127 +1,105 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * When you add a field to replication/message.h, also add it to wire/messages.def and to both
- * switch statements in this file.
+ * When you add a field to replication/message.h, also add it to wire/messages.def and to its table
+ * in this file.
  */
 #include "node/peer/codec.h"
 
-static const enum wire_kind wire_kinds[CONSENSUS_MESSAGE_KINDS] = {
-    [CONSENSUS_PREVOTE] = WIRE_PREVOTE,
-    [CONSENSUS_PREVOTE_RESPONSE] = WIRE_PREVOTE_RESPONSE,
-    [CONSENSUS_VOTE] = WIRE_VOTE,
-    [CONSENSUS_VOTE_RESPONSE] = WIRE_VOTE_RESPONSE,
-    [CONSENSUS_APPEND] = WIRE_APPEND,
-    [CONSENSUS_APPEND_RESPONSE] = WIRE_APPEND_RESPONSE,
-    [CONSENSUS_TIMEOUT_NOW] = WIRE_TIMEOUT_NOW,
-    [CONSENSUS_GET_LOG_END] = WIRE_GET_LOG_END,
-    [CONSENSUS_GET_LOG_END_RESPONSE] = WIRE_GET_LOG_END_RESPONSE,
-    [CONSENSUS_INSTALL_SNAPSHOT] = WIRE_INSTALL_SNAPSHOT,
-    [CONSENSUS_REPAIR] = WIRE_REPAIR,
-    [CONSENSUS_REPAIR_RESPONSE] = WIRE_REPAIR_RESPONSE,
+/* Where one value is in a struct consensus_message and in a struct wire_message. */
+struct field {
+    size_t inner;
+    size_t wire;
+    size_t bytes;
+};
+
+#define BYTES_OF(type, member) sizeof(((struct type *)NULL)->as.member)
+
+/* A row whose members differ in size divides by zero, which does not compile. */
+#define FIELD(inner, wire)                                                                    \
+    {                                                                                         \
+        offsetof(struct consensus_message, as.inner), offsetof(struct wire_message, as.wire), \
+            BYTES_OF(wire_message, wire) /                                                    \
+                (BYTES_OF(wire_message, wire) == BYTES_OF(consensus_message, inner))          \
+    }
+#define POSITION(inner, wire) FIELD(inner.epoch, wire.epoch), FIELD(inner.end, wire.end)
+
+static const struct field vote_request[] = {
+    POSITION(vote_request.log, vote_request.log),
+    FIELD(vote_request.transfer_epoch, vote_request.transfer_epoch),
+};
+
+static const struct field vote_response[] = {
+    FIELD(vote_response.is_granted, vote_response.is_granted),
+    FIELD(vote_response.is_removed, vote_response.is_removed),
+};
+
+static const struct field append[] = {
+    POSITION(batches.before, append.before),      FIELD(batches.epoch, append.batches_epoch),
+    FIELD(batches.offset_end, append.offset_end), FIELD(batches.committed, append.committed),
+    FIELD(batches.durable, append.durable),
+};
+
+static const struct field append_response[] = {
+    FIELD(response.position, append_response.place),
+    FIELD(response.durable, append_response.durable),
+    FIELD(response.buffered, append_response.held),
+    POSITION(response.epoch_end, append_response.divergence),
+};
+
+static const struct field log_end[] = {
+    FIELD(log_end.boot_id, log_end.run),
+    FIELD(log_end.number, log_end.number),
+    POSITION(log_end.log, log_end.log),
+    POSITION(log_end.reported, log_end.seen),
+    FIELD(log_end.reported_batch_epoch, log_end.seen_batch),
+    POSITION(log_end.upper_bound, log_end.upper_bound),
+};
+
+static const struct field install_snapshot[] = {
+    POSITION(install_snapshot.position, install_snapshot.place),
+    FIELD(install_snapshot.digest, install_snapshot.digest),
+    FIELD(install_snapshot.internal_count, install_snapshot.internal_count),
+    FIELD(install_snapshot.committed, install_snapshot.committed),
+};
+
+static const struct field repair[] = {
+    FIELD(repair.offset, repair.offset),       FIELD(repair.offset_end, repair.offset_end),
+    FIELD(repair.is_copy, repair.is_copy),     FIELD(repair.is_compacted, repair.is_compacted),
+    FIELD(repair.checksum, repair.checksum),   FIELD(repair.cleaned_to, repair.cleaned_to),
+    FIELD(repair.purged_to, repair.purged_to), FIELD(repair.internal_count, repair.internal_count),
+};
+
+/* Every wire body starts with a struct wire_replica, which is all that TIMEOUT_NOW has. */
+static const struct layout {
+    enum wire_kind kind;
+    uint32_t field_count;
+    const struct field *fields;
+} layouts[CONSENSUS_MESSAGE_KINDS] = {
+    [CONSENSUS_PREVOTE] = {WIRE_PREVOTE, COUNT_OF(vote_request), vote_request},
+    [CONSENSUS_PREVOTE_RESPONSE] = {WIRE_PREVOTE_RESPONSE, COUNT_OF(vote_response), vote_response},
+    [CONSENSUS_VOTE] = {WIRE_VOTE, COUNT_OF(vote_request), vote_request},
+    [CONSENSUS_VOTE_RESPONSE] = {WIRE_VOTE_RESPONSE, COUNT_OF(vote_response), vote_response},
+    [CONSENSUS_APPEND] = {WIRE_APPEND, COUNT_OF(append), append},
+    [CONSENSUS_APPEND_RESPONSE] = {WIRE_APPEND_RESPONSE, COUNT_OF(append_response),
+                                   append_response},
+    [CONSENSUS_GET_LOG_END] = {WIRE_GET_LOG_END, COUNT_OF(log_end), log_end},
+    [CONSENSUS_GET_LOG_END_RESPONSE] = {WIRE_GET_LOG_END_RESPONSE, COUNT_OF(log_end), log_end},
+    [CONSENSUS_INSTALL_SNAPSHOT] = {WIRE_INSTALL_SNAPSHOT, COUNT_OF(install_snapshot),
+                                    install_snapshot},
+    [CONSENSUS_REPAIR] = {WIRE_REPAIR, COUNT_OF(repair), repair},
+    [CONSENSUS_REPAIR_RESPONSE] = {WIRE_REPAIR_RESPONSE, COUNT_OF(repair), repair},
+    [CONSENSUS_TIMEOUT_NOW] = {WIRE_TIMEOUT_NOW, 0, NULL},
 };
 
 static enum consensus_message_kind kind_of(enum wire_kind kind)
 {
     for (int found = CONSENSUS_PREVOTE; found < CONSENSUS_MESSAGE_KINDS; found++) {
-        ASSERT(wire_kinds[found] != WIRE_NO_KIND);
-        if (wire_kinds[found] == kind) {
+        ASSERT(layouts[found].kind != WIRE_NO_KIND);
+        if (layouts[found].kind == kind) {
             return (enum consensus_message_kind)found;
         }
     }
     return CONSENSUS_MESSAGE_NONE;
-}
-
-static struct wire_position to_wire(struct quorum_position position)
-{
-    return (struct wire_position){.epoch = position.epoch, .end = position.end};
-}
-
-static struct quorum_position from_wire(struct wire_position position)
-{
-    return (struct quorum_position){.epoch = position.epoch, .end = position.end};
-}
-
-static struct wire_repair repair_to_wire(const struct consensus_repair *repair,
-                                         struct wire_replica replica)
-{
-    return (struct wire_repair){.replica = replica,
-                                .offset = repair->offset,
-                                .offset_end = repair->offset_end,
-                                .is_copy = repair->is_copy,
-                                .is_compacted = repair->is_compacted,
-                                .checksum = repair->checksum,
-                                .cleaned_to = repair->cleaned_to,
-                                .purged_to = repair->purged_to,
-                                .internal_count = repair->internal_count};
-}
-
-static void fields_to_wire(const struct consensus_message *message,
-                           struct wire_replica replica,
-                           struct wire_message *ret_message)
-{
-    switch (message->kind) {
-    case CONSENSUS_PREVOTE:
-    case CONSENSUS_VOTE:
-        ret_message->as.vote_request =
-            (struct wire_vote_request){.replica = replica,
-                                       .log = to_wire(message->as.vote_request.log),
-                                       .transfer_epoch = message->as.vote_request.transfer_epoch};
-        return;
-    case CONSENSUS_PREVOTE_RESPONSE:
-    case CONSENSUS_VOTE_RESPONSE:
-        ret_message->as.vote_response =
-            (struct wire_vote_response){.replica = replica,
-                                        .is_granted = message->as.vote_response.is_granted,
-                                        .is_removed = message->as.vote_response.is_removed};
-        return;
-    case CONSENSUS_APPEND:
-        ret_message->as.append = (struct wire_append){.replica = replica,
-                                                      .before = to_wire(message->as.batches.before),
-                                                      .batches_epoch = message->as.batches.epoch,
-                                                      .offset_end = message->as.batches.offset_end,
-                                                      .committed = message->as.batches.committed,
-                                                      .durable = message->as.batches.durable};
-        return;
-    case CONSENSUS_APPEND_RESPONSE:
-        ret_message->as.append_response =
-            (struct wire_append_response){.replica = replica,
-                                          .outcome = (uint8_t)message->as.response.outcome,
-                                          .place = message->as.response.position,
-                                          .durable = message->as.response.durable,
-                                          .held = message->as.response.buffered,
-                                          .divergence = to_wire(message->as.response.epoch_end)};
-        return;
-    case CONSENSUS_GET_LOG_END:
-    case CONSENSUS_GET_LOG_END_RESPONSE:
-        ret_message->as.log_end =
-            (struct wire_log_end){.replica = replica,
-                                  .run = message->as.log_end.boot_id,
-                                  .number = message->as.log_end.number,
-                                  .log = to_wire(message->as.log_end.log),
-                                  .seen = to_wire(message->as.log_end.reported),
-                                  .seen_batch = message->as.log_end.reported_batch_epoch,
-                                  .reach = to_wire(message->as.log_end.upper_bound)};
-        return;
-    case CONSENSUS_INSTALL_SNAPSHOT:
-        ret_message->as.install_snapshot = (struct wire_install_snapshot){
-            .replica = replica,
-            .place = to_wire(message->as.install_snapshot.position),
-            .digest = message->as.install_snapshot.digest,
-            .internal_count = message->as.install_snapshot.internal_count,
-            .committed = message->as.install_snapshot.committed};
-        return;
-    case CONSENSUS_REPAIR:
-    case CONSENSUS_REPAIR_RESPONSE:
-        ret_message->as.repair = repair_to_wire(&message->as.repair, replica);
-        return;
-    case CONSENSUS_TIMEOUT_NOW:
-        ret_message->as.timeout_now = (struct wire_timeout_now){.replica = replica};
-        return;
-    case CONSENSUS_MESSAGE_NONE:
-    case CONSENSUS_MESSAGE_KINDS:
-        break;
-    }
-    ASSERT(false);
 }
 
 void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_message)
@@ -136,85 +114,22 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
     ASSERT(msg->batches.count == 0 || message->kind == CONSENSUS_APPEND ||
            message->kind == CONSENSUS_INSTALL_SNAPSHOT ||
            message->kind == CONSENSUS_REPAIR_RESPONSE);
-    ret_message->kind = wire_kinds[message->kind];
+    ret_message->kind = layouts[message->kind].kind;
     ret_message->payload = msg->batches;
     ret_message->sender.node = msg->envelope.from.node;
     ret_message->sender.storage = msg->envelope.from.storage;
     ret_message->sender.incarnation = msg->envelope.incarnation;
     ret_message->sender.boot_id = msg->envelope.boot_id;
-    fields_to_wire(message, replica, ret_message);
-}
-
-/* Copy the body of the wire message @message into the consensus message @ret_inner. Return the
- * wire_replica header inside that body. */
-static const struct wire_replica *inner_from_wire(const struct wire_message *message,
-                                                  struct consensus_message *ret_inner)
-{
-    ASSERT(wire_kinds[ret_inner->kind] == message->kind);
-    switch (ret_inner->kind) {
-    case CONSENSUS_PREVOTE:
-    case CONSENSUS_VOTE:
-        ret_inner->as.vote_request = (struct consensus_vote_request){
-            .log = from_wire(message->as.vote_request.log),
-            .transfer_epoch = message->as.vote_request.transfer_epoch};
-        return &message->as.vote_request.replica;
-    case CONSENSUS_PREVOTE_RESPONSE:
-    case CONSENSUS_VOTE_RESPONSE:
-        ret_inner->as.vote_response =
-            (struct consensus_vote_response){.is_granted = message->as.vote_response.is_granted,
-                                             .is_removed = message->as.vote_response.is_removed};
-        return &message->as.vote_response.replica;
-    case CONSENSUS_APPEND:
-        ret_inner->as.batches =
-            (struct consensus_batches){.before = from_wire(message->as.append.before),
-                                       .epoch = message->as.append.batches_epoch,
-                                       .offset_end = message->as.append.offset_end,
-                                       .committed = message->as.append.committed,
-                                       .durable = message->as.append.durable};
-        return &message->as.append.replica;
-    case CONSENSUS_APPEND_RESPONSE:
-        ret_inner->as.response = (struct consensus_append_response){
-            .outcome = (enum consensus_outcome)message->as.append_response.outcome,
-            .position = message->as.append_response.place,
-            .durable = message->as.append_response.durable,
-            .buffered = message->as.append_response.held,
-            .epoch_end = from_wire(message->as.append_response.divergence)};
-        return &message->as.append_response.replica;
-    case CONSENSUS_GET_LOG_END:
-    case CONSENSUS_GET_LOG_END_RESPONSE:
-        ret_inner->as.log_end =
-            (struct consensus_log_end){.boot_id = message->as.log_end.run,
-                                       .number = message->as.log_end.number,
-                                       .log = from_wire(message->as.log_end.log),
-                                       .reported = from_wire(message->as.log_end.seen),
-                                       .reported_batch_epoch = message->as.log_end.seen_batch,
-                                       .upper_bound = from_wire(message->as.log_end.reach)};
-        return &message->as.log_end.replica;
-    case CONSENSUS_INSTALL_SNAPSHOT:
-        ret_inner->as.install_snapshot = (struct consensus_install_snapshot){
-            .position = from_wire(message->as.install_snapshot.place),
-            .digest = message->as.install_snapshot.digest,
-            .internal_count = message->as.install_snapshot.internal_count,
-            .committed = message->as.install_snapshot.committed};
-        return &message->as.install_snapshot.replica;
-    case CONSENSUS_REPAIR:
-    case CONSENSUS_REPAIR_RESPONSE:
-        ret_inner->as.repair =
-            (struct consensus_repair){.offset = message->as.repair.offset,
-                                      .offset_end = message->as.repair.offset_end,
-                                      .is_copy = message->as.repair.is_copy,
-                                      .is_compacted = message->as.repair.is_compacted,
-                                      .checksum = message->as.repair.checksum,
-                                      .cleaned_to = message->as.repair.cleaned_to,
-                                      .purged_to = message->as.repair.purged_to,
-                                      .internal_count = message->as.repair.internal_count};
-        return &message->as.repair.replica;
-    case CONSENSUS_TIMEOUT_NOW:
-    case CONSENSUS_MESSAGE_NONE:
-    case CONSENSUS_MESSAGE_KINDS:
-        break;
+    memset(&ret_message->as, 0, sizeof ret_message->as);
+    ret_message->as.timeout_now.replica = replica;
+    for (uint32_t index = 0; index < layouts[message->kind].field_count; index++) {
+        const struct field *field = &layouts[message->kind].fields[index];
+        memcpy((char *)ret_message + field->wire, (const char *)message + field->inner,
+               field->bytes);
     }
-    return &message->as.timeout_now.replica;
+    if (message->kind == CONSENSUS_APPEND_RESPONSE) {
+        ret_message->as.append_response.outcome = (uint8_t)message->as.response.outcome;
+    }
 }
 
 bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret_msg)
@@ -225,7 +140,14 @@ bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret
          message->as.append_response.outcome > CONSENSUS_OUTCOME_UNKNOWN)) {
         return false;
     }
-    const struct wire_replica *replica = inner_from_wire(message, &inner);
+    const struct wire_replica *replica = &message->as.timeout_now.replica;
+    for (uint32_t index = 0; index < layouts[inner.kind].field_count; index++) {
+        const struct field *field = &layouts[inner.kind].fields[index];
+        memcpy((char *)&inner + field->inner, (const char *)message + field->wire, field->bytes);
+    }
+    if (inner.kind == CONSENSUS_APPEND_RESPONSE) {
+        inner.as.response.outcome = (enum consensus_outcome)message->as.append_response.outcome;
+    }
     ASSERT(message->payload.count == 0 || inner.kind == CONSENSUS_APPEND ||
            inner.kind == CONSENSUS_INSTALL_SNAPSHOT || inner.kind == CONSENSUS_REPAIR_RESPONSE);
     inner.epoch = replica->epoch;

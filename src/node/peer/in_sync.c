@@ -118,10 +118,7 @@ static bool post_report(struct hosted_partition *hosted)
     if (msg) {
         msg->kind = SHARD_MSG_LEADER_CHANGED;
         msg->leader = state->report;
-        state->is_unreported = !broker->env.post_shard_msg(broker->env.ctx, 0, msg);
-    }
-    if (state->is_unreported) {
-        shard_msg_free(broker, msg);
+        state->is_unreported = !shard_msg_send(broker, msg);
     }
     return !state->is_unreported;
 }

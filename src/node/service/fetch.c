@@ -140,9 +140,7 @@ enum pyr_err read_check_poll(struct hosted_partition *hosted,
                              struct read_check *check,
                              struct pyr_error *reterr)
 {
-    int32_t epoch = 0;
-
-    if (level == READ_LEADER && !replica_leads(hosted->replica, &epoch)) {
+    if (level == READ_LEADER && !replica_leads(hosted->replica, NULL)) {
         return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
                        hosted->name);
     }

@@ -68,9 +68,7 @@ static bool reject_unless_leader(struct broker_shard *broker,
                                  struct hosted_partition *hosted,
                                  struct find_offset_op *find)
 {
-    int32_t epoch = 0;
-
-    if (!hosted || !replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
+    if (!hosted || !replica_leads(hosted->replica, NULL) || hosted_is_unconfirmed(hosted)) {
         find->op.leader = hosted ? hosted_leader(hosted) : (struct node_id){0};
         op_fail_as(broker, &find->op, STATUS_NOT_LEADER,
                    "only the leader of a log can look up this offset");

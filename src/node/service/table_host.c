@@ -471,19 +471,6 @@ enum pyr_err table_advance(struct hosted_partition *hosted, struct pyr_error *re
     return PYR_OK;
 }
 
-struct bytes table_cached_batches(struct partition *partition, int64_t offset)
-{
-    struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
-    struct cache_cursor cursor = {0};
-    struct bytes batches = {0};
-
-    if (chunk) {
-        batches = cache_chunk_slice(chunk, offset, partition->offset_end, &cursor);
-        cache_chunk_release(chunk);
-    }
-    return batches;
-}
-
 enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_error *reterr)
 {
     struct partition *partition = hosted->partition;
@@ -501,7 +488,7 @@ enum pyr_err table_prepare_write(struct hosted_partition *hosted, struct pyr_err
                     table->applier.retry_ns <= hosted->broker->now_ns;
     /* The cache holds everything from the commit offset on. */
     while (is_ready && table->applied.raw >= status.committed && table->applied.raw < status.end &&
-           log_run_begin(table, table_cached_batches(partition, table->applied.raw))) {
+           log_run_begin(table, partition_cached_batches(partition, table->applied.raw))) {
         table->tail_epoch = epoch;
         table->run->is_uncommitted = true;
         is_ready = log_run_continue(table);

@@ -136,11 +136,6 @@ enum status table_produce(struct table_host *table,
                           struct produce_op *produce,
                           struct pyr_error *reterr);
 
-/** Return the batches of @partition, committed or not, from the one that holds the raw @offset to
- * the end of its cache chunk. The result is empty if @offset is not cached, and is valid until the
- * next append. */
-struct bytes table_cached_batches(struct partition *partition, int64_t offset);
-
 /* -- table_read.c -- */
 
 /** Start OP_TABLE_READ, OP_TABLE_SCAN or OP_TABLE_STAT. */

@@ -313,7 +313,7 @@ static void on_sum_read(struct hosted_partition *hosted, struct log_read *read)
 static void find_sum(struct hosted_partition *hosted, struct table_write_op *write)
 {
     int64_t end = write->produce.response.proposal.offset_end;
-    struct bytes cached = table_cached_batches(hosted->partition, end - 1);
+    struct bytes cached = partition_cached_batches(hosted->partition, end - 1);
     struct log_read read = {.ctx = write,
                             .want = {.offset = end - 1, .offset_end = end, .bytes_max = 1}};
     struct pyr_error error;
@@ -405,13 +405,12 @@ void table_sweep(struct table_host *table)
 {
     struct hosted_partition *hosted = table->hosted;
     uint64_t now_ns = hosted->broker->now_ns;
-    int32_t epoch = 0;
 
     if (table->run) {
         return; /* The table is polled again when it can continue. */
     }
     if (!table->engine.table || !kv_table_has_expiring(table->engine.table) ||
-        !replica_leads(hosted->replica, &epoch) || hosted_is_unconfirmed(hosted)) {
+        !replica_leads(hosted->replica, NULL) || hosted_is_unconfirmed(hosted)) {
         return;
     }
     if (table->sweep_ns <= now_ns) {

@@ -147,8 +147,7 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
 
 /* -- Finding -- */
 
-/* Return the largest block size that exceeds neither @bytes nor the size of an arena. The result is
- * in units of ARENA_UNIT_BYTES. */
+/* Return the largest block size, in units, that exceeds neither @bytes nor an arena. */
 static uint32_t units_within(const struct arenas *arenas, size_t bytes)
 {
     ASSERT(arenas->arena_bytes <= CACHE_ARENA_BYTES_MAX);
@@ -195,8 +194,6 @@ static struct unit_range find_touched(const struct arenas *arenas, uint32_t unit
     return unit_range;
 }
 
-/* Find @units contiguous free units of ARENA_UNIT_BYTES each, whether or not their pages are
- * faulted in. */
 static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
 {
     for (uint32_t list = units_list(units); list < LIST_UNSPLITTABLE; list++) {
@@ -208,8 +205,7 @@ static struct unit_range find_any(const struct arenas *arenas, uint32_t units)
     return (struct unit_range){0};
 }
 
-/* Find the smallest free block with a size between @bytes_min and @bytes_max. Only unsplittable
- * blocks, which are allocated outside the buddy allocator, are considered. */
+/* Find the smallest free unsplittable block of @bytes_min to @bytes_max. */
 static struct unit_range find_unsplittable(const struct arenas *arenas,
                                            size_t bytes_min,
                                            size_t bytes_max)
@@ -287,8 +283,7 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
     }
     arena->bytes = bytes;
     arena->is_unsplittable = bytes != arenas->arena_bytes;
-    /* An arena (memory region) of nonstandard size is never split, and its user writes to it
-     * immediately, so count its pages as already faulted in. */
+    /* An unsplittable arena is written to at once, so it needs no prefaulting. */
     arena->touched = arena->is_unsplittable ? 1 : 0;
     size_t units = arena->is_unsplittable ? 1 : bytes / ARENA_UNIT_BYTES;
     for (size_t index = 0; index < units; index++) {

@@ -39,26 +39,6 @@ static size_t arena_bytes_of(uint64_t bytes_max)
     return bytes >= CACHE_CHUNK_BYTES_MAX ? bytes : 0;
 }
 
-static void chunk_pool_init(struct cache *cache)
-{
-    ASSERT(cache->bytes == 0);
-
-    arena_init(&cache->arenas, cache->io, arena_bytes_of(cache->bytes_max));
-}
-
-static void chunk_pool_deinit(struct cache *cache)
-{
-    ASSERT(cache->bytes == 0);
-    ASSERT(cache->bytes_of_logs == 0);
-
-    while (cache->spare_first) {
-        struct cache_chunk *chunk = cache->spare_first;
-        cache->spare_first = chunk->next;
-        io_free(cache->io, chunk);
-    }
-    arena_deinit(&cache->arenas);
-}
-
 /* -- Limits -- */
 
 /* Evict until @wanted bytes fit under the limit (CCH-1) or nothing is evictable. Return how many
@@ -257,8 +237,10 @@ static enum pyr_err chunk_alloc(struct cache *cache,
     if (may_be_small && cache_make_space(cache, needed, wanted) < CACHE_CHUNK_BYTES_MAX) {
         wanted = needed;
     }
-    return wanted < CACHE_CHUNK_BYTES_MAX ? chunk_create_small(cache, needed, wanted, ret_chunk)
-                                          : chunk_create_large(cache, needed, wanted, ret_chunk);
+    if (wanted < CACHE_CHUNK_BYTES_MAX) {
+        return chunk_create_small(cache, needed, wanted, ret_chunk);
+    }
+    return chunk_create_large(cache, needed, wanted, ret_chunk);
 }
 
 /* Free the unreferenced @chunk and subtract its size from the cache. */
@@ -276,8 +258,7 @@ static void chunk_free(struct cache_chunk *chunk)
         io_free(cache->io, chunk);
         return;
     }
-    bool was_cut = chunk->bytes_touched > chunk->bytes_used;
-    arena_free(&cache->arenas, chunk->block, was_cut ? chunk->bytes_touched : chunk->bytes_used);
+    arena_free(&cache->arenas, chunk->block, MAX(chunk->bytes_touched, chunk->bytes_used));
     arena_trim(&cache->arenas, CACHE_FREE_BYTES_MAX);
     chunk->block = NULL;
     chunk->next = cache->spare_first;
@@ -342,8 +323,7 @@ static struct cache_chunk *oldest_evictable(const struct cache *cache)
     return container_of(list_first(&cache->evictable), struct cache_chunk, evict_link);
 }
 
-/* Add the cache buffer @chunk to the eviction list if all its data has been flushed and no batch is
- * being built in it; otherwise remove it from the list (CCH-2). */
+/* CCH-2: @chunk is in the eviction list while it is flushed and no batch is being built in it. */
 static void evictable_update(struct cache_chunk *chunk)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -483,8 +463,7 @@ static size_t log_preferred_chunk_bytes(const struct cache *cache,
     return MAX(preferred, CACHE_CHUNK_BYTES_MIN);
 }
 
-/* Double the size that @log prefers for its next write cache buffer (chunk). Called after
- * allocating a chunk, with a preferred size of @preferred, for a batch of @bytes. */
+/* Double the preferred chunk size of @log, which was @preferred for a batch of @bytes. */
 static void log_grow_chunk_bytes(struct cache *cache,
                                  struct cache_log *log,
                                  size_t preferred,
@@ -550,15 +529,21 @@ static enum pyr_err log_extend(struct cache *cache, struct cache_log *log, size_
 void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max)
 {
     *cache = (struct cache){.io = io, .bytes_max = bytes_max};
-    chunk_pool_init(cache);
+    arena_init(&cache->arenas, io, arena_bytes_of(bytes_max));
 }
 
 void cache_deinit(struct cache *cache)
 {
     ASSERT(cache->bytes == 0);
     ASSERT(list_is_empty(&cache->evictable));
+    ASSERT(cache->bytes_of_logs == 0);
 
-    chunk_pool_deinit(cache);
+    while (cache->spare_first) {
+        struct cache_chunk *chunk = cache->spare_first;
+        cache->spare_first = chunk->next;
+        io_free(cache->io, chunk);
+    }
+    arena_deinit(&cache->arenas);
 }
 
 uint8_t *cache_reserve(struct cache *cache,
@@ -660,7 +645,7 @@ void cache_mark_written(struct cache *cache, struct cache_log *log, size_t bytes
     ASSERT(bytes == 0);
 }
 
-/* Truncate @chunk, a buffer of cached batches. It must be the newest such buffer of its log. */
+/* Truncate @chunk, the newest of its log. */
 static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t offset_end)
 {
     ASSERT(chunk->bytes_written <= chunk->bytes_used);
@@ -672,8 +657,7 @@ static void chunk_truncate(struct cache_chunk *chunk, size_t bytes_used, int64_t
     size_t gone = (chunk->bytes_used - chunk->bytes_written) - (bytes_used - written);
     log->bytes_unwritten -= gone;
     chunk->cache->bytes_unwritten -= gone;
-    bool is_most = chunk->bytes_used > chunk->bytes_touched;
-    chunk->bytes_touched = is_most ? chunk->bytes_used : chunk->bytes_touched;
+    chunk->bytes_touched = MAX(chunk->bytes_used, chunk->bytes_touched);
     chunk->bytes_used = bytes_used;
     while (chunk->mark_count > 0 && chunk->marks[chunk->mark_count - 1].position >= bytes_used) {
         chunk->mark_count--;
@@ -775,7 +759,7 @@ static bool chunk_holds(const struct cache_chunk *chunk, int64_t offset)
     return chunk->bytes_used > 0 && offset >= chunk->offset_first && offset < chunk->offset_end;
 }
 
-struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
+static struct cache_chunk *chunk_find(const struct cache_log *log, int64_t offset)
 {
     /* Search backward, since most reads are near the log end. Skip the search for offsets below the
      * cached range. */
@@ -783,6 +767,12 @@ struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
     while (chunk && !chunk_holds(chunk, offset)) {
         chunk = chunk->prev;
     }
+    return chunk;
+}
+
+struct cache_chunk *cache_acquire(struct cache_log *log, int64_t offset)
+{
+    struct cache_chunk *chunk = chunk_find(log, offset);
     if (chunk) {
         cache_chunk_acquire(chunk);
     }
@@ -794,13 +784,9 @@ struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
                                int64_t offset_end,
                                struct cache_cursor *cursor)
 {
-    ASSERT(chunk_holds(chunk, offset));
     ASSERT(offset < offset_end);
 
-    if (cursor->serial != chunk->serial || cursor->offset > offset) { /* CCH-5 */
-        *cursor = (struct cache_cursor){.serial = chunk->serial, .offset = chunk->offset_first};
-    }
-    cursor_advance(chunk, offset, cursor);
+    (void)cache_chunk_batch_start(chunk, offset, cursor);
     size_t first = cursor->position;
     if (chunk->offset_end <= offset_end) {
         cursor->position = chunk->bytes_used;
@@ -809,6 +795,15 @@ struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
         cursor_advance(chunk, offset_end, cursor);
     }
     return (struct bytes){chunk->data + first, cursor->position - first};
+}
+
+struct bytes cache_slice(const struct cache_log *log,
+                         int64_t offset,
+                         int64_t offset_end,
+                         struct cache_cursor *cursor)
+{
+    const struct cache_chunk *chunk = chunk_find(log, offset);
+    return chunk ? cache_chunk_slice(chunk, offset, offset_end, cursor) : (struct bytes){0};
 }
 
 int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,

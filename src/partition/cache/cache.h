@@ -233,6 +233,13 @@ struct bytes cache_chunk_slice(const struct cache_chunk *chunk,
                                int64_t offset_end,
                                struct cache_cursor *cursor);
 
+/** Like cache_chunk_slice() for the chunk that holds @offset, if any, without taking a reference.
+ * The result is valid until the cache next changes. */
+struct bytes cache_slice(const struct cache_log *log,
+                         int64_t offset,
+                         int64_t offset_end,
+                         struct cache_cursor *cursor);
+
 /** Return the base offset of the batch that holds @offset, which must be in @chunk. The search
  * starts at @cursor if that is valid and not past @offset, and leaves @cursor at the batch. */
 int64_t cache_chunk_batch_start(const struct cache_chunk *chunk,

@@ -63,7 +63,7 @@ static int64_t cleanable_end(struct partition *partition)
     if (lag_ms == 0 || MUTANT(compaction_ignores_min_lag)) {
         return end;
     }
-    const struct segment_retention lag = {.clock_ms = clock_now_ms(partition),
+    const struct segment_retention lag = {.clock_ms = partition_now_ms(partition),
                                           .age_max_ms = retention_age_ms(lag_ms),
                                           .offset_limit = end};
     return segment_retention_start(partition->segments, &lag);
@@ -81,7 +81,7 @@ static int64_t compaction_limit(struct partition *partition)
 static bool has_passed(struct partition *partition, int64_t since_ms, uint64_t span_ms)
 {
     struct shard *shard = partition->shard;
-    int64_t now_ms = clock_now_ms(partition);
+    int64_t now_ms = partition_now_ms(partition);
     uint64_t passed_ms = now_ms > since_ms ? (uint64_t)(now_ms - since_ms) : 0;
     if (passed_ms >= span_ms) {
         return true;
@@ -125,7 +125,8 @@ static void tombstones_age(struct partition *partition)
     /* `retaining_since_ms` is when the tombstones below `retaining_to` began their retention time.
      * Start that wait over if compacted segments were lost or the clock moved backward. */
     if (partition->compaction.retaining_to > partition->cleaned.end ||
-        partition->compaction.retaining_since_ms > clock_now_ms(partition) + CLOCK_STEP_MS_MAX) {
+        partition->compaction.retaining_since_ms >
+            partition_now_ms(partition) + CLOCK_STEP_MS_MAX) {
         partition->compaction.tombstones_end = partition->cleaned.end;
         partition->compaction.retaining_to = 0;
         partition->compaction.retaining_since_ms = 0;
@@ -144,7 +145,7 @@ static void tombstones_age(struct partition *partition)
     if (partition->compaction.retaining_to <= partition->compaction.retained_to &&
         end > partition->compaction.retained_to) {
         partition->compaction.retaining_to = end;
-        partition->compaction.retaining_since_ms = clock_now_ms(partition);
+        partition->compaction.retaining_since_ms = partition_now_ms(partition);
         partition->shard->needs_check = true;
     }
     partition_purge_below(partition, partition->compaction.retained_to);
@@ -396,7 +397,7 @@ static bool compaction_is_due(struct partition *partition)
     uint64_t lag_ms = partition->options.compaction.min_lag_ms;
     if (lag_ms > 0) { /* Check again when the next segment reaches the minimum lag. */
         int64_t due_ms = segment_retention_due_ms(
-            partition->segments, end, retention_age_ms(lag_ms), clock_now_ms(partition));
+            partition->segments, end, retention_age_ms(lag_ms), partition_now_ms(partition));
         (void)has_passed(partition, 0, (uint64_t)due_ms);
     }
     return false;

@@ -108,7 +108,7 @@ static void retention_advance_clock(struct partition *partition)
 
     int64_t wanted_ms = next_expiry_ms(partition);
     if (wanted_ms == INT64_MAX || cache_is_reserved(&partition->cached) ||
-        !clock_is_due(partition) || clock_now_ms(partition) < wanted_ms) {
+        !clock_is_due(partition) || partition_now_ms(partition) < wanted_ms) {
         return;
     }
     if (clock_append_record(partition, NULL) == PYR_OK) {
@@ -163,7 +163,7 @@ static bool retention_is_delayed(struct partition *partition)
     return partition->shard->retention.agreed_offset_ms == 0 &&
            partition->options.retention_ms > 0 &&
            (!partition->is_replicated || replica_can_propose(partition->replica)) &&
-           io_now_wall_ms(partition->shard->io) - clock_now_ms(partition) > CLOCK_STEP_MS_MAX;
+           io_now_wall_ms(partition->shard->io) - partition_now_ms(partition) > CLOCK_STEP_MS_MAX;
 }
 
 static void retention_apply(struct partition *partition)
@@ -172,7 +172,7 @@ static void retention_apply(struct partition *partition)
     if (partition->is_deleting) {
         return;
     }
-    if (partition->is_inline && inline_end_ms(partition) <= clock_now_ms(partition)) {
+    if (partition->is_inline && inline_end_ms(partition) <= partition_now_ms(partition)) {
         inline_request_dir(partition);
     }
     if (retention_is_delayed(partition)) {
@@ -204,7 +204,7 @@ static uint64_t check_due_ns(struct partition *partition, uint64_t now_ns)
     if (wanted_ms == INT64_MAX) {
         return IO_TIME_NEVER;
     }
-    int64_t now_ms = clock_now_ms(partition);
+    int64_t now_ms = partition_now_ms(partition);
     uint64_t wait_ms = wanted_ms > now_ms ? (uint64_t)(wanted_ms - now_ms) : 0;
     return wait_ms < RETENTION_CHECK_MAX_NS / 1000000 ? now_ns + wait_ms * 1000000
                                                       : now_ns + RETENTION_CHECK_MAX_NS;

@@ -44,9 +44,7 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
     ASSERT(name[0] != '\0');
 
     char digits[ID_DIGITS + 1];
-    for (size_t index = 0; index < LOG_ID_BYTES; index++) {
-        (void)snprintf(digits + 2 * index, 3, "%02x", id->value[index]);
-    }
+    dir_id_format(id->value, digits);
     if (strlen(name) + TAIL_BYTES < DELETED_NAME_BYTES_MAX) {
         (void)snprintf(ret_name, DELETED_NAME_BYTES_MAX, "%s.%s" DELETED_SUFFIX, name, digits);
         return;
@@ -65,30 +63,10 @@ static uint32_t key_of(const char *name)
     return cut ? (uint32_t)strtoul(cut + 1, NULL, 16) : dir_shard_key(name);
 }
 
-static int digit_of(char character)
-{
-    if (character >= '0' && character <= '9') {
-        return character - '0';
-    }
-    return character >= 'a' && character <= 'f' ? character - 'a' + 10 : -1;
-}
-
 bool deleted_id_parse(const char *text, struct log_id *ret_id)
 {
-    struct log_id id = {{0}};
-    if (strnlen(text, ID_DIGITS + 1) != ID_DIGITS) {
-        return false;
-    }
-    for (size_t index = 0; index < LOG_ID_BYTES; index++) {
-        int high = digit_of(text[2 * index]);
-        int low = digit_of(text[2 * index + 1]);
-        if (high < 0 || low < 0) {
-            return false;
-        }
-        id.value[index] = (uint8_t)(high * 16 + low);
-    }
-    *ret_id = id;
-    return true;
+    ASSERT_STATIC(LOG_ID_BYTES == DIR_STORAGE_ID_BYTES, "both ids have the same digits");
+    return dir_id_parse(text, ret_id->value);
 }
 
 bool deleted_name_parse(const char *entry, char *ret_name, struct log_id *ret_id)
@@ -378,44 +356,42 @@ static int remove_files(struct io *io, const char *path, bool is_inner)
 }
 
 /* Remove the file or empty directory @name in @path, if it exists. */
-static int remove_entry(struct io *io, const char *path, const char *name)
+static enum pyr_err remove_entry(struct io *io,
+                                 const char *path,
+                                 const char *name,
+                                 struct pyr_error *reterr)
 {
     char file[PATH_BYTES_MAX];
     int error = segment_path_join(file, path, name) ? io_remove(io, file) : ENAMETOOLONG;
-    return error == ENOENT ? 0 : error;
+    return err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot remove '%s'", path);
 }
 
-/* Remove a deleted log's directory. Runs on the thread pool. */
+/* Remove the directory @path of a deleted log, in an order that a crash can interrupt. */
+static enum pyr_err remove_log_dir(struct io *io,
+                                   const char *path,
+                                   const char *parent,
+                                   struct pyr_error *reterr)
+{
+    char inner[PATH_BYTES_MAX];
+
+    TRY(remove_entry(io, path, DELETED_STATE_FILE_NAME, reterr));
+    TRY(io_dir_sync(io, path, reterr));
+    if (segment_path_join(inner, path, SEGMENT_QUARANTINE_NAME)) {
+        int error = remove_files(io, inner, true);
+        TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot empty '%s'", inner));
+    }
+    TRY(remove_entry(io, path, SEGMENT_QUARANTINE_NAME, reterr));
+    TRY(err_check_errno(reterr, remove_files(io, path, false), "cannot remove '%s'", path));
+    TRY(io_dir_sync(io, path, reterr));
+    TRY(remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, reterr));
+    TRY(err_check_errno(reterr, io_remove(io, path), "cannot remove '%s'", path));
+    return io_dir_sync(io, parent, reterr);
+}
+
 static void trash_remove_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;
-
-    struct io *io = clear->io;
-    char inner[PATH_BYTES_MAX];
-    int error = remove_entry(io, clear->path, DELETED_STATE_FILE_NAME);
-    if (error == 0) {
-        error = io_sync_dir(io, clear->path);
-    }
-    if (error == 0 && segment_path_join(inner, clear->path, SEGMENT_QUARANTINE_NAME)) {
-        error = remove_files(io, inner, true);
-        error = error == ENOENT ? 0 : error;
-    }
-    if (error == 0) {
-        error = remove_entry(io, clear->path, SEGMENT_QUARANTINE_NAME);
-    }
-    if (error == 0) {
-        error = remove_files(io, clear->path, false);
-    }
-    if (error == 0) {
-        error = io_sync_dir(io, clear->path);
-    }
-    if (error == 0) {
-        error = remove_entry(io, clear->path, SEGMENT_METADATA_FILE_NAME);
-    }
-    if (error == 0) {
-        error = io_remove(io, clear->path);
-    }
-    clear->error = error != 0 ? error : io_sync_dir(io, clear->parent);
+    clear->error.code = remove_log_dir(clear->io, clear->path, clear->parent, &clear->error);
 }
 
 static void trash_remove_apply(struct shard *shard, struct work *work)
@@ -426,7 +402,7 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
 
     work_release(work);
     deleted->is_removing = false;
-    if (work->as.clear.error == 0) {
+    if (work->as.clear.error.code == PYR_OK) {
         shard_report_job(shard, NULL, "removing deleted logs", NULL);
         deleted_remove(shard, deleted);
         shard->progress++;
@@ -434,9 +410,7 @@ static void trash_remove_apply(struct shard *shard, struct work *work)
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
     deleted->waited_ns = deleted_waited_ns(deleted, now_ns);
-    struct pyr_error error;
-    (void)err_set_errno(&error, work->as.clear.error, "cannot remove '%s'", work->as.clear.path);
-    shard_report_job(shard, NULL, "removing deleted logs", error.message);
+    shard_report_job(shard, NULL, "removing deleted logs", work->as.clear.error.message);
     /* Retry the removal later; the next startup also retries it. */
     deleted->since_ns = now_ns + TRASH_RETRY_NS;
 }

@@ -121,9 +121,7 @@ static enum pyr_err dir_check(struct dir *dir, bool must_exist, struct pyr_error
     if (error == ENOENT) {
         return dir_create(dir, reterr);
     }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "stat '%s'", dir->path);
-    }
+    TRY(err_check_errno(reterr, error, "stat '%s'", dir->path));
     if (stat.kind != IO_KIND_DIR) {
         return err_set(reterr, PYR_ERR_INVALID, "'%s' is not a directory", dir->path);
     }
@@ -151,18 +149,14 @@ static enum pyr_err lock_acquire(struct dir *dir, struct io_loop *loop, struct p
         return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in process %" PRId64,
                        dir->path, holder);
     }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "lock '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error, "lock '%s'", path));
     return PYR_OK;
 }
 
 static int marker_print(const struct dir *dir, char *text)
 {
     char id[2 * DIR_STORAGE_ID_BYTES + 1];
-    for (size_t index = 0; index < DIR_STORAGE_ID_BYTES; index++) {
-        (void)snprintf(id + 2 * index, 3, "%02x", dir->storage_id[index]);
-    }
+    dir_id_format(dir->storage_id, id);
     int written = snprintf(text, MARKER_BYTES_MAX,
                            "pyralog-store %d\nstorage %s\nshards %" PRIu32
                            "\nwal-generation %" PRIu32 "\nstate %s\ncreated-by %s\n",
@@ -224,21 +218,24 @@ static bool number_parse(const char *text, uint32_t *ret_number)
     return true;
 }
 
-static bool id_parse(const char *text, uint8_t *id)
+bool dir_id_parse(const char *text, uint8_t *ret_id)
 {
-    static const char digits[] = "0123456789abcdef";
-    if (!text || strlen(text) != 2 * (size_t)DIR_STORAGE_ID_BYTES) {
+    if (!text || strlen(text) != DIR_ID_DIGITS ||
+        strspn(text, "0123456789abcdef") != DIR_ID_DIGITS) {
         return false;
     }
-    for (size_t index = 0; index < DIR_STORAGE_ID_BYTES; index++) {
-        const char *high = strchr(digits, text[2 * index]);
-        const char *low = strchr(digits, text[2 * index + 1]);
-        if (!high || !low) {
-            return false;
-        }
-        id[index] = (uint8_t)((high - digits) * 16 + (low - digits));
+    for (size_t index = 0; index < DIR_ID_DIGITS / 2; index++) {
+        const char digits[] = {text[2 * index], text[2 * index + 1], '\0'};
+        ret_id[index] = (uint8_t)strtoul(digits, NULL, 16);
     }
     return true;
+}
+
+void dir_id_format(const uint8_t *id, char *ret_text)
+{
+    for (size_t index = 0; index < DIR_ID_DIGITS / 2; index++) {
+        (void)snprintf(ret_text + 2 * index, 3, "%02x", id[index]);
+    }
 }
 
 static bool state_parse(const char *text, bool *ret_is_new)
@@ -290,7 +287,7 @@ static enum pyr_err marker_parse(struct dir *dir,
                        dir->path, version);
     }
     bool is_good = is_intact && has_version &&
-                   id_parse(line_value(&cursor, "storage"), dir->storage_id) &&
+                   dir_id_parse(line_value(&cursor, "storage"), dir->storage_id) &&
                    number_parse(line_value(&cursor, "shards"), &shards) &&
                    number_parse(line_value(&cursor, "wal-generation"), &dir->wal_generation) &&
                    state_parse(line_value(&cursor, "state"), &dir->is_new);
@@ -479,10 +476,10 @@ static enum pyr_err find_quarantine_path(struct dir *dir,
 }
 
 /* Sync both directories after moving entries from @dir to @path. */
-static int moves_sync(struct dir *dir, const char *path)
+static enum pyr_err moves_sync(struct dir *dir, const char *path, struct pyr_error *reterr)
 {
-    int error = io_sync_dir(dir->io, path);
-    return error != 0 ? error : io_sync_dir(dir->io, dir->path);
+    TRY(io_dir_sync(dir->io, path, reterr));
+    return io_dir_sync(dir->io, dir->path, reterr);
 }
 
 enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error *reterr)
@@ -493,13 +490,8 @@ enum pyr_err dir_quarantine(struct dir *dir, const char *name, struct pyr_error 
     dir_path(dir, name, from);
     dir_path(dir, DIR_QUARANTINE_NAME, to);
     TRY(find_quarantine_path(dir, name, kept, reterr));
-    int error = io_rename(dir->io, from, kept);
-    if (error == 0) {
-        error = moves_sync(dir, to);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "move '%s' to '%s'", from, kept);
-    }
+    TRY(err_check_errno(reterr, io_rename(dir->io, from, kept), "move '%s' to '%s'", from, kept));
+    TRY(moves_sync(dir, to, reterr));
     dir->quarantined++;
     return PYR_OK;
 }
@@ -517,36 +509,36 @@ static int entry_move(struct dir *dir, const char *name, const char *path)
 
 /* Move the store into the new directory @path. Move the marker file first, so that a half-moved
  * store cannot be opened: a non-empty directory without a marker is rejected (FLD-5). */
-static int store_move(struct dir *dir, const char *path)
+static enum pyr_err store_move(struct dir *dir, const char *path, struct pyr_error *reterr)
 {
     char quarantine[PATH_BYTES_MAX];
     struct io_entries entries = {0};
 
     dir_path(dir, DIR_QUARANTINE_NAME, quarantine);
-    int error = io_create_dir(dir->io, path);
-    error = error != 0 ? error : moves_sync(dir, quarantine);
-    error = error != 0 ? error : entry_move(dir, DIR_MARKER_NAME, path);
-    error = error != 0 ? error : moves_sync(dir, path);
-    error = error != 0 ? error : io_list(dir->io, dir->path, &entries);
-    if (error != 0) {
-        return error;
-    }
+    TRY(err_check_errno(reterr, io_create_dir(dir->io, path), "create the directory"));
+    TRY(moves_sync(dir, quarantine, reterr));
+    TRY(err_check_errno(reterr, entry_move(dir, DIR_MARKER_NAME, path), "move " DIR_MARKER_NAME));
+    TRY(moves_sync(dir, path, reterr));
+    TRY(io_dir_list(dir->io, dir->path, &entries, reterr));
+    int error = 0;
     for (size_t index = 0; index < entries.count && error == 0; index++) {
         const char *name = entries.rows[index].name;
-        bool stays = strcmp(name, DIR_LOCK_NAME) == 0 || strcmp(name, DIR_QUARANTINE_NAME) == 0;
-        error = stays ? 0 : entry_move(dir, name, path);
+        if (strcmp(name, DIR_LOCK_NAME) != 0 && strcmp(name, DIR_QUARANTINE_NAME) != 0) {
+            error = entry_move(dir, name, path);
+        }
     }
     io_entries_free(dir->io, &entries);
-    return error != 0 ? error : moves_sync(dir, path);
+    TRY(err_check_errno(reterr, error, "move a log or WAL"));
+    return moves_sync(dir, path, reterr);
 }
 
 enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_error *reterr)
 {
     TRY(find_quarantine_path(dir, "store", ret_path, reterr));
-    int error = store_move(dir, ret_path);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot move the logs and WALs in '%s' to '%s'",
-                             dir->path, ret_path);
+    enum pyr_err err = store_move(dir, ret_path, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "cannot move the logs and WALs in '%s' to '%s'", dir->path, ret_path);
+        return err;
     }
     dir->quarantined++;
     return dir_init_store(dir, dir->shards, reterr);

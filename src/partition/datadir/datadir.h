@@ -117,4 +117,13 @@ MUST_CHECK enum pyr_err dir_quarantine_store(struct dir *dir,
                                              char *ret_path,
                                              struct pyr_error *reterr);
 
+/* Storage ids and log ids are written as this many lowercase hex digits. */
+enum { DIR_ID_DIGITS = 2 * DIR_STORAGE_ID_BYTES };
+
+/** Write the digits of @id and a NUL to @ret_text. */
+void dir_id_format(const uint8_t *id, char *ret_text);
+
+/** Parse @text, which may be NULL. Returns false if it is not an id. */
+bool dir_id_parse(const char *text, uint8_t *ret_id);
+
 #endif /* DATADIR_DATADIR_H */

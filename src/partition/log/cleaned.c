@@ -39,7 +39,7 @@ void cleaned_on_end(struct partition *partition,
     if (err == PYR_OK) {
         partition->cleaned.end = MAX(report->offset_end, partition->cleaned.end);
     } else {
-        partition->cleaned.failed_ms = clock_now_ms(partition);
+        partition->cleaned.failed_ms = partition_now_ms(partition);
         partition->cleaned.is_index_damaged = report->is_index_damaged;
     }
 }

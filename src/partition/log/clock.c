@@ -73,7 +73,7 @@ static bool is_jump(int64_t step_ms)
     return step_ms > CLOCK_STEP_MS_MAX || step_ms < -CLOCK_STEP_MS_MAX;
 }
 
-int64_t clock_now_ms(struct partition *partition)
+int64_t partition_now_ms(struct partition *partition)
 {
     ASSERT(partition->clock.newest_ms >= 0);
 
@@ -102,11 +102,6 @@ int64_t clock_now_ms(struct partition *partition)
     return MAX(expected_ms, partition->clock.newest_ms);
 }
 
-int64_t partition_now_ms(struct partition *partition)
-{
-    return clock_now_ms(partition);
-}
-
 bool clock_is_due(struct partition *partition)
 {
     const struct partition_options *options = &partition->options;
@@ -114,12 +109,12 @@ bool clock_is_due(struct partition *partition)
     bool has_use = (options->is_compacted && has_lag) || options->retention_ms > 0 ||
                    options->segment_age_ms > 0 || partition->clock.newest_ms > 0;
     return has_use &&
-           clock_now_ms(partition) - partition->clock.newest_ms > CLOCK_RECORD_INTERVAL_MS;
+           partition_now_ms(partition) - partition->clock.newest_ms > CLOCK_RECORD_INTERVAL_MS;
 }
 
 static enum pyr_err append_wal_record(struct partition *partition, struct pyr_error *reterr)
 {
-    struct wal_entry entry = {.kind = WAL_ENTRY_CLOCK, .offset = clock_now_ms(partition)};
+    struct wal_entry entry = {.kind = WAL_ENTRY_CLOCK, .offset = partition_now_ms(partition)};
     struct wal_need need = append_durability(partition, partition->epoch, 0);
     TRY(partition_wal_append(partition, &entry, need, reterr));
     partition->clock.newest_ms = entry.offset;
@@ -143,7 +138,7 @@ enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *
                        partition->name);
     }
 
-    int64_t now_ms = clock_now_ms(partition);
+    int64_t now_ms = partition_now_ms(partition);
     const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = now_ms};
     size_t bytes = control_build((struct bytes_mut){space, space_bytes}, &control, now_ms).count;
     int64_t offset = 0;

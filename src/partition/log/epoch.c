@@ -74,17 +74,3 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     shard_kick(partition->shard);
     return err;
 }
-
-int32_t partition_promise_durable(const struct partition *partition)
-{
-    ASSERT(partition->is_replicated);
-
-    return partition->epoch_durable;
-}
-
-int64_t partition_durable_end(const struct partition *partition)
-{
-    ASSERT(partition->is_replicated);
-
-    return partition->offset_durable;
-}

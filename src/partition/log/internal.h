@@ -77,9 +77,6 @@ MUST_CHECK enum pyr_err reset_replay(struct partition *partition,
 /** Start the log's clock; see clock.c. If @accepts_step, it may jump to the wall clock. */
 void clock_start(struct partition *partition, bool accepts_step);
 
-/** Return the time to store in the log now. It is never below the newest time stored there. */
-int64_t clock_now_ms(struct partition *partition);
-
 /** Return whether the log needs clock records, and its newest is over a second old. */
 bool clock_is_due(struct partition *partition);
 

@@ -36,9 +36,7 @@ bool lost_tail_start(struct partition *partition, const struct log_state *state)
     }
     lost_tail->epochs = (struct epoch_table){.rows = lost_tail->rows, .count_max = ROWS};
     struct quorum_position previous_end = {state->epoch_last, state->offset_end};
-    previous_end = quorum_position_compare(state->previous_log_end, previous_end) > 0
-                       ? state->previous_log_end
-                       : previous_end;
+    previous_end = quorum_position_max(state->previous_log_end, previous_end);
     epochs_append(&lost_tail->epochs, previous_end.epoch, previous_end.end);
     partition->lost_tail = lost_tail;
     return true;

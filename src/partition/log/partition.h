@@ -77,7 +77,7 @@ MUST_CHECK enum pyr_err partition_append(struct partition *partition,
 
 /**
  * Promise to reject leaders with an epoch below @epoch, like raising currentTerm in Raft. The
- * promise is fsynced whatever the log's sync policy is; partition_promise_durable() tells when that
+ * promise is fsynced whatever the log's sync policy is; `epoch_durable` tells when that
  * is done. Repeating the current promise does nothing.
  *
  * Errors, which change nothing: PYR_ERR_CONDITION (below the current promise), PYR_ERR_BUSY (run
@@ -86,9 +86,6 @@ MUST_CHECK enum pyr_err partition_append(struct partition *partition,
 MUST_CHECK enum pyr_err partition_promise(struct partition *partition,
                                           int32_t epoch,
                                           struct pyr_error *reterr);
-
-/** Return the highest promised epoch that is on stable storage. */
-int32_t partition_promise_durable(const struct partition *partition);
 
 /* An offset range written in one epoch. */
 struct partition_range {
@@ -159,9 +156,6 @@ struct segment_install;
  * past the partition's commit offset, they replace the whole log, as in partition_reset(). Call
  * this after segment_install_apply(). */
 void partition_install(struct partition *partition, const struct segment_install *install);
-
-/** Return the offset up to which the log's current contents are on stable storage. */
-int64_t partition_durable_end(const struct partition *partition);
 
 /* -- Read -- */
 
@@ -234,6 +228,9 @@ struct compaction_marks partition_compaction_marks(const struct partition *parti
 MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
                                         int64_t offset,
                                         int64_t *cleaned_to);
+
+/** Return cached batches from @offset on, committed or not; see cache_slice(). */
+struct bytes partition_cached_batches(const struct partition *partition, int64_t offset);
 
 /** Count a lookup of @offset in the write cache that found @bytes, or 0 for a miss. */
 void partition_count_lookup(const struct partition *partition,

@@ -36,6 +36,11 @@ void partition_count_lookup(const struct partition *partition,
                  partition->name, (uint64_t)offset, bytes);
 }
 
+struct bytes partition_cached_batches(const struct partition *partition, int64_t offset)
+{
+    return cache_slice(&partition->cached, offset, INT64_MAX, &(struct cache_cursor){0});
+}
+
 enum pyr_err partition_view_acquire(struct partition *partition,
                                     int64_t offset,
                                     struct cache_cursor *cursor,

@@ -31,13 +31,7 @@ static bool is_batch_boundary(struct partition *partition, int64_t offset)
     if (offset == partition->offset_end || offset == partition->offset_written) {
         return true;
     }
-    struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
-    ASSERT(chunk);
-    struct cache_cursor cursor = {0};
-    struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &cursor);
-    struct batch_header header = batch_header_of(part);
-    cache_chunk_release(chunk);
-    return header.base_offset == offset;
+    return batch_header_of(partition_cached_batches(partition, offset)).base_offset == offset;
 }
 
 void truncate_cache(struct partition *partition, int64_t offset)

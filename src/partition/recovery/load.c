@@ -75,10 +75,8 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
         error = io_sync(io, file);
     }
     io_close(io, file);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "log '%s': cannot check or repair the end of '%s'",
-                             partition->name, path);
-    }
+    TRY(err_check_errno(reterr, error, "log '%s': cannot check or repair the end of '%s'",
+                        partition->name, path));
     return PYR_OK;
 }
 

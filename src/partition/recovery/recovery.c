@@ -254,9 +254,7 @@ static enum pyr_err recover_log(struct shard *shard,
         return log_load_now(shard, &state, report, ret_partition, reterr);
     }
     char text[2 * LOG_ID_BYTES + 1];
-    for (size_t index = 0; index < LOG_ID_BYTES; index++) {
-        (void)snprintf(text + 2 * index, 3, "%02x", entry->entry.log.value[index]);
-    }
+    dir_id_format(entry->entry.log.value, text);
     return err_set(reterr, PYR_ERR_CORRUPT,
                    "the WAL holds entries of log %s, whose directory is missing in '%s'; restore "
                    "it, or run 'pyralog log repair'",

@@ -24,7 +24,6 @@
 #include "base/time_units.h"
 #include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 enum {
     SILENT_TIMEOUTS = 8, /* A follower that is silent for this many election timeouts is down. */
@@ -49,7 +48,7 @@ static int64_t slowest_follower_end(const struct replica *replica, int64_t limit
 /* Return how far toward @wanted the leader may compact without leaving a follower behind. */
 static int64_t leader_limit(struct replica *replica, int64_t wanted)
 {
-    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint64_t now_ns = replica_now_ns(replica);
     int64_t limit = slowest_follower_end(replica, wanted, now_ns);
     if (limit == wanted) {
         replica->compaction_waits_ns = 0;
@@ -106,8 +105,8 @@ void compaction_on_progress(struct replica *replica, const struct peer_msg *msg)
         replica_send_to(replica, &msg->envelope.from, &message, (struct bytes){0});
         return;
     }
-    int32_t peer = consensus_find(consensus, &msg->envelope.from);
-    if (peer != QUORUM_NO_MEMBER && peer < consensus->peer_count) {
+    int32_t peer = consensus_find_member(consensus, &msg->envelope.from);
+    if (peer != QUORUM_NO_MEMBER) {
         replica->streams[peer].cleaned_to = message.as.repair.cleaned_to;
         replica->streams[peer].unanswered_count = 0;
         replica->partition->shard->needs_check = true;

@@ -106,8 +106,6 @@ static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct
     return PYR_OK;
 }
 
-/* Build the error for a disk that has lost acknowledged writes (a rollback). The message names the
- * peer that detected the loss. */
 static enum pyr_err rollback_error(const struct replica *replica,
                                    const struct replica_effect *effect,
                                    struct pyr_error *reterr)
@@ -279,9 +277,9 @@ static bool force_cache_space(struct replica *replica, enum pyr_err err)
     return !is_open && uncommitted_grow_cache(partition, header.bytes);
 }
 
-/* Save the consensus state machine's effects from @index onward, with a copy of @batches, to retry
- * when there is space. If the copy cannot be allocated the replica fails, because the state machine
- * has already accepted the message. */
+/* Save the core's effects from @index onward, with a copy of @batches, to retry when there is
+ * space. If the copy cannot be allocated the replica fails, because the state machine has already
+ * accepted the message. */
 static void effects_defer(struct replica *replica, uint32_t index, struct bytes batches)
 {
     struct consensus *consensus = &replica->consensus;
@@ -290,7 +288,7 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
     ASSERT(consensus->effect_count - index <= REPLICA_DEFERRED_MAX);
 
     replica->counts.deferrals++;
-    replica->deferred_ns = io_now_mono_ns(replica->partition->shard->io);
+    replica->deferred_ns = replica_now_ns(replica);
     replica->deferred_first = 0;
     replica->deferred_count = consensus->effect_count - index;
     memcpy(replica->deferred, &consensus->effects[index],
@@ -311,17 +309,6 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
     commit_early(replica);
 }
 
-/* An append has failed with @err and was postponed. If the cause is a full cache, and nothing more
- * can commit without that append, raise the cache limit and retry at once. */
-static void resume_if_forced(struct replica *replica, enum pyr_err err)
-{
-    ASSERT(is_retryable(err));
-
-    if (force_cache_space(replica, err)) {
-        effects_resume(replica);
-    }
-}
-
 void effects_run(struct replica *replica, struct bytes batches)
 {
     struct consensus *consensus = &replica->consensus;
@@ -331,15 +318,18 @@ void effects_run(struct replica *replica, struct bytes batches)
     for (uint32_t index = 0; index < consensus->effect_count; index++) {
         struct pyr_error error;
         enum pyr_err err = effect_run(replica, &consensus->effects[index], &batches, &error);
-        if (err != PYR_OK && is_retryable(err)) {
-            effects_defer(replica, index, batches);
-            resume_if_forced(replica, err);
-            return;
+        if (err == PYR_OK) {
+            continue;
         }
-        if (err != PYR_OK) {
+        if (!is_retryable(err)) {
             replica_fail(replica, &error);
             return;
         }
+        effects_defer(replica, index, batches);
+        if (force_cache_space(replica, err)) {
+            effects_resume(replica);
+        }
+        return;
     }
 }
 

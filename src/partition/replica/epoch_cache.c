@@ -9,7 +9,6 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "record/batch.h"
 
 enum {

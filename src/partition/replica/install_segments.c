@@ -37,9 +37,7 @@ enum install_state {
     INSTALL_STARTING, /* Waiting for compaction to stop. */
     INSTALL_ASKING,   /* Waiting for batches. */
     INSTALL_WRITING,  /* Job: stage the batches. */
-    /* The copied segments are written, but the log has not switched to them. A follower that is
-     * catching up switches when the leader repeats its INSTALL_SNAPSHOT message. A replica that is
-     * repairing corrupt data switches after a new checkpoint has completed. */
+    /* Waiting for the next INSTALL_SNAPSHOT or, in a repair, for a checkpoint. */
     INSTALL_STAGED,
     INSTALL_DISCARDING, /* Job: delete the staged files. */
     INSTALL_COMMITTING, /* Job: save the snapshot and install.state. */
@@ -72,11 +70,6 @@ struct replica_install {
     uint64_t request_ns;  /* When the rate limit of a reassignment allows the next request. */
     uint64_t checkpoints; /* Wait until the shard has completed this many checkpoints. */
 };
-
-static uint64_t now_of(const struct replica *replica)
-{
-    return io_now_mono_ns(replica->partition->shard->io);
-}
 
 /* -- Jobs -- */
 
@@ -123,7 +116,7 @@ static void job_done(struct io_job *job)
     install->is_running = false;
     install->replica->reads--;
     /* Delay any retry of a failed job by one election timeout. */
-    install->due_ns = now_of(install->replica) + install->replica->consensus.timeout_ns;
+    install->due_ns = replica_now_ns(install->replica) + install->replica->consensus.timeout_ns;
     replica_schedule(install->replica);
     if (install->replica->is_stopping) {
         install_stop(install->replica);
@@ -141,8 +134,7 @@ static void job_start(struct replica_install *install, enum install_state state)
     io_job_start(install->replica->partition->shard->loop, &install->job);
 }
 
-/* Copy @data as the input of the next background job of @install. Returns false if out of
- * memory. */
+/* Copy @data as the input of the next job. Returns false if out of memory. */
 static bool input_set(struct replica_install *install, struct bytes data)
 {
     io_free(install->io, install->input.data);
@@ -198,8 +190,7 @@ static void install_destroy(struct replica *replica)
     replica->partition->shard->needs_check = true;
 }
 
-/* Prepare to copy the segments listed in @manifest from another replica into temporary files.
- * Returns false if out of memory. */
+/* Prepare to stage the segments of @manifest. Returns false if out of memory. */
 static bool staging_init(struct replica_install *install, const struct segment_manifest *manifest)
 {
     bool has_memory =
@@ -223,9 +214,7 @@ bool install_start_repair(struct replica *replica)
     return install != NULL;
 }
 
-/* Prepare @install to replace local segments with copies from another replica. It covers all
- * segments up to the one with the damaged offset or the last compacted one, whichever is later.
- * Returns false on failure. */
+/* Prepare to replace the segments up to the damaged or the last compacted one. */
 static bool repair_init(struct replica_install *install)
 {
     struct replica *replica = install->replica;
@@ -276,8 +265,7 @@ static void task_done(struct io_task *task)
 void install_stop(struct replica *replica)
 {
     struct replica_install *install = replica->install;
-    /* A file on disk may tell recovery to replace the log's segments with copies from a peer.
-     * Remove that file: the log stays open and may change, which would make the copies stale. */
+    /* Remove install.state: the log stays open and may change, which makes the copies stale. */
     if (install_is_committing(replica) && install->state != INSTALL_SWITCHING &&
         !install->is_running) {
         install->state = INSTALL_DISCARDING;
@@ -317,14 +305,13 @@ static void request_send(struct replica_install *install)
     int64_t start = replica->partition->offset_start;
     install->offset = start > install->offset && start < end ? start : install->offset;
     install->state = INSTALL_ASKING;
-    install->due_ns = now_of(replica) + replica->consensus.timeout_ns;
+    install->due_ns = replica_now_ns(replica) + replica->consensus.timeout_ns;
     repair_send_request(
         replica, source_of(install),
         (struct consensus_repair){.offset = install->offset, .offset_end = end, .is_copy = true});
 }
 
-/* A request to copy batches from another replica has failed. Ask the next replica, or give up after
- * too many failures. */
+/* Ask the next replica, or give up after too many failures. */
 static void request_retry(struct replica_install *install)
 {
     uint32_t sources = (uint32_t)install->replica->consensus.peer_count + 1;
@@ -375,8 +362,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
 
 /* -- Catching up -- */
 
-/* Return whether the local log lacks the batch that ends at the committed position @end (an offset
- * and an epoch). If so, the log must be reset to reach that position. */
+/* Return whether the log can reach the committed position @end only by a reset. */
 static bool log_lacks(const struct replica *replica, const struct digest_entry *end)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -528,8 +514,17 @@ static bool is_needed(const struct replica_install *install)
     return log_lacks(replica, end);
 }
 
-/* Take the next step in copying segments from other replicas. The log has not switched to the new
- * segments yet, so the copy can still be abandoned. */
+static void copy_begin(struct replica_install *install)
+{
+    if (install->is_repair && !repair_init(install)) {
+        install->is_canceled = true;
+        install_abandon(install);
+    } else {
+        request_send(install);
+    }
+}
+
+/* The log has not switched to the new segments yet, so the copy can still be abandoned. */
 static void staging_step(struct replica_install *install, bool is_due)
 {
     struct replica *replica = install->replica;
@@ -539,14 +534,13 @@ static void staging_step(struct replica_install *install, bool is_due)
         install_abandon(install);
     } else if (install->state == INSTALL_STARTING) {
         if (!partition->compaction.job && !partition->works[WORK_APPEND]) {
-            install->is_canceled = install->is_repair && !repair_init(install);
-            (install->is_canceled ? install_abandon : request_send)(install);
+            copy_begin(install);
         }
     } else if (install->state == INSTALL_ASKING) {
         if (is_due) {
             request_retry(install);
         }
-    } else if (install->request_ns > now_of(replica)) {
+    } else if (install->request_ns > replica_now_ns(replica)) {
         install->due_ns = install->request_ns;
     } else if (install->offset < install->files.manifest.end.offset) {
         request_send(install);
@@ -596,7 +590,7 @@ void install_step(struct replica *replica)
     if (!install || install->is_running) {
         return;
     }
-    uint64_t now_ns = now_of(replica);
+    uint64_t now_ns = replica_now_ns(replica);
     bool is_due = now_ns >= install->due_ns;
     if (install->state == INSTALL_DISCARDING) {
         install_destroy(replica);

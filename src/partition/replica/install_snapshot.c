@@ -22,7 +22,6 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "segment/install.h"
 
 void install_snapshot_send(struct replica *replica,
@@ -133,7 +132,7 @@ static enum pyr_err reset_check(struct replica *replica,
     TRY(partition_reset_check(partition, reterr));
     /* PAR-8: installed segments bypass the WAL, so the promised epoch must be durable first. */
     bool is_busy = !replica_snapshot_is_idle(replica) || install_is_committing(replica) ||
-                   (has_segments && partition_promise_durable(partition) < partition->epoch);
+                   (has_segments && partition->epoch_durable < partition->epoch);
     if (is_busy) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "log '%s': cannot install a snapshot until pending writes finish; retry",

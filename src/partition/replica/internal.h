@@ -13,6 +13,7 @@
 #include "base/mutant.h"
 #include "io/io.h"
 #include "partition/replica/replica.h"
+#include "partition/shard/internal.h"
 #include "partition/shard/throttle.h"
 #include "partition/state/state.h"
 #include "record/control.h"
@@ -30,8 +31,7 @@ struct follower_stream {
      * because indexes change with the membership. */
     struct replica_id owner;
     struct cache_cursor cursor; /* Cache position of the last batches sent. */
-    /* Batches were sent but not yet reported to the consensus state machine; the next three fields
-     * describe them. */
+    /* Batches were sent but not yet reported to the core; the next three fields describe them. */
     bool is_sent;
     int32_t epoch;
     int64_t offset_end;
@@ -93,12 +93,10 @@ struct replica {
     struct peer_read *orphaned_reads;
     struct quorum_config config;  /* The initial configuration. */
     struct membership membership; /* The configurations found in the log. */
-    /* The configuration change count (membership.changes) last reported to the consensus state
-     * machine. */
+    /* The configuration change count (membership.changes) last reported to the core. */
     uint64_t configured;
     int64_t catch_up_end; /* The offset that learners must reach to become voters. */
-    /* The time at which the leader set catch_up_end, the offset that learners must reach to
-         * become voters. 0 if no learner is catching up. */
+    /* When the leader set `catch_up_end`; 0 if no learner is catching up. */
     uint64_t catch_up_ns;
     uint64_t copy_bytes_per_s; /* See replica_set_copy_rate(). */
     struct io_timer timer;
@@ -141,14 +139,13 @@ struct replica {
     uint32_t state_failures;    /* Consecutive failures. */
     uint64_t state_retry_ns;
     struct replica_install *install; /* Copying of segments from peers, or NULL if not running. */
-    /* Corruption has made the membership configuration unreadable. The replica takes no part in
-     * consensus until the corrupt data is repaired. */
+    /* Corruption has made the configuration unreadable. The replica takes no part in consensus
+     * until the corrupt data is repaired. */
     bool is_config_unknown;
-    /* True if the snapshot is corrupt, and the membership configuration is unreadable as a result.
-     * False if the corruption is in the log. */
+    /* That corruption is in the snapshot, not in the log. */
     bool lacks_snapshot;
-    /* The last peer that sent batches while this replica's membership configuration was unreadable.
-     * It is assumed to be the leader, so it can be asked for data to repair the log. */
+    /* The last peer that sent batches while this replica's configuration was unreadable. It is
+     * assumed to be the leader, so it can be asked for data to repair the log. */
     struct replica_id presumed_leader;
     int64_t damage;     /* Offset of corrupt log data that needs repair, or -1. */
     uint64_t repair_ns; /* When to start fetching the damaged batches from a peer; see repair.c. */
@@ -171,15 +168,14 @@ struct replica {
 
 /* -- replica.c -- */
 
-/** Pass @event to the consensus state machine and carry out the actions that it requests. @batches
- * are the payload of the event's message. */
+/** Pass @event to the core and carry out the actions that it requests. @batches are the payload of
+ * the event's message. */
 void replica_dispatch(struct replica *replica, struct consensus_event event, struct bytes batches);
 
-/** Report the leader's log end and the newest configuration to the consensus state machine. */
+/** Report the leader's log end and the newest configuration to the core. */
 void replica_sync_core(struct replica *replica);
 
-/** Call after the consensus state machine has handled an event. Queues @replica to run again and,
- * if its status has changed, invokes its `changed` callback. */
+/** Schedule @replica and notify its owner, after the core has handled an event. */
 void replica_after_event(struct replica *replica);
 
 /** Mark @replica as failed with @error. It permanently stops taking part in replication. */
@@ -193,18 +189,23 @@ void replica_schedule_retry(struct replica *replica);
 /** Pass newly received heartbeats to the core, unless effects are deferred. */
 void replica_poll_heartbeats(struct replica *replica);
 
-/** Call the options.changed callback of @replica if its status (such as its leader, epoch or commit
- * offset) has changed since the last notification. */
+/** Call options.changed if struct replica_observed has changed since the last call. */
 void replica_notify_owner(struct replica *replica);
 
-/** Return whether actions of the consensus state machine are waiting for cache or WAL space. */
+/** Return the monotonic time. */
+static inline uint64_t replica_now_ns(const struct replica *replica)
+{
+    return io_now_mono_ns(replica->partition->shard->io);
+}
+
+/** Return whether effects are deferred, because they wait for cache or WAL space. */
 static inline bool replica_has_deferred(const struct replica *replica)
 {
     return replica->deferred_count > 0;
 }
 
-/** Return whether the consensus state machine can accept an event now. If not, callers drop events
- * that are safe to lose, such as heartbeats. */
+/** Return whether the core can accept an event now. If not, callers drop events that are safe to
+ * lose, such as heartbeats. */
 static inline bool replica_accepts_events(const struct replica *replica)
 {
     return replica->failure.code == PYR_OK && !replica_has_deferred(replica) &&
@@ -226,16 +227,14 @@ void turn_release(struct replica *replica);
 
 /* -- peer_acks.c -- */
 
-/** Store a copy of @peer_acks in @partition. @peer_acks is the encoded list of log positions that
- * the partition's other replicas have acknowledged. */
+/** Store a copy of the encoded @peer_acks in @partition. */
 void peer_acks_store(struct partition *partition, struct bytes peer_acks);
 
 /** Copy the log positions that peers have acknowledged to @replica into its struct partition, to be
  * saved in the WAL and the checkpoint. */
 void peer_acks_collect(struct replica *replica);
 
-/** Give the consensus state machine the positions that peers had acknowledged before the last
- * restart. */
+/** Give the core the positions that peers had acknowledged before the last restart. */
 void peer_acks_restore(struct replica *replica);
 
 /* -- epoch_cache.c -- */
@@ -262,43 +261,41 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count);
 
 /* -- reconfigure.c -- */
 
-/** Start using the membership configuration that was read from the log at startup. If corruption
- * made it unreadable and another voter could repair that, set is_config_unknown instead. Errors are
- * those of replica_open(). */
+/** Start using the configuration that was read from the log at startup. If corruption made it
+ * unreadable and another voter could repair that, set is_config_unknown instead. Errors are those
+ * of replica_open(). */
 MUST_CHECK enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr);
 
-/** Allocate memory for the membership configurations (voters and learners) in the received
- * @batches. Returns PYR_ERR_BUSY on failure. */
+/** Allocate memory for the configurations (voters and learners) in the received @batches. Returns
+ * PYR_ERR_BUSY on failure. */
 MUST_CHECK enum pyr_err config_admit(struct replica *replica,
                                      struct bytes batches,
                                      struct pyr_error *reterr);
 
-/** Return whether the log has a membership configuration not yet passed to the consensus state
- * machine. */
+/** Return whether the log has a configuration not yet passed to the core. */
 bool config_has_changed(const struct replica *replica);
 
-/** Return the event that passes the newest membership configuration to the consensus state machine,
- * and mark the configuration as passed. */
+/** Return the event that passes the newest configuration to the core, and mark the configuration as
+ * passed. */
 struct consensus_event config_event(struct replica *replica);
 
 /** Complete the current reconfiguration by appending its final configuration. If that fails, the
- * consensus state machine asks again. */
+ * core asks again. */
 void config_finish_change(struct replica *replica);
 
-/** Allocate memory for the membership configuration of the snapshot @cursor. Call this before
- * emptying the log to install that snapshot. Returns PYR_ERR_BUSY if out of memory. */
+/** Allocate memory for the configuration of the snapshot @cursor. Call this before emptying the log
+ * to install that snapshot. Returns PYR_ERR_BUSY if out of memory. */
 MUST_CHECK enum pyr_err config_reset_check(struct replica *replica,
                                            const struct snapshot_info *cursor,
                                            struct pyr_error *reterr);
 
-/** After the log was emptied to install a snapshot, adopt the membership configuration of that
- * snapshot, @cursor. */
+/** After the log was emptied to install a snapshot, adopt the configuration of that snapshot,
+ * @cursor. */
 void config_reset(struct replica *replica, const struct snapshot_info *cursor);
 
 /* -- effects.c -- */
 
-/** Carry out the actions that the consensus state machine's last step requested. If the write cache
- * or the WAL has no space for an action, defer that action. */
+/** Carry out the effects of the last step, and defer those that find no space. */
 void effects_run(struct replica *replica, struct bytes batches);
 
 /** Retry the deferred effects. */
@@ -317,8 +314,8 @@ void effects_abandon_append(struct replica *replica);
 /** Discard the deferred effects. */
 void effects_drop(struct replica *replica);
 
-/** Return whether the durable offset may be reported to the consensus state machine now. It must
- * not cover records that are about to be truncated (MEM-2). */
+/** Return whether the durable offset may be reported to the core now. It must not cover records
+ * that are about to be truncated (MEM-2). */
 bool effects_allow_durable(const struct replica *replica);
 
 /** Send @message with @batches to @to, which need not be a known peer. */
@@ -335,12 +332,11 @@ void replica_send(struct replica *replica,
 
 /* -- replicator.c -- */
 
-/** Queue the batches that the consensus state machine asks for in @effect. They are sent to the
- * follower at the end of this event loop iteration. */
+/** Queue the batches that the core asks for in @effect. They are sent to the follower at the end of
+ * this event loop iteration. */
 void replicator_queue(struct replica *replica, const struct replica_effect *effect);
 
-/** Send pending batches to one follower and tell the consensus state machine. Returns false if
- * nothing is pending. */
+/** Send pending batches to one follower and tell the core. Returns false if nothing is pending. */
 bool replicator_send(struct replica *replica);
 
 /** Sample the leader's commit latency. The shard uses the samples to throttle sends to followers
@@ -375,8 +371,7 @@ void observer_on_response(struct replica *replica, const struct peer_msg *msg);
 
 /* -- read_index.c -- */
 
-/** If @msg is a voter's reply about where its log ends, pass it to the linearizable reads that are
- * waiting for such replies. */
+/** Pass @msg to the quorum reads in progress if it reports a log end. */
 void replica_read_on_response(struct replica *replica, const struct peer_msg *msg);
 
 /* -- propose.c -- */
@@ -433,9 +428,6 @@ int64_t replica_start_limit(struct replica *replica, int64_t wanted);
  * be deleted. */
 void replica_start_step(struct replica *replica);
 
-/** Return when to retry advancing the log start offset with replica_start_step(). */
-uint64_t replica_start_due_ns(const struct replica *replica);
-
 /* -- install_snapshot.c -- */
 
 /** Handle @msg, a query for the progress of compaction or its response. */
@@ -464,8 +456,8 @@ MUST_CHECK enum pyr_err install_snapshot_apply(struct replica *replica,
 /* -- install_segments.c -- */
 
 /** Start or continue copying the segments that the INSTALL_SNAPSHOT message @msg lists. Returns
- * true once the copy is complete and @msg may be passed to the consensus state machine. In that
- * case, the position in @msg is set to the end of the copied segments. */
+ * true once the copy is complete and @msg may be passed to the core. In that case, the position in
+ * @msg is set to the end of the copied segments. */
 bool install_on_offer(struct replica *replica, struct peer_msg *msg);
 
 /** Start repairing a damaged segment by copying from other replicas. The copy replaces the log from
@@ -473,8 +465,7 @@ bool install_on_offer(struct replica *replica, struct peer_msg *msg);
  * Returns false if the repair cannot start now. */
 bool install_start_repair(struct replica *replica);
 
-/** Handle a peer's response to a segment copy request: write the batches in @msg to the new
- * segments. */
+/** Write the batches in the response @msg to the staged segments. */
 void install_on_batches(struct replica *replica, const struct peer_msg *msg);
 
 /** Start a background job that saves @snapshot and durably records that the log must switch to the
@@ -488,8 +479,7 @@ MUST_CHECK enum pyr_err install_apply(struct replica *replica, struct pyr_error 
 /** Return whether segments copied from peers are being written or committed. */
 bool install_is_copying(const struct replica *replica);
 
-/** Return whether segments copied from peers may already have durably replaced the log's own
- * segments, although the log's in-memory state has not switched to them yet. */
+/** Return whether an install may be durable, although the open log has not switched yet. */
 bool install_is_committing(const struct replica *replica);
 
 /** Advance the install, if there is one. */
@@ -532,8 +522,7 @@ struct peer_read *repair_source_add(struct replica *replica,
 /** Handle a peer's repair request by starting to read the range. */
 void repair_on_request(struct replica *replica, const struct peer_msg *msg);
 
-/** Continue replacing this replica's corrupt batches with copies from a peer, and continue serving
- * any peer that has asked this replica for such copies. */
+/** Advance the repair of this replica, and the reads for its peers. */
 void repair_step(struct replica *replica);
 
 /** Return when repair_step() is next due. */

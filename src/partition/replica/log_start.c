@@ -145,9 +145,9 @@ enum pyr_err replica_delete_records(struct replica *replica,
 
 /* -- Advancing the log start, on every replica -- */
 
-/* Tell the consensus state machine when the first offset on disk advances. That offset can lag
- * behind the log start offset, because old records are deleted a whole segment at a time, and only
- * once the next segment is on disk. */
+/* Tell the core when the first offset on disk advances. That offset can lag behind the log start
+ * offset, because old records are deleted a whole segment at a time, and only once the next segment
+ * is on disk. */
 static void report_first_offset(struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -217,9 +217,4 @@ void replica_start_step(struct replica *replica)
     shard_checkpoint_request(partition->shard);
     report_first_offset(replica);
     replica->counts.starts++;
-}
-
-uint64_t replica_start_due_ns(const struct replica *replica)
-{
-    return replica->start_retry_ns;
 }

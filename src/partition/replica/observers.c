@@ -22,8 +22,7 @@ enum { SEND_BYTES_MAX = 256 << 10 }; /* Maximum message size, unless a single ba
 
 bool observer_is_served(const struct replica *replica, const struct replica_id *id)
 {
-    int32_t epoch = 0;
-    if (!replica->options.has_observers || !replica_leads(replica, &epoch) ||
+    if (!replica->options.has_observers || !replica_leads(replica, NULL) ||
         !replica_accepts_events(replica) || !epoch_node_is_valid(id->node)) {
         return false;
     }

@@ -20,7 +20,6 @@
  */
 #include "base/endian.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 enum {
     HEAD_BYTES = 8,

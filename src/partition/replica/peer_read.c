@@ -2,7 +2,6 @@
 #include "partition/replica/peer_read.h"
 
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 static void read_done(struct log_read *log)
 {

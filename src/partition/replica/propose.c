@@ -120,7 +120,7 @@ enum pyr_err propose_control(struct replica *replica,
     uint8_t *space = chunk->data + chunk->bytes_used;
     memcpy(held, space, sizeof held);
     size_t bytes =
-        control_build((struct bytes_mut){space, sizeof held}, control, clock_now_ms(partition))
+        control_build((struct bytes_mut){space, sizeof held}, control, partition_now_ms(partition))
             .count;
     enum pyr_err err = replica_append(replica, bytes, 0, ret_proposal, reterr);
     if (err != PYR_OK && replica->has_reserved) {
@@ -141,8 +141,8 @@ enum pyr_err propose_new_control(struct replica *replica,
     return err;
 }
 
-/* Return whether @proposal is in the log. The consensus state machine may not know yet about
- * appends made in this event loop iteration. */
+/* Return whether @proposal is in the log. The core may not know yet about appends made in this
+ * event loop iteration. */
 static bool is_in_log(const struct replica *replica, const struct replica_proposal *proposal)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -151,8 +151,8 @@ static bool is_in_log(const struct replica *replica, const struct replica_propos
     if (consensus->role == CONSENSUS_LEADER && proposal->epoch == consensus->promised_epoch) {
         return proposal->offset_end <= replica->partition->offset_end;
     }
-    return proposal->offset_end <= consensus->epochs.offset_end &&
-           epochs_before(&consensus->epochs, proposal->offset_end) == proposal->epoch;
+    return epochs_contain(&consensus->epochs,
+                          (struct quorum_position){proposal->epoch, proposal->offset_end});
 }
 
 int64_t propose_acknowledged_end(const struct replica *replica)

@@ -16,7 +16,6 @@
 #include <stdio.h>
 
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "segment/format.h"
 #include "segment/writer.h"
 
@@ -77,20 +76,14 @@ enum pyr_err quarantine_tail(struct replica *replica,
     bool may_lose = quorum_set_may_lose(&replica->consensus.set);
     while (may_lose && offset < partition->offset_end) {
         struct cache_cursor place = {0};
-        struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
-        ASSERT(chunk); /* PAR-9 */
-        struct bytes part = cache_chunk_slice(chunk, offset, partition->offset_end, &place);
+        struct bytes part = cache_slice(&partition->cached, offset, INT64_MAX, &place);
+        ASSERT(place.offset > offset); /* PAR-9 */
         uint64_t found = count_data_records(part);
-        bool is_due = found > 0 && offset >= replica->quarantined_end;
-        enum pyr_err err = PYR_OK;
-        if (is_due) {
-            err = write_quarantine_file(replica, offset, part, reterr);
+        if (found > 0 && offset >= replica->quarantined_end) {
+            TRY(write_quarantine_file(replica, offset, part, reterr));
+            replica->quarantined_end = place.offset;
         }
-        cache_chunk_release(chunk);
-        TRY(err);
-        ASSERT(place.offset > offset);
         offset = place.offset;
-        replica->quarantined_end = is_due ? offset : replica->quarantined_end;
         records += found;
     }
     *ret_records = records;

@@ -12,7 +12,6 @@
  * of them if the others are late, and so does every ASK_ALL_PERIOD-th read, to find the fastest.
  */
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 enum { ASK_ALL_PERIOD = 32 };
 
@@ -20,8 +19,8 @@ enum { ASK_ALL_PERIOD = 32 };
 
 ASSERT_STATIC(QUORUM_MEMBERS_MAX <= 32, "a set of voters fits in 32 bits");
 
-/* Return whether every commit that the consensus state machine knows of has been applied to the
- * local log's commit offset. */
+/* Return whether every commit that the core knows of has been applied to the local log's commit
+ * offset. */
 static bool log_is_caught_up(const struct replica *replica)
 {
     return replica->partition->offset_committed >= replica->consensus.committed;
@@ -32,14 +31,11 @@ bool replica_is_caught_up(const struct replica *replica)
     const struct consensus *consensus = &replica->consensus;
     int64_t committed = replica->partition->offset_committed;
 
-    bool is_leader = consensus->role == CONSENSUS_LEADER &&
-                     consensus->leadership.epoch_start >= 0 &&
-                     consensus->committed > consensus->leadership.epoch_start;
     bool follows = consensus->role == CONSENSUS_FOLLOWER && consensus->leader != QUORUM_NO_MEMBER &&
                    consensus->follower.leader_commit > 0 &&
                    consensus->follower.leader_commit <= committed &&
                    epochs_before(&consensus->epochs, committed) == consensus->promised_epoch;
-    return is_leader || follows;
+    return consensus_is_established(consensus) || follows;
 }
 
 bool replica_barrier_holds(struct replica *replica, uint64_t since_ns)
@@ -70,8 +66,8 @@ static void read_send_requests(struct replica *replica, struct replica_read *rea
 
     struct consensus_message request = quorum_read_request(&read->inner, consensus);
     uint32_t voters = read_pending_voters(replica, read) & ~skipped;
-    read->retry_ns = io_now_mono_ns(replica->partition->shard->io) +
-                     (skipped != 0 ? ASK_ALL_AFTER_NS : consensus->timeout_ns / 4);
+    read->retry_ns =
+        replica_now_ns(replica) + (skipped != 0 ? ASK_ALL_AFTER_NS : consensus->timeout_ns / 4);
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
         if ((voters >> number & 1) != 0) {
             replica_send(replica, number, &request, (struct bytes){0});
@@ -121,7 +117,7 @@ enum quorum_read_state replica_read_step(struct replica *replica, struct replica
         return QUORUM_READ_ASKING;
     }
     enum quorum_read_state state = quorum_read_state(&read->inner, &replica->consensus);
-    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint64_t now_ns = replica_now_ns(replica);
     bool is_late = now_ns >= read->retry_ns;
     if (state == QUORUM_READ_AGAIN) {
         quorum_read_start(&read->inner, &replica->consensus, ++replica->quorum_read_count);

@@ -4,7 +4,6 @@
  * repair of corrupt segments (repair.c), or to quorum reads (read_index.c).
  */
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 /* Check that the record batches in @msg match what its fields declare (MEM-3). */
 static enum pyr_err msg_check(const struct replica *replica,
@@ -57,17 +56,17 @@ static void note_follower_is_up(struct replica *replica, const struct peer_msg *
     if (consensus->role != CONSENSUS_LEADER || !replica->partition->options.is_compacted) {
         return;
     }
-    int32_t peer = consensus_find(consensus, &msg->envelope.from);
-    if (peer != QUORUM_NO_MEMBER && peer < consensus->peer_count) {
+    int32_t peer = consensus_find_member(consensus, &msg->envelope.from);
+    if (peer != QUORUM_NO_MEMBER) {
         struct follower_stream *stream = &replica->streams[peer];
-        stream->heard_ns = io_now_mono_ns(replica->partition->shard->io);
+        stream->heard_ns = replica_now_ns(replica);
         if (msg->message.kind == CONSENSUS_REPAIR && msg->message.as.repair.is_copy) {
             stream->copy_ns = stream->heard_ns;
         }
     }
 }
 
-/* Pass the valid @msg to the consensus state machine, unless it comes from an observer. */
+/* Pass the valid @msg to the core, unless it comes from an observer. */
 static enum pyr_err msg_dispatch(struct replica *replica,
                                  const struct peer_msg *msg,
                                  struct pyr_error *reterr)
@@ -77,7 +76,7 @@ static enum pyr_err msg_dispatch(struct replica *replica,
         observer_on_response(replica, msg);
         return PYR_OK;
     }
-    /* Reserve memory for any membership configurations in the message's batches. Skip this for
+    /* Reserve memory for any configurations in the message's batches. Skip this for
      * INSTALL_SNAPSHOT and REPAIR_RESPONSE, whose payloads append no new configuration to the
      * log. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||

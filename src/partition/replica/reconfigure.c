@@ -43,32 +43,37 @@ static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
     }
     struct consensus_progress *progress =
         io_alloc(io, (size_t)count * sizeof *progress, _Alignof(struct consensus_progress));
-    struct follower_stream *feeds =
-        io_alloc(io, (size_t)count * sizeof *feeds, _Alignof(struct follower_stream));
-    if (!progress || !feeds) {
+    struct follower_stream *streams =
+        io_alloc(io, (size_t)count * sizeof *streams, _Alignof(struct follower_stream));
+    if (!progress || !streams) {
         io_free(io, progress);
-        io_free(io, feeds);
+        io_free(io, streams);
         return PYR_ERR_NO_MEMORY;
     }
-    memcpy(feeds, replica->streams, (size_t)replica->peers_max * sizeof *feeds);
+    memcpy(streams, replica->streams, (size_t)replica->peers_max * sizeof *streams);
     consensus_move_progress(&replica->consensus, progress, count);
     io_free(io, replica->progress);
     io_free(io, replica->streams);
     replica->progress = progress;
-    replica->streams = feeds;
+    replica->streams = streams;
     replica->peers_max = count;
     return PYR_OK;
 }
 
-/* Allocate space for the new membership configuration @row in the replica's list of configurations
- * and in its per-peer arrays. */
-static enum pyr_err row_reserve(struct replica *replica, const struct membership_row *row)
+/* Allocate what adopting @row needs. */
+static enum pyr_err row_reserve(struct replica *replica,
+                                const struct membership_row *row,
+                                struct pyr_error *reterr)
 {
-    ASSERT(replica->consensus.role == CONSENSUS_LEADER);
     ASSERT(replica->membership.is_known);
 
-    TRY(peers_reserve(replica, peer_count_of(row)));
-    return membership_reserve(&replica->membership, 1);
+    if (peers_reserve(replica, peer_count_of(row)) != PYR_OK ||
+        membership_reserve(&replica->membership, 1) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': out of memory for its replica configuration",
+                       replica->partition->name);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct pyr_error *reterr)
@@ -99,7 +104,7 @@ enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct 
                                    replica->partition->name);
 }
 
-/* -- Reporting to the consensus state machine -- */
+/* -- Reporting to the core -- */
 
 /* Return the joint (old plus new) Raft configuration that precedes @row, the newest configuration,
  * if a voter that @row removed may still be the leader. Otherwise return NULL. A removed voter can
@@ -204,11 +209,8 @@ enum pyr_err config_reset_check(struct replica *replica,
     ASSERT(replica->membership.is_known);
     ASSERT(cursor->position.end > 0);
 
-    if (cursor->has_members && (peers_reserve(replica, peer_count_of(&cursor->members)) != PYR_OK ||
-                                membership_reserve(&replica->membership, 1) != PYR_OK)) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s': out of memory for its replica configuration",
-                       replica->partition->name);
+    if (cursor->has_members) {
+        TRY(row_reserve(replica, &cursor->members, reterr));
     }
     return PYR_OK;
 }
@@ -231,22 +233,22 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     struct membership *membership = &replica->membership;
     ASSERT(!membership->is_known);
 
-    /* If the saved snapshot is ahead of the log, the replica uses the snapshot's membership
-     * configuration at once. The rest of the snapshot is loaded when the log has caught up. */
+    /* If the saved snapshot is ahead of the log, the replica uses the snapshot's configuration at
+     * once. The rest of the snapshot is loaded when the log has caught up. */
     bool is_awaited = replica->snapshot_awaited.end > 0;
     replica->is_config_unknown = replica->state_failure == PYR_ERR_CORRUPT && !is_awaited &&
                                  replica->config.rules.voter_count > 1;
     replica->lacks_snapshot = replica->is_config_unknown && replica->damage < 0;
-    /* Corruption has made the membership configuration unreadable, and an older one must not be
-     * used (BLD-1). Mark the log as corrupt at its start offset, so that repair fetches a peer's
-     * snapshot. Any snapshot past that offset contains the configuration. */
+    /* Corruption has made the configuration unreadable, and an older one must not be used (BLD-1).
+     * Mark the log as corrupt at its start offset, so that repair fetches a peer's snapshot. Any
+     * snapshot past that offset contains the configuration. */
     if (replica->lacks_snapshot) {
         replica->damage = replica->partition->offset_start;
     }
     if (replica->partition->checkpoint.is_previous_end_unsaved) { /* See log/lost_tail.c. */
         replica->is_config_unknown = true;
-        replica->state_retry_ns = io_now_mono_ns(replica->partition->shard->io) +
-                                  replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
+        replica->state_retry_ns =
+            replica_now_ns(replica) + replica->consensus.timeout_ns / POLLS_PER_TIMEOUT;
     }
     if (replica->is_config_unknown) {
         return PYR_OK;
@@ -259,8 +261,8 @@ enum pyr_err config_open(struct replica *replica, struct pyr_error *reterr)
     ASSERT(is_awaited || membership->offset_end == replica->partition->offset_end); /* MBS-1 */
     membership->is_known = true;
     replica->configured = membership->changes;
-    /* Allocate enough per-peer state for past membership configurations too: truncating the log may
-     * make one of them current again. */
+    /* Allocate enough per-peer state for past configurations too: truncating the log may make one
+     * of them current again. */
     for (uint32_t index = 0; index < membership->count; index++) {
         if (peers_reserve(replica, peer_count_of(&membership->rows[index])) != PYR_OK) {
             return err_set(reterr, PYR_ERR_NO_MEMORY,
@@ -318,10 +320,7 @@ static enum pyr_err row_append(struct replica *replica,
     if (replica->has_reserved) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
-    if (row_reserve(replica, row) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_BUSY,
-                       "log '%s': out of memory for its replica configuration", partition->name);
-    }
+    TRY(row_reserve(replica, row, reterr));
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     const struct control control = {
         .type = CONTROL_CONFIG,
@@ -329,7 +328,7 @@ static enum pyr_err row_append(struct replica *replica,
     struct bytes_mut space;
     TRY(partition_reserve(partition, CONTROL_CONFIG_BATCH_BYTES_MAX, &space, reterr));
     int64_t offset = 0;
-    size_t bytes = control_build(space, &control, clock_now_ms(partition)).count;
+    size_t bytes = control_build(space, &control, partition_now_ms(partition)).count;
     enum pyr_err err = partition_append(partition, bytes, 0, &offset, reterr);
     if (err != PYR_OK) {
         partition_unreserve(partition);
@@ -446,7 +445,7 @@ static enum pyr_err catch_up_check(struct replica *replica,
                                    struct pyr_error *reterr)
 {
     const struct consensus *consensus = &replica->consensus;
-    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint64_t now_ns = replica_now_ns(replica);
     ASSERT(consensus->role == CONSENSUS_LEADER);
 
     if (replica->catch_up_ns == 0) {
@@ -457,8 +456,8 @@ static enum pyr_err catch_up_check(struct replica *replica,
     const struct replica_id *behind = NULL;
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
         const struct replica_id *voter = &wanted->voters[index];
-        int32_t peer = consensus_find(consensus, voter);
-        bool is_known = peer != QUORUM_NO_MEMBER && peer < consensus->peer_count;
+        int32_t peer = consensus_find_member(consensus, voter);
+        bool is_known = peer != QUORUM_NO_MEMBER;
         bool is_caught_up = is_known && (peer == consensus->peer ||
                                          consensus->matches[peer] >= replica->catch_up_end);
         caught_up += is_caught_up;

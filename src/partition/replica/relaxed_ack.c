@@ -21,7 +21,6 @@
  *          already stored in the log's segments or in the checkpoint itself
  */
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 /* Return whether @replica may still lack writes that it acknowledged before a crash. */
 static bool may_be_recovering(const struct replica *replica)

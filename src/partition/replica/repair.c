@@ -38,7 +38,6 @@
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
-#include "partition/shard/internal.h"
 #include "quorum/commit.h"
 #include "segment/read.h"
 #include "segment/writer.h"
@@ -77,11 +76,6 @@ struct replica_repair {
     struct pyr_error error;
 };
 
-static uint64_t now_of(const struct replica *replica)
-{
-    return io_now_mono_ns(replica->partition->shard->io);
-}
-
 /* -- Repairing an unreadable configuration -- */
 
 /*
@@ -107,9 +101,8 @@ static uint64_t now_of(const struct replica *replica)
  * Threads: the shard's thread. Accepting a snapshot blocks for a write.
  */
 
-/* In @msg, a peer asks for batches that are corrupt in its own log. If it needs them to recover its
- * membership configuration, but this replica has deleted or compacted them, send it a snapshot
- * instead, which also contains the configuration. Return true if @msg was handled this way. */
+/* If the request @msg is for a configuration whose batches are gone here, send a snapshot instead
+ * and return true. */
 static bool send_snapshot_for_config(struct replica *replica, const struct peer_msg *msg)
 {
     struct partition *partition = replica->partition;
@@ -282,8 +275,10 @@ static void repair_give_up(struct replica *replica)
         repair->is_compacted && !replica->is_config_unknown && install_start_repair(replica);
     replica->damage = is_replaced ? repair->offset : replica->damage;
     repair_release_buffers(replica);
-    replica->repair_ns = now_of(replica) + REPAIR_RETRY_NS;
-    replica->counts.repairs_failed += !is_replaced;
+    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
+    if (!is_replaced) {
+        replica->counts.repairs_failed++;
+    }
     if (!is_replaced && replica->options.changed) {
         replica->options.changed(replica->options.ctx);
     }
@@ -313,9 +308,7 @@ static void repair_seek(struct replica *replica, int64_t offset)
     }
 }
 
-/* Return whether nothing can write to the log during the repair, which makes it safe to repair the
- * log's last disk block too. That requires that no writes are pending and that no new batches can
- * arrive. None arrive while corruption keeps the replica from reading its list of voters. */
+/* Return whether nothing can write to the log, so that its last block may be repaired too. */
 static bool is_quiescent(const struct replica *replica)
 {
     const struct partition *partition = replica->partition;
@@ -324,7 +317,6 @@ static bool is_quiescent(const struct replica *replica)
            !partition->works[WORK_APPEND];
 }
 
-/* Record a successful repair. */
 static void repair_record_success(struct replica *replica)
 {
     struct partition *partition = replica->partition;
@@ -400,9 +392,8 @@ static void repair_on_seek_done(struct replica *replica)
     repair_start_job(repair, REPAIR_FINDING);
 }
 
-/* Return how many repair requests to send before giving up: a fixed number for each node to ask. If
- * the current list of voters is corrupt, this replica's known peers may no longer be voters, so it
- * asks two more nodes: the one that it believes to be the leader, and one that its host names. */
+/* Without a configuration, the known peers may no longer be voters. The replica then also asks its
+ * presumed leader, and a node that its host names. */
 static uint32_t requests_max(const struct replica *replica)
 {
     ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
@@ -462,7 +453,7 @@ static void repair_request(struct replica *replica)
         to = &other;
     }
     repair->requests++;
-    repair->asked_ns = now_of(replica);
+    repair->asked_ns = replica_now_ns(replica);
     if (to->node.value > 0 && !is_self(replica, to)) {
         repair_send_request(replica, to,
                             (struct consensus_repair){.offset = repair->next,
@@ -473,9 +464,7 @@ static void repair_request(struct replica *replica)
     }
 }
 
-/* Corruption at @offset has left this replica unable to read its list of voters. Ask a peer for its
- * snapshot, which contains that list. Used when the local snapshot is itself corrupt, or when the
- * damaged batches cannot be fetched again. */
+/* Ask for a snapshot, because the local one is corrupt or the damaged batches are unavailable. */
 static void repair_request_snapshot(struct replica *replica, int64_t offset)
 {
     struct replica_repair *repair = replica->repair;
@@ -496,7 +485,7 @@ static void repair_start(struct replica *replica)
     struct replica_repair *repair = io_alloc(io, sizeof *repair, _Alignof(struct replica_repair));
     ASSERT(!replica->repair);
 
-    replica->repair_ns = now_of(replica) + REPAIR_RETRY_NS;
+    replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
     if (!repair || segment_scrub_init(&repair->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
         io_free(io, repair);
         return;
@@ -640,10 +629,11 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (wanted->offset >= 0 && send_snapshot_for_config(replica, msg)) {
         return;
     }
-    struct peer_read *read = is_valid
-                                 ? repair_source_add(replica, &msg->envelope.from, &msg->message,
-                                                     wanted->offset, wanted->offset_end)
-                                 : NULL;
+    if (!is_valid) {
+        return;
+    }
+    struct peer_read *read = repair_source_add(replica, &msg->envelope.from, &msg->message,
+                                               wanted->offset, wanted->offset_end);
     if (!read) {
         return;
     }
@@ -675,8 +665,8 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     }
     response->internal_count = run->internal_count;
     response->checksum = response->is_copy ? checksum_crc32c(0, msg.batches) : 0;
-    /* Respond even if the requester is not in this replica's membership configuration. The
-     * requester's own configuration may be corrupt, so it may not know which nodes to ask. */
+    /* Respond even if the requester is not in this replica's configuration. The requester's own
+     * configuration may be corrupt, so it may not know which nodes to ask. */
     if (is_self(replica, &read->to)) {
         install_on_batches(replica, &msg);
     } else {
@@ -702,9 +692,9 @@ static bool source_is_ready(struct replica *replica, struct peer_read *read)
     }
     if (read->send_ns == 0 && read->log.reader.run.data.count > 0) {
         read->send_ns = throttle_schedule(&partition->shard->throttle,
-                                          read->log.reader.run.data.count, now_of(replica));
+                                          read->log.reader.run.data.count, replica_now_ns(replica));
     }
-    return read->send_ns <= now_of(replica);
+    return read->send_ns <= replica_now_ns(replica);
 }
 
 static void sources_step(struct replica *replica)
@@ -735,10 +725,10 @@ void repair_step(struct replica *replica)
 
     sources_step(replica);
     if (!repair && replica->damage >= 0 && !install_is_copying(replica) &&
-        now_of(replica) >= replica->repair_ns) {
+        replica_now_ns(replica) >= replica->repair_ns) {
         repair_start(replica);
     } else if (repair && repair->state == REPAIR_ASKING) {
-        if (now_of(replica) >= repair->asked_ns + replica->consensus.timeout_ns) {
+        if (replica_now_ns(replica) >= repair->asked_ns + replica->consensus.timeout_ns) {
             repair_request(replica);
         }
     } else if (repair && repair->is_done && repair->state == REPAIR_SEEKING) {

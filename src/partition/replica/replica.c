@@ -13,7 +13,6 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "quorum/lease.h"
 #include "record/batch.h"
 
@@ -104,7 +103,7 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
         core_ns = (core_ns + IDLE_TIMEOUTS * replica->consensus.timeout_ns) / tick_ns * tick_ns;
     }
     uint64_t state_ns = replica_state_due_ns(replica);
-    uint64_t start_ns = replica_start_due_ns(replica);
+    uint64_t start_ns = replica->start_retry_ns;
     state_ns = MIN(state_ns, start_ns);
     uint64_t repair_ns = repair_due_ns(replica);
     state_ns = MIN(state_ns, repair_ns);
@@ -365,7 +364,7 @@ void replica_fail(struct replica *replica, const struct pyr_error *error)
 
 /* -- Steps -- */
 
-/* Return whether this leader has appends not yet reported to the consensus state machine. */
+/* Return whether this leader has appends not yet reported to the core. */
 static bool is_ahead(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
@@ -374,7 +373,7 @@ static bool is_ahead(const struct replica *replica)
            consensus->epochs.offset_end != replica->partition->offset_end;
 }
 
-/* Pass @event to the consensus state machine and carry out the actions that it requests. */
+/* Pass @event to the core and carry out the actions that it requests. */
 static void core_step(struct replica *replica, struct consensus_event *event, struct bytes batches)
 {
     ASSERT(!replica_has_deferred(replica) || event->kind == CONSENSUS_EVENT_DURABLE);
@@ -383,7 +382,7 @@ static void core_step(struct replica *replica, struct consensus_event *event, st
     if (!replica_epochs_grow(replica)) {
         return;
     }
-    event->now_ns = io_now_mono_ns(replica->partition->shard->io);
+    event->now_ns = replica_now_ns(replica);
     consensus_step(&replica->consensus, event);
     if (event->kind == CONSENSUS_EVENT_CONFIG) {
         /* A membership change alters the peers' indexes; update them before sending anything. */
@@ -406,7 +405,7 @@ void replica_sync_core(struct replica *replica)
     while (replica->failure.code == PYR_OK && (is_ahead(replica) || config_has_changed(replica))) {
         struct consensus_event event = {.kind = CONSENSUS_EVENT_APPENDED,
                                         .offset_end = replica->partition->offset_end,
-                                        .durable = partition_durable_end(replica->partition)};
+                                        .durable = replica->partition->offset_durable};
         if (MUTANT(append_counts_itself)) {
             event.durable = event.offset_end;
         }
@@ -437,18 +436,18 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     }
 }
 
-/* Tell the consensus state machine that more of the log, or a newer promised epoch, is durable.
- * Returns false if there is nothing to report. */
+/* Tell the core that more of the log, or a newer promised epoch, is durable. Returns false if there
+ * is nothing to report. */
 static bool report_durable(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    int64_t durable = partition_durable_end(replica->partition);
-    int32_t promise = partition_promise_durable(replica->partition);
+    int64_t durable = replica->partition->offset_durable;
+    int32_t promise = replica->partition->epoch_durable;
     ASSERT(promise <= consensus->promised_epoch);
     ASSERT(durable <= replica->partition->offset_end);
 
-    /* Cap the durable offset at the log end that the consensus state machine knows: it must learn
-     * of an append before learning that it is durable. */
+    /* Cap the durable offset at the log end that the core knows: it must learn of an append before
+     * learning that it is durable. */
     int64_t end = consensus->epochs.offset_end;
     durable = MIN(durable, end);
     bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
@@ -463,8 +462,7 @@ static bool report_durable(struct replica *replica)
     return true;
 }
 
-/* Report new local appends and configurations to the consensus state machine. Returns false if
- * there are none. */
+/* Report new local appends and configurations to the core. Returns false if there are none. */
 static bool report_appended(struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -498,11 +496,11 @@ static bool awaits_first_leader(const struct replica *replica, uint64_t now_ns)
 static bool report_time(struct replica *replica)
 {
     uint64_t deadline_ns = consensus_deadline_ns(&replica->consensus);
-    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint64_t now_ns = replica_now_ns(replica);
     if (now_ns < deadline_ns || replica->turn.state == TURN_WAITING) {
         return false;
     }
-    /* Heartbeats that the consensus state machine has not seen yet may postpone its timeout. */
+    /* Heartbeats that the core has not seen yet may postpone its timeout. */
     replica_poll_heartbeats(replica);
     if (now_ns < consensus_deadline_ns(&replica->consensus) || replica->failure.code != PYR_OK) {
         return true;
@@ -533,7 +531,7 @@ void replica_after_event(struct replica *replica)
     replica_notify_owner(replica);
 }
 
-/* Pass the next pending event to the consensus state machine. Returns false if there is none. */
+/* Pass the next pending event to the core. Returns false if there is none. */
 static bool report_next(struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
@@ -558,7 +556,7 @@ static void process_events(struct replica *replica)
             effects_resume(replica);
         }
         if (replica->failure.code == PYR_OK && replica_has_deferred(replica) &&
-            io_now_mono_ns(replica->partition->shard->io) >= effects_deadline_ns(replica)) {
+            replica_now_ns(replica) >= effects_deadline_ns(replica)) {
             effects_abandon_append(replica);
         }
         has_event = replica->failure.code == PYR_OK && report_next(replica);
@@ -583,7 +581,7 @@ static void step_without_config(struct replica *replica)
     ASSERT(replica->consensus.role == CONSENSUS_FOLLOWER);
 
     repair_step(replica);
-    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint64_t now_ns = replica_now_ns(replica);
     if ((replica->damage < 0 || replica->build) && now_ns >= replica->state_retry_ns) {
         partition_state_clear(&replica->state);
         if (replica_state_build(replica) && config_open(replica, &error) != PYR_OK) {

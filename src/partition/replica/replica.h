@@ -438,7 +438,7 @@ enum replica_commit_status replica_response_status(struct replica *replica,
  */
 
 /** Return whether @replica is the leader and should send heartbeats. *@ret_epoch receives its
- * epoch. */
+ * epoch, unless it is NULL. */
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch);
 
 /** Return whether @replica is a follower of @leader in @epoch, so that this node may acknowledge
@@ -495,12 +495,12 @@ struct replica_config {
     int64_t offset_end;
 };
 
-/** Set *@ret_config to the newest membership configuration in the log of @replica. Do not call this
- * while corruption makes that configuration unreadable. */
+/** Set *@ret_config to the newest configuration in the log of @replica. Do not call this while
+ * corruption makes that configuration unreadable. */
 void replica_config(const struct replica *replica, struct replica_config *ret_config);
 
-/** Return whether the newest membership configuration is @wanted and committed. Returns false while
- * corruption makes it unreadable. */
+/** Return whether the newest configuration is @wanted and committed. Returns false while corruption
+ * makes it unreadable. */
 bool replica_has_config(const struct replica *replica, const struct quorum_config *wanted);
 
 /** Limit the rate at which a replica that does not vote yet copies the log; 0 for no limit. The
@@ -564,7 +564,7 @@ void replica_read_end(struct replica *replica, struct replica_read *read);
 
 /* -- Accessors -- */
 
-/** Return the consensus state machine of @replica, for tests. The node uses status.h. */
+/** Return the core of @replica, for tests. The node uses status.h. */
 const struct consensus *replica_consensus(const struct replica *replica);
 
 /** Return the state that @replica has derived from its log. */

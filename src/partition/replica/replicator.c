@@ -19,16 +19,10 @@
 #include "base/time_units.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
-#include "partition/shard/internal.h"
 
 enum { SEND_BYTES_MAX = 1 << 20 }; /* Maximum message size, unless a single batch is larger. */
 
 /* -- Throttling -- */
-
-static uint64_t now_ns_of(const struct replica *replica)
-{
-    return io_now_mono_ns(replica->partition->shard->io);
-}
 
 void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s)
 {
@@ -38,7 +32,7 @@ void replica_set_copy_rate(struct replica *replica, uint64_t bytes_per_s)
 uint64_t replicator_next_copy_ns(const struct replica *replica, size_t bytes)
 {
     uint64_t rate = replica->copy_bytes_per_s;
-    return rate > 0 ? now_ns_of(replica) + bytes * NS_PER_S / rate : 0;
+    return rate > 0 ? replica_now_ns(replica) + bytes * NS_PER_S / rate : 0;
 }
 
 void replicator_sample_latency(struct replica *replica)
@@ -52,13 +46,13 @@ void replicator_sample_latency(struct replica *replica)
         return;
     }
     if (replica->timed_end > 0 && partition->offset_committed >= replica->timed_end) {
-        uint64_t now_ns = now_ns_of(replica);
+        uint64_t now_ns = replica_now_ns(replica);
         throttle_on_commit(&partition->shard->throttle, now_ns - replica->timed_ns, now_ns);
         replica->timed_end = 0;
     }
     if (replica->timed_end == 0 && partition->offset_committed < partition->offset_end) {
         replica->timed_end = partition->offset_end;
-        replica->timed_ns = now_ns_of(replica);
+        replica->timed_ns = replica_now_ns(replica);
     }
 }
 
@@ -87,7 +81,7 @@ static void charge_throttle(struct replica *replica,
         stream->debt = (struct throttle_debt){0};
         return;
     }
-    uint64_t now_ns = now_ns_of(replica);
+    uint64_t now_ns = replica_now_ns(replica);
     bool is_learner = stream - replica->streams >= replica->consensus.set.member_count;
     uint64_t next_ns = is_learner ? replicator_next_copy_ns(replica, bytes) : 0;
     if (next_ns > 0 && stream->debt.paid == 0) {
@@ -109,7 +103,7 @@ static bool is_throttled(const struct replica *replica, const struct follower_st
     ASSERT(stream->next.kind == CONSENSUS_APPEND);
     ASSERT(!stream->read);
 
-    return stream->throttled_until_ns > 0 && stream->throttled_until_ns > now_ns_of(replica) &&
+    return stream->throttled_until_ns > 0 && stream->throttled_until_ns > replica_now_ns(replica) &&
            !throttle_debt_is_due(&stream->debt, replica->partition->offset_end);
 }
 
@@ -130,8 +124,8 @@ uint64_t replicator_due_ns(const struct replica *replica)
 
 /* -- Sending -- */
 
-/* Note that batches up to @offset_end were sent to peer @number, for a later report to the
- * consensus state machine. @bytes may be 0. */
+/* Note that batches up to @offset_end were sent to peer @number, for a later report to the core.
+ * @bytes may be 0. */
 static void record_sent(struct replica *replica,
                         int32_t number,
                         const struct consensus_message *message,
@@ -176,15 +170,14 @@ static bool send_from_cache(struct replica *replica,
     ASSERT(wanted->offset_end <= partition->offset_end);
     ASSERT(wanted->before.end < wanted->offset_end);
 
-    struct cache_chunk *chunk = cache_acquire(&partition->cached, wanted->before.end);
-    if (!chunk) {
+    struct follower_stream *stream = &replica->streams[number];
+    struct bytes batches =
+        cache_slice(&partition->cached, wanted->before.end, wanted->offset_end, &stream->cursor);
+    if (!batches.data) {
         ASSERT(wanted->before.end < partition->offset_written); /* PAR-9 */
         partition_count_lookup(partition, true, wanted->before.end, 0);
         return false;
     }
-    struct follower_stream *stream = &replica->streams[number];
-    struct bytes batches =
-        cache_chunk_slice(chunk, wanted->before.end, wanted->offset_end, &stream->cursor);
     int64_t offset_end = stream->cursor.offset;
     size_t bytes_max = stream->throttled_until_ns > 0 ? THROTTLE_CHUNK_BYTES : SEND_BYTES_MAX;
     if (batches.count > bytes_max) {
@@ -193,7 +186,6 @@ static bool send_from_cache(struct replica *replica,
     }
     partition_count_lookup(partition, true, wanted->before.end, batches.count);
     send_batches(replica, number, message, batches, offset_end);
-    cache_chunk_release(chunk);
     return true;
 }
 
@@ -261,8 +253,6 @@ static void send_read_result(struct replica *replica, int32_t number)
         consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message->epoch;
     replica->streams[number].read = NULL;
     const struct segment_run *run = &read->log.reader.run;
-    /* Send the batches only if this replica still leads in the epoch in which it began reading
-     * them. */
     bool is_wanted = is_led && !replica->is_stopping;
     /* Compacted batches must not be sent as appends. If the segment was compacted just before the
      * read, send nothing now; the follower will get INSTALL_SNAPSHOT instead. */
@@ -295,13 +285,6 @@ static void stream_reset(struct replica *replica,
     *stream = (struct follower_stream){.owner = *owner};
 }
 
-static bool is_peer(const struct replica *replica, const struct replica_id *owner)
-{
-    int32_t number = consensus_find(&replica->consensus, owner);
-
-    return number != QUORUM_NO_MEMBER && number < replica->consensus.peer_count;
-}
-
 /* Return the index in replica->streams of the follower @owner, searching from @first. If the
  * follower has no entry, return an unused index; there always is one. */
 static int32_t stream_find(const struct replica *replica,
@@ -316,7 +299,10 @@ static int32_t stream_find(const struct replica *replica,
         if (replica_id_equal(other, owner)) {
             return number;
         }
-        free = free == QUORUM_NO_MEMBER && !is_peer(replica, other) ? number : free;
+        free = free == QUORUM_NO_MEMBER &&
+                       consensus_find_member(&replica->consensus, other) == QUORUM_NO_MEMBER
+                   ? number
+                   : free;
     }
     ASSERT(free != QUORUM_NO_MEMBER);
     return free;
@@ -377,8 +363,8 @@ void replicator_queue(struct replica *replica, const struct replica_effect *effe
     replica_schedule(replica);
 }
 
-/* Advance replication to peer @number. Returns whether a send must be reported to the consensus
- * state machine (CONSENSUS_EVENT_SENT). */
+/* Advance replication to peer @number. Returns whether a send must be reported to the core
+ * (CONSENSUS_EVENT_SENT). */
 static bool stream_poll(struct replica *replica, int32_t number)
 {
     struct follower_stream *stream = &replica->streams[number];
@@ -399,9 +385,7 @@ static bool stream_poll(struct replica *replica, int32_t number)
     return stream->is_sent;
 }
 
-/* Add peer @number to @sent, an event that reports "these peers were sent this range of batches" to
- * the consensus state machine. The first peer added sets the range. A peer that was sent a
- * different range is not added. */
+/* Add peer @number to the event @sent, unless it was sent other batches than the first peer. */
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];

@@ -14,7 +14,6 @@
  */
 #include "base/mutant.h"
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 /* The shortest machine suspend that is detected. Shorter ones fit in the lease's allowance for
  * clock drift, and cannot be told apart from preemption. */
@@ -106,7 +105,9 @@ static bool is_following(const struct replica *replica)
 
 bool replica_leads(const struct replica *replica, int32_t *ret_epoch)
 {
-    *ret_epoch = replica->consensus.promised_epoch;
+    if (ret_epoch) {
+        *ret_epoch = replica->consensus.promised_epoch;
+    }
     /* A new leader sends no heartbeats while the first batch of its epoch is deferred. */
     return replica->consensus.role == CONSENSUS_LEADER && replica->failure.code == PYR_OK &&
            !replica_has_deferred(replica);

@@ -75,15 +75,7 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
     return PYR_OK;
 }
 
-static bool log_contains(const struct replica *replica, struct quorum_position position)
-{
-    const struct epoch_table *epochs = &replica->consensus.epochs;
-
-    return position.end <= epochs->offset_end &&
-           epochs_before(epochs, position.end) == position.epoch;
-}
-
-/* Start waiting for the log to catch up to the snapshot in @data, using the snapshot's membership
+/* Start waiting for the log to catch up to the snapshot in @data, using the snapshot's
  * configuration meanwhile. Returns PYR_ERR_BUSY if the wait has begun, PYR_ERR_CORRUPT if the
  * snapshot is invalid or not ahead of the log, or PYR_ERR_NO_MEMORY. */
 static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
@@ -95,7 +87,7 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     bool is_ahead = partition_state_inspect(data, &partition->id, &position) == PYR_OK &&
                     position.position.end > partition->offset_start &&
                     position.position.end >= replica_replay_start(replica) &&
-                    !log_contains(replica, position.position);
+                    !epochs_contain(&replica->consensus.epochs, position.position);
     struct membership *membership = &replica->membership;
     if (is_ahead && !membership->is_known) {
         /* The snapshot is ahead of the local log, so membership changes in the log may be stale.
@@ -114,10 +106,8 @@ static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
     return is_ahead ? PYR_ERR_BUSY : PYR_ERR_CORRUPT;
 }
 
-/* Initialize the state that the replica builds by applying its log. Load the snapshot if the log
- * contains the offset at which it was taken. Otherwise, if the log can be replayed from offset 0,
- * start with an empty state. Failing both, wait until replication extends the log to the
- * snapshot. */
+/* Start from the snapshot if the log contains its position, or else from offset 0 if the log can be
+ * replayed from there. Failing both, wait until the log reaches the snapshot. */
 static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
 {
     struct partition *partition = replica->partition;
@@ -199,20 +189,16 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
 {
     struct partition *partition = replica->partition;
     struct state_build *build = replica->build;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && offset < partition->offset_end) {
-        struct cache_chunk *chunk = cache_acquire(&partition->cached, offset);
-        if (!chunk) {
-            break;
-        }
-        struct cache_cursor position = {0};
-        err =
-            apply_batches(&replica->state, cache_chunk_slice(chunk, offset, INT64_MAX, &position));
-        offset = position.offset;
-        cache_chunk_release(chunk);
+    struct cache_cursor cursor = {0};
+
+    struct bytes batches = cache_slice(&partition->cached, offset, INT64_MAX, &cursor);
+    while (batches.count > 0) {
+        TRY(apply_batches(&replica->state, batches));
+        offset = cursor.offset;
+        batches = cache_slice(&partition->cached, offset, INT64_MAX, &cursor);
     }
-    if (err != PYR_OK || offset >= partition->offset_end) {
-        return err;
+    if (offset >= partition->offset_end) {
+        return PYR_OK;
     }
     ASSERT(offset < partition->offset_written); /* PAR-9 */
     TRY(segment_log_view(partition->segments, offset, &build->view, NULL));
@@ -226,9 +212,7 @@ static enum pyr_err apply_log(struct replica *replica, int64_t offset)
     return PYR_OK;
 }
 
-/* Continue the build with the snapshot or the batches that have been read. If the snapshot is ahead
- * of the local log, replay the log from offset 0 instead. If that is impossible or hits a corrupt
- * batch, wait until replication extends the log to the snapshot, which can then be used. */
+/* Continue the build with the snapshot or the batches that have been read. */
 static enum pyr_err build_continue(struct replica *replica)
 {
     struct state_build *build = replica->build;
@@ -345,13 +329,13 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position curs
     }
 }
 
-/* A snapshot that is ahead of the log's end cannot be loaded until the log reaches its offset.
- * Return whether the log has reached it, or true if no snapshot is waiting. */
+/* Return whether the log has reached the snapshot that it waits for, if any. */
 static bool has_reached_snapshot(const struct replica *replica)
 {
     ASSERT(!replica->state.is_known);
 
-    return replica->snapshot_awaited.end == 0 || log_contains(replica, replica->snapshot_awaited);
+    return replica->snapshot_awaited.end == 0 ||
+           epochs_contain(&replica->consensus.epochs, replica->snapshot_awaited);
 }
 
 /* -- Saving -- */

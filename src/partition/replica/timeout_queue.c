@@ -16,7 +16,6 @@
  * Messages are never delayed.
  */
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 
 static bool is_leader_turn(const struct replica *replica)
 {
@@ -95,7 +94,7 @@ void turn_update(struct replica *replica, bool is_asleep)
     if (turn->state == TURN_NONE && !turn->is_retry) {
         return;
     }
-    uint64_t now_ns = io_now_mono_ns(replica->partition->shard->io);
+    uint64_t now_ns = replica_now_ns(replica);
     bool has_succeeded = is_leader_turn(replica) ? is_asleep : !is_electing(&replica->consensus);
     bool is_over = turn->state == TURN_WAITING
                        ? now_ns < consensus_deadline_ns(&replica->consensus)

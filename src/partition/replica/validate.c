@@ -20,7 +20,6 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
-#include "partition/shard/internal.h"
 #include "record/control.h"
 
 static enum pyr_err check_can_validate(const struct replica *replica, struct pyr_error *reterr)
@@ -97,14 +96,14 @@ static struct replica_response response_of(const struct replica *replica,
     ASSERT(result->action == CONDITION_RESPONSE);
 
     const struct producer_response *producer = &result->producer;
-    struct replica_response response = {
-        .result = append_result_of(producer->result, result->reason),
-        .reason = result->reason,
-        .proposal = {.offset = -1},
-        .record_offset = {-1},
-        .depends_on = batch_before(replica, producer->offset_end),
-        .epoch = replica->consensus.promised_epoch,
-        .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
+    struct replica_response response = {.result =
+                                            append_result_of(producer->result, result->reason),
+                                        .reason = result->reason,
+                                        .proposal = {.offset = -1},
+                                        .record_offset = {-1},
+                                        .depends_on = batch_before(replica, producer->offset_end),
+                                        .epoch = replica->consensus.promised_epoch,
+                                        .validated_ns = replica_now_ns(replica)};
     /* A batch with no known epoch is below the log start, and therefore committed. */
     if (response.depends_on.epoch == EPOCH_NONE) {
         response.depends_on = (struct replica_proposal){0};
@@ -139,7 +138,7 @@ static struct replica_response response_appended(const struct replica *replica,
         .record_offset = partition_record_offset(replica->partition, proposal->offset),
         .depends_on = *proposal,
         .epoch = replica->consensus.promised_epoch,
-        .validated_ns = io_now_mono_ns(replica->partition->shard->io)};
+        .validated_ns = replica_now_ns(replica)};
 }
 
 /* Append the control batch that uses up the sequence numbers of the refused @batch. */

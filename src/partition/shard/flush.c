@@ -31,8 +31,7 @@ void shard_flush_request(struct shard *shard)
 
 struct partition *dirty_first(const struct shard *shard)
 {
-    struct list_node *node = list_first(&shard->flush.dirty);
-    return node ? container_of(node, struct partition, flush.link) : NULL;
+    return LIST_FRONT(&shard->flush.dirty, struct partition, flush.link);
 }
 
 /* Set the timer to when the next flush is due. */
@@ -253,6 +252,57 @@ static void on_plan_error(struct shard *shard, enum pyr_err err, const struct py
     }
 }
 
+static void append_apply(struct shard *shard, struct work *work)
+{
+    struct partition *partition = work->partition;
+    struct pyr_error error;
+    uint64_t bytes = work->as.append.bytes_taken;
+    bool is_cut_short = work->as.append.is_full || work->parts.ends_at_clock_record;
+    enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
+    parts_release(&work->parts);
+    if (err == PYR_ERR_DISK_FULL) {
+        shard_disk_full(shard, &error);
+        return;
+    }
+    if (err == PYR_ERR_NO_MEMORY) {
+        /* The log still has unflushed data, so the next shard_step() retries the flush. */
+        shard->needs_check = true;
+        return;
+    }
+    if (err != PYR_OK) {
+        shard_fail(shard, &error);
+        return;
+    }
+
+    cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
+    uncommitted_shrink_cache(shard);
+    partition->offset_written = segment_log_end(partition->segments).offset;
+    /* If the job wrote nothing, its clock record goes into the next segment. */
+    if (bytes > 0) {
+        partition->flush.clock_written_ms = work->parts.clock_ms;
+    }
+    ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
+    partition->flush.is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
+    partition->flush.continues = false;
+    dirty_unlink(partition);
+    if (partition->offset_written < flush_end(partition)) {
+        /* After a partial flush, keep the old dirty_since_ns so that the remaining data is flushed
+         * at once. */
+        partition->flush.since_ns =
+            is_cut_short ? partition->flush.since_ns : io_now_mono_ns(shard->io);
+        /* The deadline of the first dirty log sets the flush timer. */
+        partition->flush.continues = is_cut_short;
+        dirty_link(partition, is_cut_short || partition->flush.is_large);
+    }
+    shard_disk_has_space(shard);
+    partition_commit_written(partition);
+    if (partition->is_replicated) {
+        commit_write_entry(partition);
+    }
+    shard->progress++;
+    shard_flush_timer(shard);
+}
+
 /* Prepare @work as a job that writes the batches in work->parts to the log's segments. */
 static bool plan_write(struct partition *partition, struct work *work)
 {
@@ -266,6 +316,7 @@ static bool plan_write(struct partition *partition, struct work *work)
         return false;
     }
     work_assign(work, WORK_APPEND, partition);
+    work->apply = append_apply;
     return true;
 }
 
@@ -317,119 +368,11 @@ void flush_roll_idle(struct partition *partition)
     }
 }
 
-bool flush_plan_sync(struct partition *partition, struct work *work)
+static void sync_apply(struct shard *shard, struct work *work)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
-    bool is_synced =
-        partition->offset_synced == partition->offset_written && !has_unsynced_roll(partition);
-    if (partition->works[WORK_SYNC] || is_synced) {
-        return false;
-    }
-    struct pyr_error error;
-    enum pyr_err err = segment_sync_plan(partition->segments, &work->as.sync, &error);
-    if (err != PYR_OK) {
-        on_plan_error(partition->shard, err, &error);
-        if (err == PYR_ERR_NO_MEMORY) {
-            /* Request a checkpoint, which will retry this segment sync. */
-            shard_checkpoint_request(partition->shard);
-        }
-        return false;
-    }
-    work->parts.clock_ms = partition->flush.clock_written_ms;
-    work_assign(work, WORK_SYNC, partition);
-    return true;
-}
-
-static bool flush_plan_prepare(struct partition *partition, struct work *work)
-{
-    if (partition->works[WORK_PREPARE] ||
-        !segment_prepare_plan(partition->segments, &work->as.prepare)) {
-        return false;
-    }
-    work_assign(work, WORK_PREPARE, partition);
-    return true;
-}
-
-/* -- Applying -- */
-
-void shard_disk_full(struct shard *shard, const struct pyr_error *error)
-{
-    shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
-    shard->is_disk_full = true;
-    /* Stop creating and growing WAL files. Freed disk space should go to segment writes, which let
-     * WAL files be recycled. */
-    wal_set_low_space(shard->wal, true);
-    shard->disk_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
-    (void)snprintf(shard->disk_full_reason, sizeof shard->disk_full_reason, "%s", error->message);
-    shard->progress++;
-    shard_flush_timer(shard);
-}
-
-void shard_disk_has_space(struct shard *shard)
-{
-    if (shard->is_disk_full) {
-        shard->is_disk_full = false;
-        wal_set_low_space(shard->wal, false);
-    }
-}
-
-static void append_apply(struct partition *partition, struct work *work)
-{
-    struct shard *shard = partition->shard;
-    struct pyr_error error;
-    uint64_t bytes = work->as.append.bytes_taken;
-    bool is_cut_short = work->as.append.is_full || work->parts.ends_at_clock_record;
-    enum pyr_err err = segment_append_apply(partition->segments, &work->as.append, &error);
-    parts_release(&work->parts);
-    if (err == PYR_ERR_DISK_FULL) {
-        shard_disk_full(shard, &error);
-        return;
-    }
-    if (err == PYR_ERR_NO_MEMORY) {
-        /* The log still has unflushed data, so the next shard_step() retries the flush. */
-        shard->needs_check = true;
-        return;
-    }
-    if (err != PYR_OK) {
-        shard_fail(shard, &error);
-        return;
-    }
-
-    cache_mark_written(&shard->cache, &partition->cached, (size_t)bytes);
-    uncommitted_shrink_cache(shard);
-    partition->offset_written = segment_log_end(partition->segments).offset;
-    /* If the job wrote nothing, its clock record goes into the next segment. */
-    if (bytes > 0) {
-        partition->flush.clock_written_ms = work->parts.clock_ms;
-    }
-    ASSERT(partition->offset_written <= flush_end(partition)); /* PAR-1, PAR-9 */
-    partition->flush.is_large = partition->cached.bytes_unwritten >= FLUSH_BYTES_TARGET;
-    partition->flush.continues = false;
-    dirty_unlink(partition);
-    if (partition->offset_written < flush_end(partition)) {
-        /* After a partial flush, keep the old dirty_since_ns so that the remaining data is flushed
-         * at once. */
-        partition->flush.since_ns =
-            is_cut_short ? partition->flush.since_ns : io_now_mono_ns(shard->io);
-        /* The deadline of the first dirty log sets the flush timer. */
-        partition->flush.continues = is_cut_short;
-        dirty_link(partition, is_cut_short || partition->flush.is_large);
-    }
-    shard_disk_has_space(shard);
-    partition_commit_written(partition);
-    if (partition->is_replicated) {
-        commit_write_entry(partition);
-    }
-    shard->progress++;
-    shard_flush_timer(shard);
-}
-
-static void sync_apply(struct partition *partition, struct work *work)
-{
+    struct partition *partition = work->partition;
     ASSERT(partition->offset_written <= partition->offset_end);
     struct pyr_error error;
-    struct shard *shard = partition->shard;
     enum pyr_err err = segment_sync_apply(partition->segments, &work->as.sync, &error);
     if (err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY) {
         /* The sync job ran out of disk space or memory before its fsync. Nothing was lost; request
@@ -461,6 +404,71 @@ static void sync_apply(struct partition *partition, struct work *work)
     shard_flush_timer(shard);
 }
 
+bool flush_plan_sync(struct partition *partition, struct work *work)
+{
+    ASSERT(partition->offset_written <= partition->offset_end);
+
+    bool is_synced =
+        partition->offset_synced == partition->offset_written && !has_unsynced_roll(partition);
+    if (partition->works[WORK_SYNC] || is_synced) {
+        return false;
+    }
+    struct pyr_error error;
+    enum pyr_err err = segment_sync_plan(partition->segments, &work->as.sync, &error);
+    if (err != PYR_OK) {
+        on_plan_error(partition->shard, err, &error);
+        if (err == PYR_ERR_NO_MEMORY) {
+            /* Request a checkpoint, which will retry this segment sync. */
+            shard_checkpoint_request(partition->shard);
+        }
+        return false;
+    }
+    work->parts.clock_ms = partition->flush.clock_written_ms;
+    work_assign(work, WORK_SYNC, partition);
+    work->apply = sync_apply;
+    return true;
+}
+
+static void prepare_apply(struct shard *shard, struct work *work)
+{
+    (void)shard;
+    segment_prepare_apply(work->partition->segments, &work->as.prepare);
+}
+
+static bool flush_plan_prepare(struct partition *partition, struct work *work)
+{
+    if (partition->works[WORK_PREPARE] ||
+        !segment_prepare_plan(partition->segments, &work->as.prepare)) {
+        return false;
+    }
+    work_assign(work, WORK_PREPARE, partition);
+    work->apply = prepare_apply;
+    return true;
+}
+
+/* -- Results -- */
+
+void shard_disk_full(struct shard *shard, const struct pyr_error *error)
+{
+    shard->disk_full_ns = shard->is_disk_full ? shard->disk_full_ns : io_now_mono_ns(shard->io);
+    shard->is_disk_full = true;
+    /* Stop creating and growing WAL files. Freed disk space should go to segment writes, which let
+     * WAL files be recycled. */
+    wal_set_low_space(shard->wal, true);
+    shard->disk_retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
+    (void)snprintf(shard->disk_full_reason, sizeof shard->disk_full_reason, "%s", error->message);
+    shard->progress++;
+    shard_flush_timer(shard);
+}
+
+void shard_disk_has_space(struct shard *shard)
+{
+    if (shard->is_disk_full) {
+        shard->is_disk_full = false;
+        wal_set_low_space(shard->wal, false);
+    }
+}
+
 void flush_apply(struct work *work)
 {
     struct partition *partition = work->partition;
@@ -468,29 +476,9 @@ void flush_apply(struct work *work)
     ASSERT(partition->works[work->kind]);
 
     work_release(work);
-    switch (work->kind) {
-    case WORK_APPEND:
-        append_apply(partition, work);
-        return;
-    case WORK_SYNC:
-        sync_apply(partition, work);
-        return;
-    case WORK_PREPARE:
-        segment_prepare_apply(partition->segments, &work->as.prepare);
-        return;
-    case WORK_COMPACT:
-        return; /* compaction_plan() handles the result. */
-    case WORK_REMOVE:
-    case WORK_SCRUB:
+    if (work->apply) {
         work->apply(partition->shard, work);
-        return;
-    case WORK_CLEAR:
-    case WORK_PROGRESS_FILE:
-    case WORK_CREATE:
-    case WORK_KINDS:
-        break;
     }
-    ASSERT(false);
 }
 
 /* -- Other changes to the segments -- */

@@ -69,10 +69,8 @@ enum pyr_err log_create_dir(const struct shard *shard,
     if (error == 0 && !(may_exist && MUTANT(inline_dir_unsynced))) {
         error = io_sync_dir(shard->io, shard->dir->path);
     }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
-                             state->name, shard->dir->path);
-    }
+    TRY(err_check_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
+                        state->name, shard->dir->path));
     return PYR_OK;
 }
 

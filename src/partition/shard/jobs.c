@@ -123,6 +123,7 @@ static void work_done(struct io_job *job)
 void work_assign(struct work *work, enum work_kind kind, struct partition *partition)
 {
     work->kind = kind;
+    work->apply = NULL;
     work->partition = partition;
     if (partition) {
         partition->works[kind] = true;

@@ -63,7 +63,7 @@ struct deleted_clear {
     const char *parent; /* The data directory. */
     char path[PATH_BYTES_MAX];
     struct deleted *deleted;
-    int error;
+    struct pyr_error error;
 };
 
 /* WORK_PROGRESS_FILE; see cleanup/progress_file.h. */
@@ -89,7 +89,8 @@ struct work {
     uint32_t tail_bytes;
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
 
-    /* For the jobs that jobs.c does not run itself, and whose results flush.c does not apply. */
+    /* `run` is for the jobs that jobs.c does not run itself. `apply`, which may be NULL, handles
+     * the result on the shard's thread. */
     void (*run)(struct work *work);
     void (*apply)(struct shard *shard, struct work *work);
 

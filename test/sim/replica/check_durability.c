@@ -42,7 +42,7 @@ static int64_t durable_end_of(const struct world_replica *replica)
 {
     const struct replica *driver = replica->replica;
     return truncated_end(&driver->deferred[driver->deferred_first], driver->deferred_count,
-                         partition_durable_end(replica->partition));
+                         replica->partition->offset_durable);
 }
 
 /* Return the epoch table of the running @replica. A failed replica may not have applied its last
@@ -317,7 +317,7 @@ void checker_on_crash(struct world_replica *replica)
     memcpy(kept->rows, epochs.rows + (epochs.count - kept->row_count),
            kept->row_count * sizeof kept->rows[0]);
     kept->durable_end = durable_end_of(replica);
-    kept->promise_durable = partition_promise_durable(replica->partition);
+    kept->promise_durable = replica->partition->epoch_durable;
     free(rows);
 }
 

@@ -53,7 +53,7 @@ static void clear_optional_fields(struct wire_message *message)
     } else if (message->kind == WIRE_APPEND_RESPONSE) {
         message->as.append_response.held = 0;
     } else if (message->kind == WIRE_GET_LOG_END || message->kind == WIRE_GET_LOG_END_RESPONSE) {
-        message->as.log_end.seen = message->as.log_end.reach = (struct wire_position){0};
+        message->as.log_end.seen = message->as.log_end.upper_bound = (struct wire_position){0};
         message->as.log_end.seen_batch = 0;
     }
 }

@@ -32,12 +32,12 @@ TEST(clock_replica, uses_only_the_leaders_clock_records)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 1);
-    int64_t stamp_ms = clock_now_ms(replica) - 100 * HOUR_MS;
+    int64_t stamp_ms = partition_now_ms(replica) - 100 * HOUR_MS;
 
     shard_case_follow_clock(replica, 1025, stamp_ms);
 
     CHECK_INT(replica->clock.newest_ms, stamp_ms);
-    CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
+    CHECK(partition_now_ms(replica) < stamp_ms + HOUR_MS);
     shard_case_destroy(&life);
 }
 
@@ -46,7 +46,7 @@ TEST(clock_replica, rewinds_on_truncation)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 2);
-    int64_t stamp_ms = clock_now_ms(replica);
+    int64_t stamp_ms = partition_now_ms(replica);
     shard_case_follow_clock(replica, 1025, stamp_ms);
     shard_case_follow_clock(replica, 1025, stamp_ms + 1000);
     shard_case_follow_clock(replica, 1025, stamp_ms + 50 * HOUR_MS);
@@ -54,7 +54,7 @@ TEST(clock_replica, rewinds_on_truncation)
     CHECK_INT(partition_truncate(replica, 2, NULL), PYR_OK);
 
     CHECK_INT(replica->clock.newest_ms, stamp_ms + 1000);
-    CHECK(clock_now_ms(replica) < stamp_ms + HOUR_MS);
+    CHECK(partition_now_ms(replica) < stamp_ms + HOUR_MS);
     shard_case_destroy(&life);
 }
 
@@ -64,7 +64,7 @@ TEST(clock_replica, is_checkpointed_as_of_the_synced_end)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 5);
-    int64_t stamp_ms = clock_now_ms(replica);
+    int64_t stamp_ms = partition_now_ms(replica);
     struct log_state row;
     shard_case_follow_clock(replica, 1025, stamp_ms);
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
@@ -90,7 +90,7 @@ TEST(clock_replica, survives_a_restart)
 {
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 3);
-    int64_t stamp_ms = clock_now_ms(replica);
+    int64_t stamp_ms = partition_now_ms(replica);
     shard_case_follow_clock(replica, 1025, stamp_ms);
     CHECK_INT(partition_commit_to(replica, 1, NULL), PYR_OK);
     turn(100);
@@ -121,7 +121,7 @@ TEST(clock_replica, is_stored_exactly_in_each_segment)
 
     struct sim_disk *disk = sim_disk_create();
     struct partition *replica = replica_open(disk, 6);
-    int64_t stamp_ms = clock_now_ms(replica);
+    int64_t stamp_ms = partition_now_ms(replica);
     for (int index = 0; index < STAMPS; index++) {
         shard_case_follow_clock(replica, 1025, stamp_ms + index);
         CHECK_INT(partition_commit_to(replica, index + 1, NULL), PYR_OK);

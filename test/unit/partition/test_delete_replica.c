@@ -21,7 +21,7 @@ static void replica_check(const struct partition *replica)
     CHECK_INT(replica->offset_end, BATCHES);
     CHECK_INT(replica->offset_durable, BATCHES);
     CHECK_INT(replica->offset_committed, COMMITTED);
-    CHECK_INT(partition_promise_durable(replica), PROMISE);
+    CHECK_INT(replica->epoch_durable, PROMISE);
 }
 
 /* Other replicas may have committed a batch based on this one's acknowledgement, so a restore must
@@ -33,7 +33,7 @@ TEST(replica_delete, keeps_uncommitted_batches)
         shard_case_open_logs(&life, disk, 5, 0);
         struct partition *replica = shard_case_open_replica(&life);
         for (int batch = 0; batch < BATCHES; batch++) {
-            shard_case_follow_clock(replica, EPOCH, clock_now_ms(replica));
+            shard_case_follow_clock(replica, EPOCH, partition_now_ms(replica));
         }
         CHECK_INT(partition_commit_to(replica, COMMITTED, NULL), PYR_OK);
         CHECK_INT(partition_promise(replica, PROMISE, &life.error), PYR_OK);
