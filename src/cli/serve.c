@@ -115,14 +115,14 @@ static bool run(struct serving *serving, const struct server *server)
     uint64_t watchdog_ms = notify_watchdog_ms(getenv("WATCHDOG_USEC"));
     int timeout_ms = watchdog_ms > 0 && watchdog_ms < INT32_MAX ? (int)watchdog_ms : -1;
     for (;;) {
-        enum signals_event news = signals_wait(&serving->signals, timeout_ms);
+        enum signals_event event = signals_wait(&serving->signals, timeout_ms);
         if (atomic_load(&serving->has_failed)) {
             return false;
         }
-        if (news == SIGNALS_STOP) {
+        if (event == SIGNALS_STOP) {
             return true;
         }
-        if (news == SIGNALS_RELOAD) {
+        if (event == SIGNALS_RELOAD) {
             reload(serving, server);
         }
         if (timeout_ms > 0 && !server_health(server)) {

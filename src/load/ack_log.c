@@ -234,7 +234,7 @@ static enum pyr_err range_add(struct ack_stream *stream,
         size_t capacity = stream->range_capacity ? stream->range_capacity * 2 : RANGES_MIN;
         struct ack_range *ranges = realloc(stream->ranges, capacity * sizeof *ranges);
         if (!ranges) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %zu acknowledgements",
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu acknowledgements",
                            capacity);
         }
         stream->ranges = ranges;

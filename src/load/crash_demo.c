@@ -215,43 +215,33 @@ static enum pyr_err step_verify(struct demo *demo, struct pyr_error *reterr)
 
 static enum pyr_err demo_run(struct demo *demo, struct pyr_error *reterr)
 {
-    enum pyr_err err = dir_make(demo, reterr);
-    if (err == PYR_OK) {
-        err = load_stats_create(&demo->options, &demo->stats, reterr);
+    char text[PATH_BYTES_MAX + 64];
+    TRY(dir_make(demo, reterr));
+    TRY(load_stats_create(&demo->options, &demo->stats, reterr));
+    demo->result = calloc(1, sizeof *demo->result);
+    if (!demo->result) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the latency histograms");
     }
-    demo->result = err == PYR_OK ? calloc(1, sizeof *demo->result) : NULL;
-    if (err == PYR_OK && !demo->result) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the measurements");
+    (void)snprintf(text, sizeof text, "%s of appends by a child process, in %s",
+                   format_duration((uint64_t)demo->options.duration_ns).text, demo->data);
+    step(demo, "load   ", text);
+    TRY(child_start(demo, reterr));
+    TRY(step_load(demo, reterr));
+    if (demo->signal != 0) {
+        return PYR_OK;
     }
-    if (err == PYR_OK) {
-        char text[PATH_BYTES_MAX + 64];
-        (void)snprintf(text, sizeof text, "%s of appends by a child process, in %s",
-                       format_duration((uint64_t)demo->options.duration_ns).text, demo->data);
-        step(demo, "load   ", text);
-        err = child_start(demo, reterr);
-    }
-    if (err == PYR_OK) {
-        err = step_load(demo, reterr);
-    }
-    if (err == PYR_OK && demo->signal == 0) {
-        err = step_verify(demo, reterr);
-    }
-    ASSERT(err == PYR_OK || demo->signal == 0);
-    return err;
+    return step_verify(demo, reterr);
 }
 
-int load_demo(const struct load_options *options)
+enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct load_options *options = session->options;
     struct demo demo = {.options = *options, .pipe_fd = -1};
-    struct pyr_error error = {.code = PYR_OK};
 
     demo.signal_fd = watch_signals_block();
-    enum pyr_err err = demo_run(&demo, &error);
+    enum pyr_err err = demo_run(&demo, reterr);
     child_kill(&demo);
-    int status = 0;
-    if (err != PYR_OK) {
-        status = args_fail(load_command(), &error);
-    } else if (demo.signal == 0) {
+    if (err == PYR_OK && demo.signal == 0) {
         const struct load_report report = {.options = options,
                                            .result = demo.result,
                                            .stats = demo.stats,
@@ -260,7 +250,7 @@ int load_demo(const struct load_options *options)
         if (options->is_json) {
             report_json(&report, stdout);
         }
-        status = verify_has_passed(&demo.verify) ? 0 : err_exit_status(PYR_ERR_CORRUPT);
+        session->status = verify_has_passed(&demo.verify) ? 0 : err_exit_status(PYR_ERR_CORRUPT);
     }
     if (demo.pipe_fd >= 0) {
         (void)close(demo.pipe_fd);
@@ -274,5 +264,5 @@ int load_demo(const struct load_options *options)
     if (demo.signal) {
         watch_signal_die(demo.signal);
     }
-    return status;
+    return err;
 }

@@ -3,7 +3,7 @@
  * The JSON and CSV reports. Add fields but never rename one, and document each in
  * docs/reference/load-results.md.
  */
-#include "cli/common/json.h"
+#include "base/json.h"
 
 #include <inttypes.h>
 #include <sys/utsname.h>
@@ -18,18 +18,22 @@
 #define CURVE_STEP 0.7943282347242815
 
 /* Print [percentile, latency] pairs for the latency plot. The points get denser toward the tail. */
-static void print_curve(FILE *out, const struct histogram *latency)
+static void put_curve(struct json *json, const struct histogram *latency)
 {
     double tail = 1;
-    for (int step = 0; tail * (double)latency->count >= 1; step++) {
+    json_begin_array(json, "curve");
+    while (tail * (double)latency->count >= 1) {
         double percent = 100 * (1 - tail);
-        (void)fprintf(out, "%s[%.6g,%" PRIu64 "]", step > 0 ? "," : "", percent,
-                      histogram_percentile(latency, percent));
+        json_begin_array(json, NULL);
+        json_put_double(json, NULL, percent, 8);
+        json_put_uint(json, NULL, histogram_percentile(latency, percent));
+        json_end(json);
         tail *= CURVE_STEP;
     }
+    json_end(json);
 }
 
-static void print_latency(FILE *out, const struct histogram *latency)
+static void put_latency(struct json *json, const struct histogram *latency)
 {
     static const struct {
         const char *name;
@@ -38,174 +42,195 @@ static void print_latency(FILE *out, const struct histogram *latency)
         {"p50", 50}, {"p90", 90}, {"p99", 99}, {"p99.9", 99.9}, {"p99.99", 99.99},
     };
 
-    (void)fprintf(out, "\"latency_ns\":{\"count\":%" PRIu64 ",\"min\":%" PRIu64 ",\"mean\":%.0f",
-                  latency->count, latency->min, histogram_mean(latency));
+    json_begin_object(json, "latency_ns");
+    json_put_uint(json, "count", latency->count);
+    json_put_uint(json, "min", latency->min);
+    json_put_double(json, "mean", histogram_mean(latency), 0);
     for (size_t index = 0; index < COUNT_OF(rows); index++) {
-        (void)fprintf(out, ",\"%s\":%" PRIu64, rows[index].name,
-                      histogram_percentile(latency, rows[index].percent));
+        json_put_uint(json, rows[index].name, histogram_percentile(latency, rows[index].percent));
     }
-    (void)fprintf(out, ",\"max\":%" PRIu64 ",\"curve\":[", latency->max);
-    print_curve(out, latency);
-    (void)fprintf(out, "]}");
+    json_put_uint(json, "max", latency->max);
+    put_curve(json, latency);
+    json_end(json);
 }
 
-static void print_tally(FILE *out, const char *name, const struct load_totals *tally)
+static void put_tally(struct json *json, const char *name, const struct load_totals *tally)
 {
     double seconds = tally_seconds(tally);
 
-    (void)fprintf(out,
-                  ",\"%s\":{\"seconds\":%.6f,\"operations\":%" PRIu64 ",\"records\":%" PRIu64
-                  ",\"bytes\":%" PRIu64 ",\"records_per_second\":%.1f,\"bytes_per_second\":%.1f,",
-                  name, seconds, tally->latency.count, tally->records, tally->bytes,
-                  seconds > 0 ? (double)tally->records / seconds : 0,
-                  seconds > 0 ? (double)tally->bytes / seconds : 0);
-    print_latency(out, &tally->latency);
-    (void)fprintf(out, ",\"over_time\":[");
+    json_begin_object(json, name);
+    json_put_double(json, "seconds", seconds, 6);
+    json_put_uint(json, "operations", tally->latency.count);
+    json_put_uint(json, "records", tally->records);
+    json_put_uint(json, "bytes", tally->bytes);
+    json_put_double(json, "records_per_second", seconds > 0 ? (double)tally->records / seconds : 0,
+                    1);
+    json_put_double(json, "bytes_per_second", seconds > 0 ? (double)tally->bytes / seconds : 0, 1);
+    put_latency(json, &tally->latency);
+    json_begin_array(json, "over_time");
     for (uint64_t index = 0; index < tally_sample_count(tally); index++) {
         const struct load_sample *sample = tally_sample(tally, index);
-        (void)fprintf(out,
-                      "%s{\"end_ns\":%" PRIu64 ",\"duration_ns\":%" PRIu64 ",\"records\":%" PRIu64
-                      ",\"bytes\":%" PRIu64 ",\"p50_ns\":%" PRIu64 ",\"p99_ns\":%" PRIu64
-                      ",\"max_ns\":%" PRIu64 "}",
-                      index > 0 ? "," : "", sample->end_ns, sample->duration_ns, sample->records,
-                      sample->bytes, sample->p50_ns, sample->p99_ns, sample->max_ns);
+        json_begin_object(json, NULL);
+        json_put_uint(json, "end_ns", sample->end_ns);
+        json_put_uint(json, "duration_ns", sample->duration_ns);
+        json_put_uint(json, "records", sample->records);
+        json_put_uint(json, "bytes", sample->bytes);
+        json_put_uint(json, "p50_ns", sample->p50_ns);
+        json_put_uint(json, "p99_ns", sample->p99_ns);
+        json_put_uint(json, "max_ns", sample->max_ns);
+        json_end(json);
     }
-    (void)fprintf(out, "]}");
+    json_end(json);
+    json_end(json);
 }
 
-static void print_field(FILE *out, const char *name, const char *value)
-{
-    (void)fprintf(out, ",\"%s\":", name);
-    json_string_to(out, bytes_of_text(value));
-}
-
-static void print_options(FILE *out, const struct load_options *options)
+static void put_options(struct json *json, const struct load_options *options)
 {
     static const char *const acks[] = {"all", "leader", "none"};
     static const char *const levels[] = {"leader", "local", "quorum"};
 
-    (void)fprintf(out, ",\"options\":{\"mode\":\"%s\"", load_mode_name(options));
-    print_field(out, "size", options->sizes_text);
-    print_field(out, "topic", options->topic);
-    (void)fprintf(out,
-                  ",\"record_bytes\":%" PRId64 ",\"batch\":%" PRId64 ",\"threads\":%" PRId64
-                  ",\"readers\":%" PRId64 ",\"async\":%" PRId64 ",\"rate\":%" PRId64
-                  ",\"partitions\":%" PRId64 ",\"keys\":%" PRId64 ",\"warmup_ns\":%" PRId64
-                  ",\"duration_ns\":%" PRId64 ",\"count\":%" PRId64 ",\"order\":\"%s\"",
-                  options->record_bytes, options->batch, options->threads, options->readers,
-                  options->async_max, options->rate, options->partitions, options->keys,
-                  options->warmup_ns, options->duration_ns, options->count,
-                  options->order == LOAD_ORDER_RANDOM ? "random" : "sequential");
+    json_begin_object(json, "options");
+    json_put_text(json, "mode", load_mode_name(options));
+    json_put_text(json, "size", options->sizes_text);
+    json_put_text(json, "topic", options->topic);
+    json_put_int(json, "record_bytes", options->record_bytes);
+    json_put_int(json, "batch", options->batch);
+    json_put_int(json, "threads", options->threads);
+    json_put_int(json, "readers", options->readers);
+    json_put_int(json, "async", options->async_max);
+    json_put_int(json, "rate", options->rate);
+    json_put_int(json, "partitions", options->partitions);
+    json_put_int(json, "keys", options->keys);
+    json_put_int(json, "warmup_ns", options->warmup_ns);
+    json_put_int(json, "duration_ns", options->duration_ns);
+    json_put_int(json, "count", options->count);
+    json_put_text(json, "order", options->order == LOAD_ORDER_RANDOM ? "random" : "sequential");
     if (options->cluster) {
-        print_field(out, "cluster", options->cluster);
-        (void)fprintf(out, ",\"acks\":\"%s\",\"level\":\"%s\"", acks[options->acks],
-                      levels[options->level]);
+        json_put_text(json, "cluster", options->cluster);
+        json_put_text(json, "acks", acks[options->acks]);
+        json_put_text(json, "level", levels[options->level]);
     }
-    (void)fprintf(out, ",\"compression\":\"%s\"}",
+    json_put_text(json, "compression",
                   options->compression == PYR_COMPRESSION_LZ4 ? "lz4" : "none");
+    json_end(json);
 }
 
 /* Print the start time, command line and machine of the run. */
-static void print_environment(FILE *out, const struct load_report *report)
+static void put_environment(struct json *json, const struct load_report *report)
 {
     struct utsname system = {.sysname = "unknown"};
     const struct load_options *options = report->options;
     const struct load_stats *stats = report->stats;
     (void)uname(&system);
 
-    print_field(out, "started", format_time(stats->started_ms).text);
-    (void)fprintf(out, ",\"command\":[");
-    for (int index = 0; index < options->word_count; index++) {
-        (void)fputs(index > 0 ? "," : "", out);
-        json_string_to(out, bytes_of_text(options->words[index]));
+    json_put_text(json, "started", format_time(stats->started_ms).text);
+    json_begin_array(json, "command");
+    for (const char *const *word = options->words; *word; word++) {
+        json_put_text(json, NULL, *word);
     }
-    (void)fprintf(out, "],\"machine\":{\"processors\":%ld,\"memory_bytes\":%" PRId64,
-                  sysconf(_SC_NPROCESSORS_ONLN),
-                  (int64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
-    print_field(out, "system", system.sysname);
-    print_field(out, "release", system.release);
-    (void)fprintf(out, "}");
-    print_field(out, "files", stats->description.place);
-    print_field(out, "sync", stats->description.sync);
+    json_end(json);
+    json_begin_object(json, "machine");
+    json_put_int(json, "processors", sysconf(_SC_NPROCESSORS_ONLN));
+    json_put_int(json, "memory_bytes", (int64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
+    json_put_text(json, "system", system.sysname);
+    json_put_text(json, "release", system.release);
+    json_end(json);
+    json_put_text(json, "files", stats->description.place);
+    json_put_text(json, "sync", stats->description.sync);
     if (load_writer_count(options) > 0) {
-        print_field(out, "acknowledged", stats->description.acknowledged);
+        json_put_text(json, "acknowledged", stats->description.acknowledged);
     }
 }
 
-static void print_recovery(FILE *out, const struct pyr_recovery *recovery)
+static void put_recovery(struct json *json, const struct pyr_recovery *recovery)
 {
-    (void)fprintf(
-        out,
-        ",\"recovery\":{\"was_clean\":%s,\"duration_us\":%" PRIu64 ",\"partitions\":%" PRIu32
-        ",\"segments\":%" PRIu64 ",\"batches\":%" PRIu64 ",\"records\":%" PRIu64
-        ",\"bytes_scanned\":%" PRIu64 ",\"bytes_truncated\":%" PRIu64
-        ",\"indexes_rebuilt\":%" PRIu64 ",\"quarantined\":%" PRIu64,
-        recovery->was_clean ? "true" : "false", recovery->duration_us, recovery->partitions,
-        recovery->segments, recovery->batches, recovery->records, recovery->bytes_scanned,
-        recovery->bytes_truncated, recovery->indexes_rebuilt, recovery->quarantined);
-    print_field(out, "truncate_reason", recovery->truncate_reason);
-    (void)fprintf(out, "}");
+    json_begin_object(json, "recovery");
+    json_put_bool(json, "was_clean", recovery->was_clean);
+    json_put_uint(json, "duration_us", recovery->duration_us);
+    json_put_uint(json, "partitions", recovery->partitions);
+    json_put_uint(json, "segments", recovery->segments);
+    json_put_uint(json, "batches", recovery->batches);
+    json_put_uint(json, "records", recovery->records);
+    json_put_uint(json, "bytes_scanned", recovery->bytes_scanned);
+    json_put_uint(json, "bytes_truncated", recovery->bytes_truncated);
+    json_put_uint(json, "indexes_rebuilt", recovery->indexes_rebuilt);
+    json_put_uint(json, "quarantined", recovery->quarantined);
+    json_put_text(json, "truncate_reason", recovery->truncate_reason);
+    json_end(json);
 }
 
-static void print_verify(FILE *out, const struct verify_report *verify)
+static void put_verify(struct json *json, const struct verify_report *verify)
 {
-    (void)fprintf(out,
-                  ",\"verify\":{\"passed\":%s,\"interrupted\":%s,\"records\":%" PRIu64
-                  ",\"bytes\":%" PRIu64 ",\"streams\":%" PRIu64 ",\"acked\":%" PRIu64
-                  ",\"beyond\":%" PRIu64 ",\"others\":%" PRIu64 ",\"missing\":%" PRIu64
-                  ",\"gaps\":%" PRIu64 ",\"repeated\":%" PRIu64 ",\"misplaced\":%" PRIu64
-                  ",\"damaged\":%" PRIu64 ",\"foreign\":%" PRIu64 ",\"duration_ns\":%" PRIu64,
-                  verify_has_passed(verify) ? "true" : "false", verify->signal ? "true" : "false",
-                  verify->records, verify->bytes, verify->streams, verify->acked, verify->beyond,
-                  verify->others, verify->missing, verify->gaps, verify->repeated,
-                  verify->misplaced, verify->damaged, verify->foreign, verify->duration_ns);
-    print_field(out, "first_problem", verify->first_problem);
-    (void)fprintf(out, ",\"expired\":%" PRIu64 "}", verify->expired);
+    json_begin_object(json, "verify");
+    json_put_bool(json, "passed", verify_has_passed(verify));
+    json_put_bool(json, "interrupted", verify->signal != 0);
+    json_put_uint(json, "records", verify->records);
+    json_put_uint(json, "bytes", verify->bytes);
+    json_put_uint(json, "streams", verify->streams);
+    json_put_uint(json, "acked", verify->acked);
+    json_put_uint(json, "beyond", verify->beyond);
+    json_put_uint(json, "others", verify->others);
+    json_put_uint(json, "missing", verify->missing);
+    json_put_uint(json, "gaps", verify->gaps);
+    json_put_uint(json, "repeated", verify->repeated);
+    json_put_uint(json, "misplaced", verify->misplaced);
+    json_put_uint(json, "damaged", verify->damaged);
+    json_put_uint(json, "foreign", verify->foreign);
+    json_put_uint(json, "duration_ns", verify->duration_ns);
+    json_put_text(json, "first_problem", verify->first_problem);
+    json_put_uint(json, "expired", verify->expired);
+    json_end(json);
 }
 
-static void print_soak(FILE *out, const struct soak *soak)
+static void put_soak(struct json *json, const struct soak *soak)
 {
-    (void)fprintf(out, ",\"soak\":{\"verdict\":\"%s\",\"trends\":[", soak_verdict(soak));
+    json_begin_object(json, "soak");
+    json_put_text(json, "verdict", soak_verdict(soak));
+    json_begin_array(json, "trends");
     for (size_t index = 0; index < soak->trend_count; index++) {
         const struct soak_trend *trend = &soak->trends[index];
-        (void)fprintf(out,
-                      "%s{\"name\":\"%s\",\"unit\":\"%s\",\"early\":%" PRIu64 ",\"late\":%" PRIu64
-                      ",\"failed\":%s}",
-                      index > 0 ? "," : "", trend->name, trend->is_memory ? "bytes" : "ns",
-                      trend->early, trend->late, trend->has_failed ? "true" : "false");
+        json_begin_object(json, NULL);
+        json_put_text(json, "name", trend->name);
+        json_put_text(json, "unit", trend->is_memory ? "bytes" : "ns");
+        json_put_uint(json, "early", trend->early);
+        json_put_uint(json, "late", trend->late);
+        json_put_bool(json, "failed", trend->has_failed);
+        json_end(json);
     }
-    (void)fprintf(out, "]}");
+    json_end(json);
+    json_end(json);
 }
 
 void report_json(const struct load_report *report, FILE *out)
 {
     const struct load_result *result = report->result;
 
-    (void)fprintf(out, "{\"program\":\"pyralog-load\",\"format\":1");
-    print_field(out, "version", pyr_version());
-    print_options(out, report->options);
+    struct json json = json_start(out);
+    json_put_text(&json, "program", "pyralog-load");
+    json_put_int(&json, "format", 1);
+    json_put_text(&json, "version", pyr_version());
+    put_options(&json, report->options);
     if (result) {
-        print_environment(out, report);
-        (void)fprintf(out, ",\"interrupted\":%s,\"unacknowledged\":%lld",
-                      result->was_interrupted ? "true" : "false",
-                      atomic_load(&report->stats->unacknowledged));
+        put_environment(&json, report);
+        json_put_bool(&json, "interrupted", result->was_interrupted);
+        json_put_int(&json, "unacknowledged", atomic_load(&report->stats->unacknowledged));
         if (load_writer_count(report->options) > 0) {
-            print_tally(out, "append", &result->tallies[LANE_ROLE_WRITER]);
+            put_tally(&json, "append", &result->tallies[LANE_ROLE_WRITER]);
         }
         if (load_reader_count(report->options) > 0) {
-            print_tally(out, "read", &result->tallies[LANE_ROLE_READER]);
+            put_tally(&json, "read", &result->tallies[LANE_ROLE_READER]);
         }
     }
     if (report->recovery) {
-        print_recovery(out, report->recovery);
+        put_recovery(&json, report->recovery);
     }
     if (report->verify) {
-        print_verify(out, report->verify);
+        put_verify(&json, report->verify);
     }
     if (report->soak) {
-        print_soak(out, report->soak);
+        put_soak(&json, report->soak);
     }
-    (void)fprintf(out, "}\n");
+    json_finish(&json);
 }
 
 /* -- CSV -- */

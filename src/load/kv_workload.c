@@ -11,22 +11,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "admin/format.h"
-#include "base/assert.h"
 #include "base/histogram.h"
+#include "base/json.h"
 #include "base/time_units.h"
-#include "cli/common/connect.h"
 #include "load/kv_mix.h"
 #include "load/preset.h"
+#include "load/stats.h"
 
 enum { FILL_BATCH = 1000, SHARE_OF_MEMORY = 4 };
 
 /* To read a value that is not in memory, a node reads the whole batch that wrote it. */
 #define FILL_SERVED_BYTES ((size_t)16 * 1024)
-
-#define NS_PER_SECOND UINT64_C(1000000000)
 
 static const char *const op_names[LOAD_OP_COUNT] = {"get", "put", "insert", "scan", "change"};
 
@@ -36,7 +33,8 @@ struct kv_workload {
     struct pyr_client *client;
     struct pyr_kv *kv;
     struct pyr_kv_info info;
-    const uint8_t *filler;
+    uint8_t *filler;
+    struct fill_batch *fill_batch;
     atomic_uint_fast64_t keys; /* The number of keys created so far. */
     uint64_t stop_ns;
     atomic_bool has_failed;
@@ -54,14 +52,6 @@ struct worker {
     enum pyr_err err; /* The error that stopped the thread. */
     struct pyr_error error;
 };
-
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    int error = clock_gettime(CLOCK_MONOTONIC, &now);
-    ASSERT(error == 0);
-    return (uint64_t)now.tv_sec * NS_PER_SECOND + (uint64_t)now.tv_nsec;
-}
 
 /* Build a write operation that stores a random value under key @number. The key's bytes are stored
  * in @key. */
@@ -86,63 +76,47 @@ struct fill_batch {
     struct pyr_kv_write writes[FILL_BATCH];
 };
 
-/* Check whether the table already has --keys keys, and store how many it has after the fill. */
-static enum pyr_err count_keys(struct kv_workload *workload,
-                               bool *ret_is_filled,
-                               struct pyr_error *reterr)
-{
-    uint64_t keys = 0;
-    enum pyr_err err = PYR_OK;
-    for (uint32_t partition = 0; partition < workload->info.partitions && !err; partition++) {
-        struct pyr_kv_stat stat = {0};
-        err = pyr_kv_partition_stat(workload->kv, partition, &stat, reterr);
-        keys += stat.keys;
-    }
-    *ret_is_filled = keys >= (uint64_t)workload->options->keys;
-    atomic_store(&workload->keys, *ret_is_filled ? keys : (uint64_t)workload->options->keys);
-    return err;
-}
-
 /* Write the keys that belong to @partition. A write cannot span partitions. */
 static enum pyr_err fill_partition(const struct kv_workload *workload,
                                    uint32_t partition,
-                                   struct fill_batch *batch,
                                    struct pyr_error *reterr)
 {
+    struct fill_batch *batch = workload->fill_batch;
     struct prng prng = prng_of((uint64_t)workload->options->seed + partition, 1);
     uint64_t wanted = (uint64_t)workload->options->keys;
     size_t bytes_max = workload->info.is_served ? FILL_SERVED_BYTES : SIZE_MAX;
-    enum pyr_err err = PYR_OK;
     size_t count = 0;
     size_t bytes = 0;
-    for (uint64_t number = 0; number < wanted && err == PYR_OK; number++) {
+    for (uint64_t number = 0; number < wanted; number++) {
         batch->writes[count] = write_of(workload, &prng, number, batch->keys[count]);
         if (pyr_kv_partition(workload->kv, batch->keys[count], LOAD_KEY_BYTES) == partition) {
             bytes += LOAD_KEY_BYTES + batch->writes[count++].value_bytes;
         }
         if (count == FILL_BATCH || bytes >= bytes_max || (count > 0 && number + 1 == wanted)) {
-            err = pyr_kv_write(workload->kv, batch->writes, count, NULL, reterr);
+            TRY(pyr_kv_write(workload->kv, batch->writes, count, NULL, reterr));
             count = bytes = 0;
         }
     }
-    return err;
+    return PYR_OK;
 }
 
+/* Fill the table, unless it already has --keys keys. */
 static enum pyr_err fill(struct kv_workload *workload, struct pyr_error *reterr)
 {
-    struct fill_batch *batch = malloc(sizeof *batch);
-    if (!batch) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to fill the table");
-    }
+    uint64_t wanted = (uint64_t)workload->options->keys;
+    uint64_t keys = 0;
     pyr_kv_describe(workload->kv, &workload->info);
-    bool is_filled = false;
-    enum pyr_err err = count_keys(workload, &is_filled, reterr);
-    for (uint32_t partition = 0; partition < workload->info.partitions && !is_filled && !err;
-         partition++) {
-        err = fill_partition(workload, partition, batch, reterr);
+    for (uint32_t partition = 0; partition < workload->info.partitions; partition++) {
+        struct pyr_kv_stat stat;
+        TRY(pyr_kv_partition_stat(workload->kv, partition, &stat, reterr));
+        keys += stat.keys;
     }
-    free(batch);
-    return err;
+    for (uint32_t partition = 0; partition < workload->info.partitions && keys < wanted;
+         partition++) {
+        TRY(fill_partition(workload, partition, reterr));
+    }
+    atomic_store(&workload->keys, MAX(keys, wanted));
+    return PYR_OK;
 }
 
 /* -- The workload -- */
@@ -214,7 +188,7 @@ static void *work(void *arg)
 {
     struct worker *worker = arg;
     struct kv_workload *workload = worker->workload;
-    uint64_t begin_ns = now_ns();
+    uint64_t begin_ns = load_now_ns();
     while (begin_ns < workload->stop_ns && !atomic_load(&workload->has_failed)) {
         enum load_op op = load_next_op(&worker->draw);
         worker->err = run_op(worker, op);
@@ -222,7 +196,7 @@ static void *work(void *arg)
             atomic_store(&workload->has_failed, true);
             return NULL;
         }
-        uint64_t end_ns = now_ns();
+        uint64_t end_ns = load_now_ns();
         histogram_record(&worker->latencies[op], end_ns - begin_ns, 1);
         begin_ns = end_ns;
     }
@@ -239,7 +213,7 @@ static enum pyr_err run(struct kv_workload *workload,
     struct load_generator draw =
         load_generator_of(&load_mixes[options->table - 1], (enum load_skew)options->skew,
                           (uint64_t)options->keys, (uint64_t)options->seed);
-    workload->stop_ns = now_ns() + (uint64_t)options->duration_ns;
+    workload->stop_ns = load_now_ns() + (uint64_t)options->duration_ns;
     enum pyr_err err = PYR_OK;
     for (int64_t index = 0; index < options->threads && err == PYR_OK; index++) {
         struct worker *worker = &workers[index];
@@ -269,19 +243,25 @@ static enum pyr_err run(struct kv_workload *workload,
 
 /* -- The results -- */
 
-static void print_op(const struct load_options *options,
+static void print_op(struct json *json,
+                     const struct load_options *options,
                      const char *name,
                      const struct histogram *latency)
 {
-    double seconds = (double)options->duration_ns / (double)NS_PER_SECOND;
+    double seconds = (double)options->duration_ns / (double)NS_PER_S;
     double rate = (double)latency->count / seconds;
     uint64_t p50 = histogram_percentile(latency, 50);
     uint64_t p99 = histogram_percentile(latency, 99);
     uint64_t p999 = histogram_percentile(latency, 99.9);
     if (options->is_json) {
-        printf(",\"%s\":{\"operations\":%" PRIu64 ",\"operations_per_second\":%.1f,\"p50\":%" PRIu64
-               ",\"p99\":%" PRIu64 ",\"p99.9\":%" PRIu64 ",\"max\":%" PRIu64 "}",
-               name, latency->count, rate, p50, p99, p999, latency->max);
+        json_begin_object(json, name);
+        json_put_uint(json, "operations", latency->count);
+        json_put_double(json, "operations_per_second", rate, 1);
+        json_put_uint(json, "p50", p50);
+        json_put_uint(json, "p99", p99);
+        json_put_uint(json, "p99.9", p999);
+        json_put_uint(json, "max", latency->max);
+        json_end(json);
     } else {
         printf("%-7s %13s %10s %10s %10s %10s\n", name, format_count((uint64_t)rate).text,
                format_duration(p50).text, format_duration(p99).text, format_duration(p999).text,
@@ -290,15 +270,16 @@ static void print_op(const struct load_options *options,
 }
 
 /* Print the hit rate if the table is a cache. */
-static void print_hits(const struct kv_workload *workload)
+static void print_hits(struct json *json, const struct kv_workload *workload)
 {
     struct pyr_kv_stat stat;
     pyr_kv_stat(workload->kv, &stat);
     uint64_t lookups = stat.hits + stat.misses;
     double found = lookups > 0 ? (double)stat.hits * 100 / (double)lookups : 0;
     if (workload->is_cache && workload->options->is_json) {
-        printf(",\"hits\":%" PRIu64 ",\"misses\":%" PRIu64 ",\"evicted\":%" PRIu64, stat.hits,
-               stat.misses, stat.keys_evicted);
+        json_put_uint(json, "hits", stat.hits);
+        json_put_uint(json, "misses", stat.misses);
+        json_put_uint(json, "evicted", stat.keys_evicted);
     } else if (workload->is_cache) {
         printf("\ncache hit rate %.1f %%, with %s keys\n", found, format_count(stat.keys).text);
     }
@@ -308,6 +289,7 @@ static void print(const struct kv_workload *workload, struct worker *workers)
 {
     const struct load_options *options = workload->options;
     static const char *const skews[LOAD_SKEW_COUNT] = {"zipf", "uniform"};
+    struct json json = json_to_file(stdout);
     uint64_t operations = 0;
     for (int op = 0; op < LOAD_OP_COUNT; op++) {
         for (int64_t index = 1; index < options->threads; index++) {
@@ -315,12 +297,14 @@ static void print(const struct kv_workload *workload, struct worker *workers)
         }
         operations += workers[0].latencies[op].count;
     }
-    double rate = (double)operations * (double)NS_PER_SECOND / (double)options->duration_ns;
+    double rate = (double)operations * (double)NS_PER_S / (double)options->duration_ns;
     if (options->is_json) {
-        printf("{\"table\":\"%s\",\"skew\":\"%s\",\"threads\":%" PRId64 ",\"keys\":%" PRIu64
-               ",\"operations_per_second\":%.1f",
-               load_mixes[options->table - 1].name, skews[options->skew], options->threads,
-               (uint64_t)atomic_load(&workload->keys), rate);
+        json_begin_object(&json, NULL);
+        json_put_text(&json, "table", load_mixes[options->table - 1].name);
+        json_put_text(&json, "skew", skews[options->skew]);
+        json_put_int(&json, "threads", options->threads);
+        json_put_uint(&json, "keys", atomic_load(&workload->keys));
+        json_put_double(&json, "operations_per_second", rate, 1);
     } else {
         printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
                load_mixes[options->table - 1].name, format_count(atomic_load(&workload->keys)).text,
@@ -330,11 +314,13 @@ static void print(const struct kv_workload *workload, struct worker *workers)
     }
     for (int op = 0; op < LOAD_OP_COUNT; op++) {
         if (workers[0].latencies[op].count > 0) {
-            print_op(options, op_names[op], &workers[0].latencies[op]);
+            print_op(&json, options, op_names[op], &workers[0].latencies[op]);
         }
     }
-    print_hits(workload);
-    (void)fputs(options->is_json ? "}\n" : "", stdout);
+    print_hits(&json, workload);
+    if (options->is_json) {
+        json_finish(&json);
+    }
 }
 
 static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *reterr)
@@ -346,8 +332,9 @@ static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *r
     table.is_ordered = true;
     uint64_t bytes = (uint64_t)options->keys * (uint64_t)(options->record_bytes + 128);
     table.memory_max_size = bytes * SHARE_OF_MEMORY + table.memory_max_size;
-    enum pyr_err err =
-        options->preset ? load_preset_read(options->preset, &store, &table, reterr) : PYR_OK;
+    if (options->preset) {
+        TRY(load_preset_read(options->preset, &store, &table, reterr));
+    }
     if (options->sync_text || !options->preset) {
         table.sync = options->sync;
         table.sync_interval_ms = options->sync_interval_ms;
@@ -356,10 +343,8 @@ static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *r
         table.compression = (enum pyr_compression)options->compression;
     }
     workload->is_cache = table.is_cache;
-    err = err == PYR_OK ? pyr_store_open(options->dir, &store, &workload->store, reterr) : err;
-    return err == PYR_OK
-               ? pyr_kv_open(workload->store, options->topic, &table, &workload->kv, reterr)
-               : err;
+    TRY(pyr_store_open(options->dir, &store, &workload->store, reterr));
+    return pyr_kv_open(workload->store, options->topic, &table, &workload->kv, reterr);
 }
 
 /* Connect to the served table, and create it if it does not exist. */
@@ -375,51 +360,52 @@ static enum pyr_err connect_table(struct kv_workload *workload, struct pyr_error
     struct pyr_kv_options table;
     pyr_kv_options_init(&table);
     table.level = (enum pyr_level)options->level;
-    const struct pyr_client_options client = {.name = "pyralog-load",
-                                              .timeout_ms =
-                                                  (uint32_t)(options->timeout_ns / NS_PER_MS)};
-    enum pyr_err err = connect_open(&options->profile, &client, true, &workload->client, reterr);
-    err = err ? err : pyr_topic_create(workload->client, options->topic, &topic, reterr);
+    TRY(load_connect(options, 1, &workload->client, reterr));
+    enum pyr_err err = pyr_topic_create(workload->client, options->topic, &topic, reterr);
     if (err == PYR_ERR_EXISTS && (options->sync_text || options->partitions > 0)) {
         return err_set(
             reterr, PYR_ERR_INVALID,
             "topic '%s' already exists; remove --sync and --partitions, or use another --topic",
             options->topic);
     }
-    return err == PYR_OK || err == PYR_ERR_EXISTS
-               ? pyr_kv_connect(workload->client, options->topic, &table, &workload->kv, reterr)
-               : err;
+    TRY(err == PYR_ERR_EXISTS ? PYR_OK : err);
+    return pyr_kv_connect(workload->client, options->topic, &table, &workload->kv, reterr);
 }
 
-int load_table(const struct load_options *options)
+static enum pyr_err measure(struct kv_workload *workload,
+                            struct worker *workers,
+                            struct pyr_error *reterr)
 {
-    struct pyr_error error = {.code = PYR_OK};
+    struct prng prng = prng_of((uint64_t)workload->options->seed, 0);
+    size_t filler_bytes = (size_t)workload->options->record_bytes + 256;
+    workload->filler = malloc(filler_bytes);
+    workload->fill_batch = malloc(sizeof *workload->fill_batch);
+    if (!workers || !workload->filler || !workload->fill_batch) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the table workload");
+    }
+    prng_fill(&prng, (struct bytes_mut){workload->filler, filler_bytes});
+    if (workload->options->cluster) {
+        TRY(connect_table(workload, reterr));
+    } else {
+        TRY(open_table(workload, reterr));
+    }
+    TRY(fill(workload, reterr));
+    TRY(run(workload, workers, reterr));
+    print(workload, workers);
+    return PYR_OK;
+}
+
+enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct load_options *options = session->options;
     struct kv_workload workload = {.options = options};
-    size_t filler_bytes = (size_t)options->record_bytes + 256;
-    uint8_t *filler = malloc(filler_bytes);
     struct worker *workers = calloc((size_t)options->threads, sizeof *workers);
-    enum pyr_err err = filler && workers
-                           ? PYR_OK
-                           : err_set(&error, PYR_ERR_NO_MEMORY, "no memory for the measurements");
-    if (err == PYR_OK) {
-        struct prng prng = prng_of((uint64_t)options->seed, 0);
-        prng_fill(&prng, (struct bytes_mut){filler, filler_bytes});
-        workload.filler = filler;
-        err = options->cluster ? connect_table(&workload, &error) : open_table(&workload, &error);
-    }
-    if (err == PYR_OK) {
-        err = fill(&workload, &error);
-    }
-    if (err == PYR_OK) {
-        err = run(&workload, workers, &error);
-    }
-    if (err == PYR_OK) {
-        print(&workload, workers);
-    }
+    enum pyr_err err = measure(&workload, workers, reterr);
     pyr_kv_close(workload.kv);
     pyr_store_close(workload.store);
     pyr_client_close(workload.client);
     free(workers);
-    free(filler);
-    return err == PYR_OK ? 0 : args_fail(load_command(), &error);
+    free(workload.filler);
+    free(workload.fill_batch);
+    return err;
 }

@@ -7,8 +7,7 @@
 
 #include "load/options.h"
 
-/** Fill the table with --keys keys, run the workload, print the results, and return the exit
- * status. */
-int load_table(const struct load_options *options);
+/** Fill the table with --keys keys, run the workload, and print the results. */
+MUST_CHECK enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr);
 
 #endif /* LOAD_KV_WORKLOAD_H */

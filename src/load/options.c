@@ -173,55 +173,37 @@ static const struct args_option load_table[] = {
      ARGS_TEXT, FIELD(fail_over)},
 };
 
-static const char *const load_usage[] = {
-    "pyralog-load --embedded=DIR [--mode=append|read|mixed] [options]",
-    "pyralog-load --cluster=ADDRESS [--mode=append|read|mixed] [options]",
-    "pyralog-load --embedded=DIR|--cluster=ADDRESS --table=MIX [options]",
-    "pyralog-load --embedded=DIR|--cluster=ADDRESS --verify-against=FILE",
-    "pyralog-load --compare A.json B.json [--fail-over=PERCENT] [--report=FILE.html]",
-    "pyralog-load --demo [options]",
-    NULL,
-};
-
-static const char *const load_about[] = {
-    "Latency is the time from an append (with --batch, a batch) to its acknowledgement.",
-    "Mixed mode also reports end-to-end latency, from the append to a reader. Write sizes as",
-    "100B, 64KiB or 1MiB, and times as 500us, 5ms, 10s or 1m.",
-    NULL,
-};
-
-static const char *const load_examples[] = {
-    "pyralog-load --cluster=127.0.0.1:9192 --threads=64 --verify --report=load.html",
-    "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --report=old.json",
-    "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --baseline=old.json --fail-over=10%",
-    "pyralog-load --embedded=/tmp/log --threads=64 --size=100B..4KiB --duration=10s",
-    "pyralog-load --embedded=/tmp/log --mode=read --json",
-    "pyralog-load --embedded=/tmp/table --table=b --threads=2 --sync=os",
-    "pyralog-load --cluster=127.0.0.1:9192 --topic=ycsb --table=a --threads=64",
-    NULL,
-};
-
-static const char *const load_statuses[] = {
-    "0  success",
-    "1  the run failed or was interrupted",
-    "2  invalid arguments",
-    "3  corrupt data, or the verification failed",
-    "4  performance regressed by more than the percentage given in --fail-over",
-    "5  the soak test found memory growth or latency drift",
-    NULL,
-};
-
 static const struct args_command load_program = {
     .words = "pyralog-load",
     .summary = "benchmark and verify a cluster or an embedded log",
-    .usage = load_usage,
-    .about = load_about,
-    .options = load_table,
-    .option_count = COUNT_OF(load_table),
+    .usage =
+        LINES("pyralog-load --embedded=DIR [--mode=append|read|mixed] [options]",
+              "pyralog-load --cluster=ADDRESS [--mode=append|read|mixed] [options]",
+              "pyralog-load --embedded=DIR|--cluster=ADDRESS --table=MIX [options]",
+              "pyralog-load --embedded=DIR|--cluster=ADDRESS --verify-against=FILE",
+              "pyralog-load --compare A.json B.json [--fail-over=PERCENT] [--report=FILE.html]",
+              "pyralog-load --demo [options]"),
+    .about = LINES(
+        "Latency is the time from an append (with --batch, a batch) to its acknowledgement.",
+        "Mixed mode also reports end-to-end latency, from the append to a reader. Write sizes as",
+        "100B, 64KiB or 1MiB, and times as 500us, 5ms, 10s or 1m."),
+    OPTIONS(load_table, struct load_options),
     .operand = "A.json",
     .operands_max = 2,
-    .examples = load_examples,
-    .statuses = load_statuses,
+    .examples = LINES(
+        "pyralog-load --cluster=127.0.0.1:9192 --threads=64 --verify --report=load.html",
+        "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --report=old.json",
+        "pyralog-load --cluster=127.0.0.1:9192 --rate=10000 --baseline=old.json --fail-over=10%",
+        "pyralog-load --embedded=/tmp/log --threads=64 --size=100B..4KiB --duration=10s",
+        "pyralog-load --embedded=/tmp/log --mode=read --json",
+        "pyralog-load --embedded=/tmp/table --table=b --threads=2 --sync=os",
+        "pyralog-load --cluster=127.0.0.1:9192 --topic=ycsb --table=a --threads=64"),
+    .statuses = LINES("0  success",
+                      "1  the run failed or was interrupted",
+                      "2  invalid arguments",
+                      "3  corrupt data, or the verification failed",
+                      "4  performance regressed by more than the percentage given in --fail-over",
+                      "5  the soak test found memory growth or latency drift"),
 };
 
 const struct args_command *load_command(void)
@@ -491,7 +473,7 @@ enum pyr_err load_options_validate(struct load_options *options,
                                    const struct args_found *found,
                                    struct pyr_error *reterr)
 {
-    options->mode -= options->mode >= LOAD_MODE_COUNT ? LOAD_MODE_COUNT : 0;
+    options->mode %= LOAD_MODE_COUNT; /* Resolve the aliases. */
     TRY(check_result_options(options, found, reterr));
     if (options->is_compare) {
         return PYR_OK;
@@ -566,4 +548,16 @@ uint32_t load_reader_count(const struct load_options *options)
         return (uint32_t)options->threads;
     }
     return options->mode == LOAD_MODE_MIXED ? (uint32_t)options->readers : 0;
+}
+
+enum pyr_err load_connect(const struct load_options *options,
+                          uint32_t connections,
+                          struct pyr_client **ret_client,
+                          struct pyr_error *reterr)
+{
+    const struct pyr_client_options client = {.name = "pyralog-load",
+                                              .timeout_ms =
+                                                  (uint32_t)(options->timeout_ns / NS_PER_MS),
+                                              .connections = connections};
+    return connect_open(&options->profile, &client, true, ret_client, reterr);
 }

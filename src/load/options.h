@@ -7,7 +7,7 @@
 
 #include "pyralog.h"
 
-#include "cli/common/connect.h"
+#include "cli/common/session.h"
 #include "load/sizes.h"
 
 enum load_mode {
@@ -47,7 +47,6 @@ struct load_options {
     struct args_list reports; /* Files to write. */
     const char *compared[2];  /* The two files of --compare. */
     const char *const *words; /* The command line, including the program name. */
-    int word_count;
     bool is_compare;
     bool is_demo;
     bool is_json;
@@ -126,5 +125,11 @@ uint32_t load_writer_count(const struct load_options *options);
 
 /** Return how many threads read. */
 uint32_t load_reader_count(const struct load_options *options);
+
+/** Connect to options->cluster with @connections per node, like connect_open. */
+MUST_CHECK enum pyr_err load_connect(const struct load_options *options,
+                                     uint32_t connections,
+                                     struct pyr_client **ret_client,
+                                     struct pyr_error *reterr);
 
 #endif /* LOAD_OPTIONS_H */

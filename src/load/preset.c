@@ -54,26 +54,21 @@ static enum pyr_err put_text(enum kind kind,
     ASSERT(kind != KIND_FLAG);
     int64_t number = 0;
     size_t choice = 0;
-    enum pyr_err err = PYR_OK;
     if (kind == KIND_BYTES) {
-        err = parse_bytes(text, range, &number, reterr);
-        uint64_t bytes = (uint64_t)number;
-        memcpy(field, &bytes, err == PYR_OK ? sizeof bytes : 0);
+        TRY(parse_bytes(text, range, &number, reterr));
+        *(uint64_t *)field = (uint64_t)number;
     } else if (kind == KIND_MS) {
-        err = parse_duration_ns(text, (struct parse_range){0, UINT32_MAX * NS_PER_MS}, &number,
-                                reterr);
-        uint32_t time_ms = (uint32_t)(number / NS_PER_MS);
-        memcpy(field, &time_ms, err == PYR_OK ? sizeof time_ms : 0);
+        TRY(parse_duration_ns(text, (struct parse_range){0, UINT32_MAX * NS_PER_MS}, &number,
+                              reterr));
+        *(uint32_t *)field = (uint32_t)(number / NS_PER_MS);
     } else if (kind == KIND_SYNC) {
-        err = parse_choice(text, syncs, 3, &choice, reterr);
-        enum pyr_sync sync = (enum pyr_sync)choice;
-        memcpy(field, &sync, err == PYR_OK ? sizeof sync : 0);
+        TRY(parse_choice(text, syncs, COUNT_OF(syncs), &choice, reterr));
+        *(enum pyr_sync *)field = (enum pyr_sync)choice;
     } else {
-        err = parse_choice(text, compressions, 2, &choice, reterr);
-        enum pyr_compression compression = (enum pyr_compression)choice;
-        memcpy(field, &compression, err == PYR_OK ? sizeof compression : 0);
+        TRY(parse_choice(text, compressions, COUNT_OF(compressions), &choice, reterr));
+        *(enum pyr_compression *)field = (enum pyr_compression)choice;
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Store the JSON member @item in the field of @preset that has the same section and name. */
@@ -112,18 +107,16 @@ static enum pyr_err put(struct preset *preset,
 
 static enum pyr_err put_all(struct preset *preset, const cJSON *tree, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    for (const cJSON *part = tree ? tree->child : NULL; part && err == PYR_OK; part = part->next) {
-        const cJSON *item = part->child;
+    for (const cJSON *part = tree ? tree->child : NULL; part; part = part->next) {
         if (!cJSON_IsObject(part) || !part->string) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "expected an object with \"store\" and \"table\" objects");
         }
-        for (; item && err == PYR_OK; item = item->next) {
-            err = put(preset, part->string, item, reterr);
+        for (const cJSON *item = part->child; item; item = item->next) {
+            TRY(put(preset, part->string, item, reterr));
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 struct reading {
@@ -160,13 +153,11 @@ enum pyr_err load_preset_read(const char *path,
     }
     struct preset preset = {.store = *store, .table = *table};
     enum pyr_err err = scan_file(path, reading, reterr);
-    cJSON *tree = err == PYR_OK
-                      ? cJSON_ParseWithLength(reading->scan.plain, reading->scan.plain_count)
-                      : NULL;
     if (err == PYR_OK) {
+        cJSON *tree = cJSON_ParseWithLength(reading->scan.plain, reading->scan.plain_count);
         err = put_all(&preset, tree, reterr);
+        cJSON_Delete(tree);
     }
-    cJSON_Delete(tree);
     free(reading);
     if (err != PYR_OK) {
         err_wrap(reterr, "preset '%s'", path);

@@ -72,7 +72,9 @@ static enum pyr_err read_stored(struct load_worker *worker,
         worker_sleep_until(worker, due_ns);
         uint64_t records = 0;
         uint64_t bytes = 0;
-        err = is_random ? read_seek(worker, reading, reterr) : PYR_OK;
+        if (is_random) {
+            err = read_seek(worker, reading, reterr);
+        }
         if (err == PYR_OK) {
             err = read_some(reading, count, &records, &bytes, reterr);
         }
@@ -80,10 +82,8 @@ static enum pyr_err read_stored(struct load_worker *worker,
             load_stats_record(worker->lane, records, bytes, due_ns, load_now_ns());
             worker->round++;
             count = worker_claim_records(worker);
-        } else if (err == PYR_ERR_TIMEOUT && !is_random) {
-            err = is_one_pass
-                      ? PYR_ERR_TIMEOUT
-                      : reading->target->ops->reader_seek(reading->reader, PYR_READ_FIRST, reterr);
+        } else if (err == PYR_ERR_TIMEOUT && !is_random && !is_one_pass) {
+            err = reading->target->ops->reader_seek(reading->reader, PYR_READ_FIRST, reterr);
         }
     }
     return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
@@ -118,30 +118,34 @@ static enum pyr_err read_tail(struct load_worker *worker,
     }
 }
 
+static enum pyr_err read_partition(struct load_worker *worker,
+                                   struct reading *reading,
+                                   struct pyr_error *reterr)
+{
+    struct load_target *target = reading->target;
+    struct target_bounds bounds = {.first = 0};
+    if (worker->workers->options->mode == LOAD_MODE_MIXED) {
+        TRY(target->ops->reader_open(target, reading->partition, PYR_READ_END, &reading->reader,
+                                     reterr));
+        return read_tail(worker, reading, reterr);
+    }
+    TRY(target->ops->bounds(target, reading->partition, &bounds, reterr));
+    if (bounds.first == bounds.committed) {
+        return err_set(reterr, PYR_ERR_NOT_FOUND,
+                       "the partition is empty; fill it with pyralog-load --mode=append first");
+    }
+    TRY(target->ops->reader_open(target, reading->partition, PYR_READ_FIRST, &reading->reader,
+                                 reterr));
+    return read_stored(worker, reading, reterr);
+}
+
 void worker_run_reader(struct load_worker *worker)
 {
-    const struct load_options *options = worker->workers->options;
-    uint32_t partition = worker->number % (uint32_t)options->partitions;
-    bool is_tail = options->mode == LOAD_MODE_MIXED;
+    uint32_t partition = worker->number % (uint32_t)worker->workers->options->partitions;
     struct reading reading = {.target = worker->workers->target, .partition = partition};
-    const struct target_ops *ops = reading.target->ops;
-    struct target_bounds bounds = {.first = 0};
     struct pyr_error error;
-
-    enum pyr_err err = ops->bounds(reading.target, partition, &bounds, &error);
-    if (err == PYR_OK && !is_tail && bounds.first == bounds.committed) {
-        err = err_set(&error, PYR_ERR_NOT_FOUND,
-                      "the partition is empty; fill it with pyralog-load --mode=append first");
-    }
-    if (err == PYR_OK) {
-        err = ops->reader_open(reading.target, partition, is_tail ? PYR_READ_END : PYR_READ_FIRST,
-                               &reading.reader, &error);
-    }
-    if (err == PYR_OK) {
-        err = is_tail ? read_tail(worker, &reading, &error) : read_stored(worker, &reading, &error);
-    }
-    if (err != PYR_OK) {
+    if (read_partition(worker, &reading, &error) != PYR_OK) {
         worker_fail(worker, "read", partition, &error);
     }
-    ops->reader_close(reading.reader);
+    reading.target->ops->reader_close(reading.reader);
 }

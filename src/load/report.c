@@ -229,10 +229,14 @@ static void report_soak(const struct soak *soak, const struct load_options *opti
     }
 }
 
-void report_text(const struct load_report *report)
+void report_print(const struct load_report *report)
 {
     const struct load_options *options = report->options;
 
+    if (options->is_json) {
+        report_json(report, stdout);
+        return;
+    }
     if (report->result) {
         const struct load_result *result = report->result;
         const struct load_totals *writers = &result->tallies[LANE_ROLE_WRITER];

@@ -22,8 +22,8 @@ struct load_report {
     const struct soak *soak;
 };
 
-/** Print @report as text. */
-void report_text(const struct load_report *report);
+/** Print @report as text, or as JSON with --json. */
+void report_print(const struct load_report *report);
 
 /** Print @report to @out as one JSON object on one line. */
 void report_json(const struct load_report *report, FILE *out);

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "cli/common/json.h"
+#include "base/json.h"
 #include "load/compare.h"
 
 /* The placeholder in report.html for the results. */
@@ -18,71 +18,55 @@ enum { WORSE_BYTES = 512 };
 
 /* -- The page -- */
 
-/* Print the JSON @text with '<' escaped, so that it cannot close the script element. */
-static void page_put_json(const char *text, FILE *out)
-{
-    while (*text) {
-        size_t plain = strcspn(text, "<");
-        (void)fwrite(text, 1, plain, out);
-        text += plain;
-        if (*text == '<') {
-            (void)fputs("\\u003c", out); /* In JSON, '<' occurs only inside strings. */
-            text++;
-        }
-    }
-}
-
 /* Print the HTML report for one result, or the comparison of two. */
 static void page_put(const struct saved_result *results, size_t count, FILE *out)
 {
     const char *page = (const char *)load_pages[0].content.data;
     const char *mark = strstr(page, ">" PAGE_MARK);
-    ASSERT(mark != NULL);
+    char *text = NULL;
+    size_t bytes = 0;
+    FILE *memory = open_memstream(&text, &bytes);
+    ASSERT(mark && memory);
 
-    mark++;
-    (void)fwrite(page, 1, (size_t)(mark - page), out);
-    (void)fputs("{\"names\":[", out);
+    struct json json = json_start(memory);
+    json_begin_array(&json, "names");
     for (size_t index = 0; index < count; index++) {
-        (void)fputs(index > 0 ? "," : "", out);
-        char *name = NULL;
-        size_t bytes = 0;
-        FILE *memory = open_memstream(&name, &bytes);
-        if (memory) {
-            json_string_to(memory, bytes_of_text(results[index].name));
-            (void)fclose(memory);
-        }
-        page_put_json(name ? name : "\"\"", out);
-        free(name);
+        json_put_text(&json, NULL, results[index].name);
     }
-    (void)fputs("],\"runs\":[", out);
+    json_end(&json);
+    json_begin_array(&json, "runs");
     for (size_t index = 0; index < count; index++) {
-        (void)fputs(index > 0 ? "," : "", out);
-        page_put_json(results[index].text, out);
+        json_put_raw(&json, NULL, results[index].text);
     }
-    (void)fputs("]}", out);
-    mark += strlen(PAGE_MARK);
-    (void)fputs(mark, out);
+    json_finish(&json);
+    (void)fclose(memory);
+
+    (void)fprintf(out, "%.*s>", (int)(mark - page), page);
+    for (size_t index = 0; index + 1 < bytes; index++) {
+        /* Escape '<', which occurs only in strings, so that it cannot close the script element. */
+        (void)fprintf(out, text[index] == '<' ? "\\u%04x" : "%c", text[index]);
+    }
+    (void)fputs(mark + strlen(">" PAGE_MARK), out);
+    free(text);
 }
 
 /* -- Files -- */
 
-/* Return @report as JSON, or NULL if out of memory. The caller must free it. */
-static char *report_to_text(const struct load_report *report)
+/* Convert @report to the form in which saved results are read. */
+static enum pyr_err report_to_result(const struct load_report *report,
+                                     const char *name,
+                                     struct saved_result *ret_result,
+                                     struct pyr_error *reterr)
 {
     char *text = NULL;
     size_t bytes = 0;
     FILE *memory = open_memstream(&text, &bytes);
     if (!memory) {
-        return NULL;
+        return err_set_errno(reterr, errno, "cannot format the results");
     }
     report_json(report, memory);
-    bool is_whole = !ferror(memory);
-    is_whole = fclose(memory) == 0 && is_whole;
-    if (!is_whole) {
-        free(text);
-        return NULL;
-    }
-    return text;
+    (void)fclose(memory);
+    return saved_result_parse(name, text, ret_result, reterr); /* Rejects a truncated text. */
 }
 
 static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_error *reterr)
@@ -124,18 +108,14 @@ static enum pyr_err report_write(const struct load_report *report,
     enum load_report_kind kind = load_report_kind(path);
     ASSERT(kind != LOAD_REPORT_UNKNOWN);
     if (kind == LOAD_REPORT_HTML) {
-        const struct saved_result result = {.name = "", .text = report_to_text(report)};
-        enum pyr_err err = result.text
-                               ? page_write(path, &result, 1, reterr)
-                               : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for '%s'", path);
-        free(result.text);
+        struct saved_result result = {0};
+        TRY(report_to_result(report, "", &result, reterr));
+        enum pyr_err err = page_write(path, &result, 1, reterr);
+        saved_result_free(&result);
         return err;
     }
     FILE *file = NULL;
-    enum pyr_err err = file_open(path, &file, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(file_open(path, &file, reterr));
     if (kind == LOAD_REPORT_JSON) {
         report_json(report, file);
     } else {
@@ -203,12 +183,8 @@ enum pyr_err results_check_baseline(const struct load_report *report,
     struct saved_result before = {.name = NULL};
     struct saved_result now = {.name = NULL};
 
-    enum pyr_err err = saved_result_read(options->baseline, &before, reterr);
-    char *text = err == PYR_OK ? report_to_text(report) : NULL;
-    if (err == PYR_OK) {
-        err = text ? saved_result_parse("this run", text, &now, reterr)
-                   : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a comparison");
-    }
+    TRY(saved_result_read(options->baseline, &before, reterr));
+    enum pyr_err err = report_to_result(report, "this run", &now, reterr);
     if (err == PYR_OK) {
         if (!options->is_json) {
             (void)printf("compared:\n");
@@ -221,24 +197,21 @@ enum pyr_err results_check_baseline(const struct load_report *report,
     return err;
 }
 
-int results_compare(const struct load_options *options)
+enum pyr_err results_compare(struct cli_session *session, struct pyr_error *reterr)
 {
-    struct saved_result results[2] = {{.name = NULL}, {.name = NULL}};
-    struct pyr_error error = {.code = PYR_OK};
-    int status = 0;
+    const struct load_options *options = session->options;
+    struct saved_result results[2] = {0};
 
-    enum pyr_err err = saved_result_read(options->compared[0], &results[0], &error);
-    if (err == PYR_OK) {
-        err = saved_result_read(options->compared[1], &results[1], &error);
-    }
+    TRY(saved_result_read(options->compared[0], &results[0], reterr));
+    enum pyr_err err = saved_result_read(options->compared[1], &results[1], reterr);
     for (size_t index = 0; index < options->reports.count && err == PYR_OK; index++) {
-        err = page_write(options->reports.texts[index], results, 2, &error);
+        err = page_write(options->reports.texts[index], results, 2, reterr);
     }
     if (err == PYR_OK) {
         saved_result_compare(&results[0], &results[1], stdout);
-        status = report_regressions(options, &results[0], &results[1]);
+        session->status = report_regressions(options, &results[0], &results[1]);
     }
     saved_result_free(&results[0]);
     saved_result_free(&results[1]);
-    return err == PYR_OK ? status : args_fail(load_command(), &error);
+    return err;
 }

@@ -32,7 +32,7 @@ MUST_CHECK enum pyr_err results_check_baseline(const struct load_report *report,
                                                int *ret_status,
                                                struct pyr_error *reterr);
 
-/** Compare the two results that --compare names, and return the exit status. */
-int results_compare(const struct load_options *options);
+/** Compare the two results that --compare names. */
+MUST_CHECK enum pyr_err results_compare(struct cli_session *session, struct pyr_error *reterr);
 
 #endif /* LOAD_REPORT_FILES_H */

@@ -96,58 +96,53 @@ static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
 {
     const struct load_options *options = &run->options;
     struct load_target *target = run->workers.target;
-    enum pyr_err err = workers_acks(&run->workers, &run->acks, reterr);
+    struct soak *soak = run->soak;
+    TRY(workers_acks(&run->workers, &run->acks, reterr));
     /* Sync first: records that were acknowledged before fsync may not be readable yet. */
-    for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
-        err = target->ops->sync(target, (uint32_t)index, reterr);
+    for (uint32_t partition = 0; partition < options->partitions; partition++) {
+        TRY(target->ops->sync(target, partition, reterr));
     }
     /* A soak test completes its pass, and then rereads what retention has kept. */
-    struct soak *soak = run->soak;
-    soak->scan.target = target;
-    soak->scan.is_running = false;
-    err =
-        err == PYR_OK && options->is_soak ? workers_acks(&run->workers, &soak->acks, reterr) : err;
-    for (int64_t index = 0; options->is_soak && index < options->partitions && err == PYR_OK;
-         index++) {
-        err = verify_log(&soak->scan, (uint32_t)index, reterr);
+    if (options->is_soak) {
+        soak->scan.target = target;
+        soak->scan.is_running = false;
+        TRY(workers_acks(&run->workers, &soak->acks, reterr));
+        for (uint32_t partition = 0; partition < options->partitions; partition++) {
+            TRY(verify_log(&soak->scan, partition, reterr));
+        }
     }
-    if (err == PYR_OK) {
-        err = verify_logs(options, target, &run->acks, run->signal_fd, &run->verify, reterr);
-    }
-    if (err == PYR_OK && options->is_soak && verify_has_passed(&run->verify)) {
+    TRY(verify_logs(options, target, &run->acks, run->signal_fd, &run->verify, reterr));
+    if (options->is_soak && verify_has_passed(&run->verify)) {
         run->verify = soak->verify;
         run->verify.duration_ns = load_now_ns() - run->stats->start_ns;
     }
-    run->has_verified = err == PYR_OK;
-    return err;
+    run->has_verified = true;
+    return PYR_OK;
 }
 
 static enum pyr_err run_all(struct run *run, struct pyr_error *reterr)
 {
     struct load_options *options = &run->options;
-    enum pyr_err err = load_stats_create(options, &run->stats, reterr);
-    run->result = err == PYR_OK ? calloc(1, sizeof *run->result) : NULL;
+    TRY(results_prepare(options, reterr));
+    TRY(load_stats_create(options, &run->stats, reterr));
+    run->result = calloc(1, sizeof *run->result);
     run->soak = calloc(1, sizeof *run->soak);
-    if (err == PYR_OK && (!run->result || !run->soak)) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the measurements");
+    if (!run->result || !run->soak) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the latency histograms");
     }
-    if (err == PYR_OK) {
-        err = workers_open(options, run->stats, &run->workers, reterr);
-    }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(workers_open(options, run->stats, &run->workers, reterr));
     if (options->ack_file) {
-        err = ack_file_open(options->ack_file, &run->ack_fd, reterr);
+        TRY(ack_file_open(options->ack_file, &run->ack_fd, reterr));
         run->workers.ack_fd = run->ack_fd;
     }
-    if (err == PYR_OK) {
-        err = run_workers(run, reterr);
-    }
+    TRY(run_workers(run, reterr));
     /* Skip verification if the user stopped the run while appends were unacknowledged: the cluster
      * may be unresponsive. */
     bool is_stuck = run->result->was_interrupted && atomic_load(&run->stats->unacknowledged) > 0;
-    return err == PYR_OK && options->must_verify && !is_stuck ? run_verify(run, reterr) : err;
+    if (!options->must_verify || is_stuck) {
+        return PYR_OK;
+    }
+    return run_verify(run, reterr);
 }
 
 /* Return whether anything was measured. An empty report would only hide the error. */
@@ -172,42 +167,31 @@ static enum pyr_err run_report(const struct run *run,
         .verify = run->has_verified ? &run->verify : NULL,
         .soak = options->must_verify ? run->soak : NULL,
     };
-    if (options->is_json) {
-        report_json(&report, stdout);
-    } else {
-        report_text(&report);
-    }
-    enum pyr_err err = results_write(&report, reterr);
+    report_print(&report);
+    TRY(results_write(&report, reterr));
     int status = run->result->was_interrupted ? 1 : 0;
-    if (err == PYR_OK && options->baseline && is_complete && status == 0) {
-        err = results_check_baseline(&report, &status, reterr);
+    if (options->baseline && is_complete && status == 0) {
+        TRY(results_check_baseline(&report, &status, reterr));
     }
     status = strcmp(soak_verdict(run->soak), "failed") == 0 ? SOAK_STATUS_FAILED : status;
     bool has_failed = report.verify && !verify_has_passed(report.verify);
     *ret_status = has_failed ? err_exit_status(PYR_ERR_CORRUPT) : status;
-    return err;
+    return PYR_OK;
 }
 
-int load_run(const struct load_options *options)
+enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct load_options *options = session->options;
     struct run run = {.options = *options, .ack_fd = -1, .workers = {.ack_fd = -1}};
-    struct pyr_error error = {.code = PYR_OK};
-    struct pyr_error report_error = {.code = PYR_OK};
 
     run.signal_fd = watch_signals_block();
-    enum pyr_err err = results_prepare(options, &error);
-    if (err == PYR_OK) {
-        err = run_all(&run, &error);
-    }
-    int status = 0;
-    enum pyr_err report_err = PYR_OK;
-    if (run.result && (err == PYR_OK || result_has_records(run.result))) {
-        report_err = run_report(&run, err == PYR_OK, &status, &report_error);
+    enum pyr_err err = run_all(&run, reterr);
+    if (err == PYR_OK && run.result) {
+        err = run_report(&run, true, &session->status, reterr);
+    } else if (result_has_records(run.result)) {
+        (void)run_report(&run, false, &session->status, NULL);
     }
     workers_close(&run.workers);
-    if (err != PYR_OK || report_err != PYR_OK) {
-        status = args_fail(load_command(), err != PYR_OK ? &error : &report_error);
-    }
     if (run.ack_fd >= 0) {
         (void)close(run.ack_fd);
     }
@@ -215,37 +199,28 @@ int load_run(const struct load_options *options)
     soak_destroy(run.soak);
     free(run.result);
     load_stats_destroy(run.stats);
-    return status;
+    return err;
 }
 
-int load_verify_against(const struct load_options *options)
+enum pyr_err load_verify_against(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct load_options *options = session->options;
     struct acks acks = {.rows = NULL};
     struct pyr_recovery recovery = {.partitions = 0};
-    struct verify_report verify;
-    struct pyr_error error = {.code = PYR_OK};
+    struct verify_report verify = {.records = 0};
 
     int signal_fd = watch_signals_block();
-    enum pyr_err err = acks_read(&acks, options->verify_against, &error);
+    enum pyr_err err = acks_read(&acks, options->verify_against, reterr);
     if (err == PYR_OK) {
-        err = verify_target(options, &acks, signal_fd, &recovery, &verify, &error);
-    }
-    int status = 0;
-    if (err == PYR_OK) {
-        const struct load_report report = {.options = options,
-                                           .recovery = options->cluster ? NULL : &recovery,
-                                           .verify = &verify};
-        if (options->is_json) {
-            report_json(&report, stdout);
-        } else {
-            report_text(&report);
-        }
-        status = verify_has_passed(&verify) ? 0
-                 : verify.signal            ? 1
-                                            : err_exit_status(PYR_ERR_CORRUPT);
-    } else {
-        status = args_fail(load_command(), &error);
+        err = verify_target(options, &acks, signal_fd, &recovery, &verify, reterr);
     }
     acks_deinit(&acks);
-    return status;
+    TRY(err);
+    report_print(&(struct load_report){.options = options,
+                                       .recovery = options->cluster ? NULL : &recovery,
+                                       .verify = &verify});
+    if (!verify_has_passed(&verify)) {
+        session->status = verify.signal ? 1 : err_exit_status(PYR_ERR_CORRUPT);
+    }
+    return PYR_OK;
 }

@@ -7,15 +7,14 @@
 
 #include "load/options.h"
 
-/** Run the workload, report the results, and verify if requested. Return the exit status. */
-int load_run(const struct load_options *options);
+/** Run the workload, report the results, and verify if requested. */
+MUST_CHECK enum pyr_err load_run(struct cli_session *session, struct pyr_error *reterr);
 
 /** Check that the store or cluster still holds the records listed in an earlier run's file of
- * acknowledgements. Return the exit status. */
-int load_verify_against(const struct load_options *options);
+ * acknowledgements. */
+MUST_CHECK enum pyr_err load_verify_against(struct cli_session *session, struct pyr_error *reterr);
 
-/** Run the crash demo: append in a child process, kill it, recover and verify. Return the exit
- * status. */
-int load_demo(const struct load_options *options);
+/** Run the crash demo: append in a child process, kill it, recover and verify. */
+MUST_CHECK enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr);
 
 #endif /* LOAD_RUN_H */

@@ -77,7 +77,7 @@ enum pyr_err soak_start(struct soak *soak,
     if (options->cluster) {
         target->ops->close(target);
     }
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the thread of the soak test");
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the thread of the soak test");
 }
 
 static int values_compare(const void *left, const void *right)

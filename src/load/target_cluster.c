@@ -16,13 +16,13 @@
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/connect.h"
 #include "cli/common/topic_print.h"
 #include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"
 #include "io/io.h"
 #include "load/target.h"
 #include "record/compress.h"
+#include "record/public_record.h"
 
 enum {
     CONNECTIONS_PER_NODE_MAX = 64,
@@ -87,25 +87,18 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
                                struct client_batch *ret_batch,
                                struct pyr_error *reterr)
 {
-    size_t bytes = BATCH_HEADER_BYTES;
+    const struct public_record_limit limit = {.bytes_max = BATCH_BYTES_MAX,
+                                              .reason = "lower --size or --batch"};
+    size_t bytes = 0;
     int64_t now_ms = io_now_wall_ms(cluster->api->io);
-    for (size_t index = 0; index < wanted->count; index++) {
-        const struct pyr_record *one = &wanted->records[index];
-        const struct record record = {.key = {one->key, one->key_bytes},
-                                      .value = {one->value, one->value_bytes}};
-        bytes += builder_record_bytes_max(&record);
-    }
+    TRY(public_record_check(wanted->records, wanted->count, &limit, &bytes, reterr));
     TRY(client_batch_begin(cluster->api->client, bytes, ret_batch, reterr));
-    enum pyr_err err = PYR_OK;
-    for (size_t index = 0; index < wanted->count && err == PYR_OK; index++) {
-        const struct pyr_record *one = &wanted->records[index];
-        const struct record record = {.timestamp = now_ms,
-                                      .key = {one->key, one->key_bytes},
-                                      .value = {one->value, one->value_bytes}};
-        err = builder_add(&ret_batch->builder, &record, reterr);
+    for (size_t index = 0; index < wanted->count; index++) {
+        enum pyr_err err =
+            public_record_add(&ret_batch->builder, &wanted->records[index], now_ms, NULL);
         ASSERT(err == PYR_OK); /* The batch was sized for all records. */
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Return the producer that writer number @lane uses for @partition, creating it on first use. */
@@ -122,10 +115,11 @@ static enum pyr_err get_producer(struct cluster_target *cluster,
         .acks = (enum client_acks)cluster->options->acks,
         .lane = lane};
     ASSERT(lane < cluster->lane_count);
-    enum pyr_err err =
-        *producer ? PYR_OK : client_producer_open(client, &options, producer, reterr);
+    if (!*producer) {
+        TRY(client_producer_open(client, &options, producer, reterr));
+    }
     *ret_producer = *producer;
-    return err;
+    return PYR_OK;
 }
 
 /* Wait up to @timeout_ns (negative: forever) for @append. Return whether it completed. */
@@ -276,9 +270,10 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
     client_reader_close(reader->reader);
     reader->reader = NULL;
     reader->offset_end = bounds.committed;
-    return options.offset < bounds.committed || reader->is_following
-               ? client_reader_open(client, &options, &reader->reader, reterr)
-               : PYR_OK;
+    if (options.offset >= bounds.committed && !reader->is_following) {
+        return PYR_OK;
+    }
+    return client_reader_open(client, &options, &reader->reader, reterr);
 }
 
 static enum pyr_err cluster_reader_open(struct load_target *target,
@@ -289,7 +284,7 @@ static enum pyr_err cluster_reader_open(struct load_target *target,
 {
     struct target_reader *reader = calloc(1, sizeof *reader);
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }
     reader->cluster = cluster_of(target);
     reader->partition = partition;
@@ -320,11 +315,7 @@ static enum pyr_err cluster_reader_next(struct target_reader *reader,
         reader->reader, reader->is_following ? (uint32_t)timeout_ms : reader->cluster->timeout_ms,
         &view, reterr);
     if (err == PYR_OK) {
-        *ret_record = (struct pyr_record){.offset = view.offset,
-                                          .key = view.key.data,
-                                          .key_bytes = view.key.count,
-                                          .value = view.value.data,
-                                          .value_bytes = view.value.count};
+        *ret_record = public_record_from_view(&view, NULL, 0);
     }
     if (err == PYR_ERR_TIMEOUT && !reader->is_following) {
         return err_set(reterr, PYR_ERR_BUSY,
@@ -371,16 +362,13 @@ static uint64_t node_memory(struct client *client, int32_t node)
 static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
 {
     struct pyr_client *api = cluster_of(target)->api;
-    if (nodes[0] == 0) {
-        struct client_call call;
-        const struct wire_metadata_response *list = &call.response.as.metadata_response;
-        bool is_ok = view_get_metadata(api->client, CLIENT_CONTROLLER, 0,
-                                       cluster_of(target)->options->topic, &call, NULL) == PYR_OK;
-        for (uint32_t index = 0; is_ok && index < list->node_count && index < TARGET_WATCHED_MAX;
-             index++) {
-            nodes[index] = list->nodes[index].node.value;
+    struct pyr_cluster *list = NULL;
+    if (nodes[0] == 0 &&
+        pyr_cluster_read(api, cluster_of(target)->options->topic, &list, NULL) == PYR_OK) {
+        for (size_t index = 0; index < MIN(list->node_count, TARGET_WATCHED_MAX); index++) {
+            nodes[index] = list->nodes[index].id;
         }
-        client_call_release(api->client, &call);
+        pyr_cluster_free(list);
     }
     for (uint32_t index = 0; index < TARGET_WATCHED_MAX && nodes[index]; index++) {
         bytes[index] = node_memory(api->client, nodes[index]);
@@ -462,7 +450,7 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
         }
     }
     return has_memory ? PYR_OK
-                      : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %" PRIu32 " writers",
+                      : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %" PRIu32 " writers",
                                 cluster->lane_count);
 }
 
@@ -470,20 +458,18 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
 static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
-    struct wire_message message = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.name = bytes_of_text(options->topic),
-                            .partition_count =
-                                options->partitions > 0 ? (uint32_t)options->partitions : 1,
-                            .settings = {.sync = (uint8_t)options->sync,
-                                         .sync_interval_ms = options->sync_interval_ms,
-                                         .segment_bytes = (uint64_t)options->segment_bytes,
-                                         .retention_bytes = (uint64_t)options->retention_bytes},
-                            .timeout_ms = cluster->timeout_ms}};
-    enum pyr_err err = client_run(cluster->api->client, NULL, &message, NULL, reterr);
-    return err == PYR_OK || err == PYR_ERR_EXISTS
-               ? client_topic_await_leaders(cluster->api->client, options->topic, reterr)
-               : err;
+    struct pyr_topic_options topic;
+    pyr_topic_options_init(&topic);
+    topic.partitions = (uint32_t)MAX(options->partitions, 1);
+    topic.sync = options->sync;
+    topic.sync_interval_ms = options->sync_interval_ms;
+    topic.segment_bytes = (uint64_t)options->segment_bytes;
+    topic.retention_bytes = (uint64_t)options->retention_bytes;
+    enum pyr_err err = pyr_topic_create(cluster->api, options->topic, &topic, reterr);
+    if (err == PYR_ERR_EXISTS) {
+        return client_topic_await_leaders(cluster->api->client, options->topic, reterr);
+    }
+    return err;
 }
 
 /* Describe @topic and its acknowledgement guarantee for the report. */
@@ -551,26 +537,21 @@ static enum pyr_err topic_describe(struct cluster_target *cluster, struct pyr_er
     return err;
 }
 
-/* Connect to the cluster and create the topic if needed. */
+/* Connect to the cluster, create the topic if needed, and prepare the writers. */
 static enum pyr_err cluster_connect(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
     uint32_t threads = load_writer_count(options) + load_reader_count(options);
     cluster->timeout_ms = (uint32_t)(options->timeout_ns / NS_PER_MS);
-    const struct pyr_client_options client = {.name = "pyralog-load",
-                                              .timeout_ms = cluster->timeout_ms,
-                                              .connections =
-                                                  MIN(threads, CONNECTIONS_PER_NODE_MAX)};
-    TRY(connect_open(&options->profile, &client, true, &cluster->api, reterr));
+    TRY(load_connect(options, MIN(threads, CONNECTIONS_PER_NODE_MAX), &cluster->api, reterr));
     enum pyr_err err = topic_describe(cluster, reterr);
     if (err == PYR_ERR_NOT_FOUND && options->mode != LOAD_MODE_READ && !options->must_exist) {
-        err = topic_make(cluster, reterr);
-        err = err == PYR_OK ? topic_describe(cluster, reterr) : err;
+        TRY(topic_make(cluster, reterr));
+        err = topic_describe(cluster, reterr);
     }
-    if (err == PYR_OK) {
-        err = client_topic_open(cluster->api->client, options->topic, 0, &cluster->topic, reterr);
-    }
-    return err;
+    TRY(err);
+    TRY(client_topic_open(cluster->api->client, options->topic, 0, &cluster->topic, reterr));
+    return lanes_make(cluster, reterr);
 }
 
 enum pyr_err target_cluster_open(struct load_options *options,
@@ -592,14 +573,12 @@ enum pyr_err target_cluster_open(struct load_options *options,
     };
     struct cluster_target *cluster = calloc(1, sizeof *cluster);
     if (!cluster) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a client");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a client");
     }
     cluster->target.ops = &ops;
     cluster->options = options;
     enum pyr_err err = cluster_connect(cluster, reterr);
-    if (err == PYR_OK) {
-        err = lanes_make(cluster, reterr);
-    }
+
     if (err != PYR_OK) {
         cluster_close(&cluster->target);
         return err;

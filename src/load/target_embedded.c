@@ -72,7 +72,10 @@ static enum pyr_err store_wait(struct load_target *target,
     enum pyr_err err =
         pyr_log_wait(log, append->offset_end, timeout_ms, timeout_ms == 0 ? NULL : reterr);
     bool has_failed = err != PYR_OK && err != PYR_ERR_TIMEOUT;
-    return has_failed && timeout_ms == 0 ? pyr_log_wait(log, append->offset_end, 0, reterr) : err;
+    if (has_failed && timeout_ms == 0) {
+        return pyr_log_wait(log, append->offset_end, 0, reterr);
+    }
+    return err;
 }
 
 static enum pyr_err store_sync(struct load_target *target,
@@ -105,7 +108,7 @@ static enum pyr_err store_reader_open(struct load_target *target,
 {
     struct target_reader *reader = calloc(1, sizeof *reader);
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a reader");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }
     enum pyr_err err =
         pyr_reader_open(store_of(target)->logs[partition], place, &reader->reader, reterr);
@@ -176,6 +179,12 @@ static enum pyr_err logs_open(struct store_target *store, struct pyr_error *rete
 {
     const struct load_options *options = store->options;
     struct pyr_log_options log_options = load_log_options(options);
+    struct pyr_store_options store_options = load_store_options(options);
+    store->logs = calloc((size_t)options->partitions, sizeof(struct pyr_log *));
+    if (!store->logs) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the list of partitions");
+    }
+    TRY(pyr_store_open(options->dir, &store_options, &store->store, reterr));
     for (int64_t index = 0; index < options->partitions; index++) {
         TRY(pyr_store_log(store->store, options->topic, (uint32_t)index, &log_options,
                           &store->logs[index], reterr));
@@ -224,20 +233,13 @@ enum pyr_err target_store_open(const struct load_options *options,
         .reader_close = store_reader_close,
         .memory = store_memory,
     };
-    struct pyr_store_options store_options = load_store_options(options);
     struct store_target *store = calloc(1, sizeof *store);
     if (!store) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a store");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a store");
     }
     store->target.ops = &ops;
     store->options = options;
-    store->logs = calloc((size_t)options->partitions, sizeof(struct pyr_log *));
-    enum pyr_err err = store->logs
-                           ? pyr_store_open(options->dir, &store_options, &store->store, reterr)
-                           : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for logs");
-    if (err == PYR_OK) {
-        err = logs_open(store, reterr);
-    }
+    enum pyr_err err = logs_open(store, reterr);
     if (err != PYR_OK) {
         store_close(&store->target);
         return err;
@@ -253,6 +255,8 @@ enum pyr_err target_open(struct load_options *options,
                          struct pyr_error *reterr)
 {
     ASSERT(!options->dir != !options->cluster);
-    return options->cluster ? target_cluster_open(options, ret_target, reterr)
-                            : target_store_open(options, ret_target, reterr);
+    if (options->cluster) {
+        return target_cluster_open(options, ret_target, reterr);
+    }
+    return target_store_open(options, ret_target, reterr);
 }

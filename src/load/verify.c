@@ -147,8 +147,9 @@ static enum pyr_err scan_partition(const struct verify_scan *scan,
         }
         *next = record.offset + 1;
         err = check_record(scan->options, partition, &record, bounds->first, scan->acks, report);
-        bool must_poll = report->records % SIGNAL_RECORDS == 0;
-        report->signal = must_poll ? watch_signal_read(scan->signal_fd) : 0;
+        if (report->records % SIGNAL_RECORDS == 0) {
+            report->signal = watch_signal_read(scan->signal_fd);
+        }
     }
     int64_t end = ops->reader_offset(reader);
     *next = err == PYR_ERR_TIMEOUT && end > *next ? end : *next;
@@ -204,18 +205,16 @@ enum pyr_err verify_logs(const struct load_options *options,
 {
     *ret_report = (struct verify_report){.records = 0};
     uint64_t begin_ns = load_now_ns();
-
-    enum pyr_err err = PYR_OK;
     const struct verify_scan scan = {.options = options,
                                      .target = target,
                                      .acks = acks,
                                      .signal_fd = signal_fd,
                                      .report = ret_report};
-    for (int64_t index = 0; index < options->partitions && err == PYR_OK; index++) {
-        err = ret_report->signal == 0 ? verify_log(&scan, (uint32_t)index, reterr) : PYR_OK;
+    for (int64_t index = 0; index < options->partitions && ret_report->signal == 0; index++) {
+        TRY(verify_log(&scan, (uint32_t)index, reterr));
     }
     ret_report->duration_ns = load_now_ns() - begin_ns;
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err verify_target(const struct load_options *options,

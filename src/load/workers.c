@@ -117,7 +117,7 @@ static enum pyr_err workers_create(struct load_workers *workers, struct pyr_erro
         has_memory = index >= writers || worker_allocate(worker);
     }
     if (!has_memory) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for %u threads",
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %u threads",
                        workers->stats->lane_count);
     }
     return PYR_OK;
@@ -129,7 +129,7 @@ static enum pyr_err filler_make(struct load_workers *workers, struct pyr_error *
 
     workers->filler = malloc(bytes);
     if (!workers->filler) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for records");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for records");
     }
     struct prng prng = prng_of((uint64_t)workers->options->seed, STREAM_FILLER);
     prng_fill(&prng, (struct bytes_mut){workers->filler, bytes});
@@ -158,10 +158,8 @@ enum pyr_err workers_open(struct load_options *options,
     ASSERT(stats->run == 0);
 
     stats->run = choose_run_id();
-    enum pyr_err err = target_open(options, &workers->target, reterr);
-    if (err == PYR_OK) {
-        err = workers_create(workers, reterr);
-    }
+    TRY(target_open(options, &workers->target, reterr));
+    enum pyr_err err = workers_create(workers, reterr);
     if (err == PYR_OK) {
         err = filler_make(workers, reterr);
     }
@@ -269,7 +267,6 @@ enum pyr_err workers_acks(const struct load_workers *workers,
                           struct pyr_error *reterr)
 {
     int64_t partitions = workers->options->partitions;
-    enum pyr_err err = PYR_OK;
     ASSERT(workers->threads_started == 0);
 
     for (uint32_t index = 0; index < load_writer_count(workers->options); index++) {
@@ -279,9 +276,10 @@ enum pyr_err workers_acks(const struct load_workers *workers,
                                     .stream = (uint32_t)(worker->number * partitions + partition),
                                     .count = worker->acked[partition],
                                     .offset = -1};
-            bool must_add = ack.count > 0 && err == PYR_OK;
-            err = must_add ? acks_add(acks, &ack, reterr) : err;
+            if (ack.count > 0) {
+                TRY(acks_add(acks, &ack, reterr));
+            }
         }
     }
-    return err;
+    return PYR_OK;
 }

@@ -161,9 +161,10 @@ static enum pyr_err load_files(const struct tls_context *context,
     enum pyr_err err = verify_own(ssl, X509_PURPOSE_SSL_SERVER, ret_expiry_s, reterr);
     if (err == PYR_OK && options->node != 0) {
         err = verify_own(ssl, X509_PURPOSE_SSL_CLIENT, ret_expiry_s, reterr);
-        err = err ? err
-                  : tls_context_check_node(context, SSL_CTX_get0_certificate(ssl), options->node,
-                                           reterr);
+        if (err == PYR_OK) {
+            err = tls_context_check_node(context, SSL_CTX_get0_certificate(ssl), options->node,
+                                         reterr);
+        }
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "cannot use the certificate '%s' with the CA '%s'", files->cert,

@@ -108,7 +108,7 @@ static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *ret_bytes
 {
     struct tls_session *session = BIO_get_data(bio);
     if (!reserve_output(session) || bytes > OUTPUT_BYTES - session->output_end) {
-        (void)fail(session, "out of memory for the output");
+        (void)fail(session, "out of memory for outgoing TLS records");
         return 0;
     }
     memcpy(session->output + session->output_end, data, bytes);
@@ -358,7 +358,7 @@ void tls_refund(const struct tls_session *session)
 int tls_read(struct tls_session *session, const struct iovec *parts, int count, size_t *ret_bytes)
 {
     size_t total = 0;
-    size_t filled = 0; /* Of parts[0]. */
+    size_t filled = 0; /* The bytes used in parts[0]. */
     bool is_stuck = false;
     session->is_drained = false;
     ERR_clear_error();
@@ -395,7 +395,7 @@ static int encrypt_range(struct tls_session *session,
                          size_t bytes)
 {
     if (!reserve_output(session)) {
-        return fail(session, "out of memory for the output");
+        return fail(session, "out of memory for outgoing TLS records");
     }
     uint8_t *record = session->output + OUTPUT_BYTES;
     size_t used = 0;

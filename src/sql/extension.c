@@ -51,11 +51,10 @@ static enum pyr_err extension_connect(struct extension *extension,
     catalog->client = NULL;
     pyr_client_options_init(&options);
     options.profile = profile;
-    enum pyr_err err =
-        pyr_client_open(addresses[0] ? addresses : NULL, &options, &catalog->client, reterr);
-    err = err ? err : sql_catalog_refresh(catalog, reterr);
-    extension->addresses = err == PYR_OK ? sqlite3_mprintf("%s", target) : NULL;
-    return err;
+    TRY(pyr_client_open(addresses[0] ? addresses : NULL, &options, &catalog->client, reterr));
+    TRY(sql_catalog_refresh(catalog, reterr));
+    extension->addresses = sqlite3_mprintf("%s", target);
+    return PYR_OK;
 }
 
 static void call_connect(sqlite3_context *context, int count, sqlite3_value **values)

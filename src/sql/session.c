@@ -321,12 +321,8 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     int depth = 0;
     uint64_t rows = 0;
     uint64_t start_ns = kernel_now_mono_ns(NULL);
-    enum pyr_err err = read_rows(sql, statement->query, NULL, &rows, reterr);
+    TRY(read_rows(sql, statement->query, NULL, &rows, reterr));
     uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
-
-    if (err != PYR_OK) {
-        return err;
-    }
     while (result->column_count < COUNT_OF(columns)) {
         result_add_text(result, columns[result->column_count++]);
     }
@@ -338,7 +334,7 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
             depth--;
         }
         explain_step(sql, result, depth, step ? step : "");
-        depth += depth < PLAN_DEPTH_MAX - 1;
+        depth = MIN(depth + 1, PLAN_DEPTH_MAX - 1);
         parents[depth] = sqlite3_column_int(statement->plan, 0);
     }
     explain_row(result, "planning", (int64_t[]){-1, -1, -1, (int64_t)statement->planning_ns});
@@ -356,8 +352,9 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     uint64_t rows = 0;
 
     /* Local views and tables have no versions, so a change to them empties the cache. */
-    catalog->generation +=
-        !sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0;
+    if (!sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0) {
+        catalog->generation++;
+    }
     catalog->scan_count = 0;
     catalog->is_timed = statement->plan != NULL;
     catalog->versions = (struct sql_versions){
@@ -365,8 +362,12 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
                        !statement->plan && !statement->is_volatile};
     result->generation = catalog->generation;
     sql->saw_volatile = false;
-    enum pyr_err err = statement->plan ? explain(statement, result, reterr)
-                                       : read_rows(sql, statement->query, result, &rows, reterr);
+    enum pyr_err err;
+    if (statement->plan) {
+        err = explain(statement, result, reterr);
+    } else {
+        err = read_rows(sql, statement->query, result, &rows, reterr);
+    }
     if (err == PYR_OK &&
         (sqlite3_str_errcode(result->values) || sqlite3_str_errcode(result->data))) {
         err = sql_no_memory(reterr);
@@ -410,10 +411,15 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
     if (status == SQLITE_OK && statement->plan) {
         status = bind_parameters(statement->plan, parameters, expected, result->key);
     }
-    enum pyr_err err = status != SQLITE_OK                ? statement_error(sql, status, reterr)
-                       : sqlite3_str_errcode(result->key) ? sql_no_memory(reterr)
-                                                          : PYR_OK;
-    struct result *cached = err == PYR_OK ? cache_take(sql, result->key) : NULL;
+    enum pyr_err err = PYR_OK;
+    struct result *cached = NULL;
+    if (status != SQLITE_OK) {
+        err = statement_error(sql, status, reterr);
+    } else if (sqlite3_str_errcode(result->key)) {
+        err = sql_no_memory(reterr);
+    } else {
+        cached = cache_take(sql, result->key);
+    }
     if (cached) {
         result_free(result);
         result = cached;
@@ -535,6 +541,18 @@ void pyr_sql_options_init(struct pyr_sql_options *options)
     *options = (struct pyr_sql_options){.result_bytes_max = RESULT_BYTES_DEFAULT};
 }
 
+static enum pyr_err open_catalog(struct sql_catalog *catalog, struct pyr_error *reterr)
+{
+    if (sqlite3_open(":memory:", &catalog->db) != SQLITE_OK) {
+        return sql_no_memory(reterr);
+    }
+    TRY(sql_catalog_init(catalog, catalog->db, reterr));
+    if (catalog->client) {
+        TRY(sql_catalog_refresh(catalog, reterr));
+    }
+    return PYR_OK;
+}
+
 enum pyr_err pyr_sql_open(struct pyr_client *client,
                           const struct pyr_sql_options *options,
                           struct pyr_sql **ret_sql,
@@ -556,10 +574,7 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
     sql->options = options ? *options : sql->options;
     sql->catalog.client = client;
     sql->catalog.level = sql->options.level;
-    enum pyr_err err = sqlite3_open(":memory:", &sql->catalog.db) == SQLITE_OK
-                           ? sql_catalog_init(&sql->catalog, sql->catalog.db, reterr)
-                           : sql_no_memory(reterr);
-    err = err == PYR_OK && client ? sql_catalog_refresh(&sql->catalog, reterr) : err;
+    enum pyr_err err = open_catalog(&sql->catalog, reterr);
     if (err != PYR_OK) {
         pyr_sql_close(sql);
         return err;

@@ -123,8 +123,10 @@ static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
     plan.is_sorted = info->nOrderBy > 0;
     for (int index = 0; index < info->nOrderBy; index++, column++) {
         const struct sqlite3_index_orderby *order = &info->aOrderBy[index];
-        column += column == PARTITION && order->iColumn == OFFSET && plan.values[SQL_EQ] &&
-                  bounds[PARTITION].first == bounds[PARTITION].last;
+        if (column == PARTITION && order->iColumn == OFFSET && plan.values[SQL_EQ] &&
+            bounds[PARTITION].first == bounds[PARTITION].last) {
+            column++;
+        }
         plan.is_sorted &= order->iColumn == column && column <= OFFSET && !order->desc;
     }
     return plan;

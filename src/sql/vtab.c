@@ -129,7 +129,10 @@ static int cursor_step(struct sql_cursor *cursor, bool is_first)
     struct pyr_error error;
 
     cursor->is_end = false;
-    enum pyr_err err = is_first ? vtab->source->start(cursor, &error) : PYR_OK;
+    enum pyr_err err = PYR_OK;
+    if (is_first) {
+        err = vtab->source->start(cursor, &error);
+    }
     if (err == PYR_OK && !cursor->is_end) {
         err = vtab->source->next(cursor, &error);
     }
@@ -415,9 +418,8 @@ static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
 {
     struct pyr_cluster *cluster = NULL;
     bool is_table = false;
-    enum pyr_err err = sql_vtab_check(vtab, reterr);
-
-    err = err ? err : pyr_cluster_read(vtab->catalog->client, NULL, &cluster, reterr);
+    TRY(sql_vtab_check(vtab, reterr));
+    enum pyr_err err = pyr_cluster_read(vtab->catalog->client, NULL, &cluster, reterr);
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
         const char *name = cluster->topics[index].name;
         if (strcmp(name, vtab->name) == 0) {
@@ -430,9 +432,10 @@ static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
         }
     }
     pyr_cluster_free(cluster);
-    return err || !is_table
-               ? err
-               : pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
+    if (err != PYR_OK || !is_table) {
+        return err;
+    }
+    return pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
 }
 
 /* Define the columns. @fields are the @count arguments of CREATE VIRTUAL TABLE. If there are none,
@@ -491,9 +494,12 @@ static int vtab_connect(sqlite3 *db,
     vtab->catalog = registration->catalog;
     vtab->kv = registration->kv;
     vtab->name = sqlite3_mprintf("%.*s", (int)strcspn(words[0], ":"), words[0]);
-    enum pyr_err err = !vtab->name ? sql_no_memory(&error)
-                       : vtab->kv  ? PYR_OK
-                                   : open_in_cluster(vtab, words, &error);
+    enum pyr_err err = PYR_OK;
+    if (!vtab->name) {
+        err = sql_no_memory(&error);
+    } else if (!vtab->kv) {
+        err = open_in_cluster(vtab, words, &error);
+    }
     if (err != PYR_OK || define_columns(vtab, words + 3, count - 3, &error) != PYR_OK) {
         (void)vtab_disconnect(&vtab->base);
         err_wrap(&error, "cannot open '%s'", words[0]);

@@ -53,10 +53,10 @@ void force_exit_disarm(struct force_exit *force_exit)
 static void *first_wait(void *ctx)
 {
     struct interrupt *interrupt = ctx;
-    enum signals_event news = SIGNALS_NOTHING;
+    enum signals_event event = SIGNALS_NOTHING;
     uint64_t one = 1;
-    while (news != SIGNALS_STOP && news != SIGNALS_RELOAD && !atomic_load(&interrupt->is_over)) {
-        news = signals_wait(&interrupt->signals, -1);
+    while (event != SIGNALS_STOP && event != SIGNALS_RELOAD && !atomic_load(&interrupt->is_over)) {
+        event = signals_wait(&interrupt->signals, -1);
     }
     if (!atomic_load(&interrupt->is_over)) {
         atomic_store(&interrupt->is_requested, true);

@@ -183,21 +183,20 @@ static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
                                       .offset_end = cli->options.min_version + 1};
     const struct pyr_kv_read_options read = {(enum pyr_level)cli->options.level, &write, 1, NULL};
     pyr_kv_reader_set_options(cli->reader, &read);
-    enum pyr_err err = pyr_kv_get_many(cli->reader, keys, cli->operand_count, entries, reterr);
-    for (size_t index = 0; index < cli->operand_count && err == PYR_OK; index++) {
+    TRY(pyr_kv_get_many(cli->reader, keys, cli->operand_count, entries, reterr));
+    for (size_t index = 0; index < cli->operand_count; index++) {
         const struct pyr_kv_entry *entry = &entries[index];
         if (!entry->value) {
             missing = missing ? missing : cli->operands[index];
         } else if (cli->operand_count == 1 && !cli->session->is_json) {
-            err = print_value(cli, entry, reterr);
+            TRY(print_value(cli, entry, reterr));
         } else {
-            err = print_entry(cli, entry, pyr_kv_partition(cli->kv, entry->key, entry->key_bytes),
-                              reterr);
+            TRY(print_entry(cli, entry, pyr_kv_partition(cli->kv, entry->key, entry->key_bytes),
+                            reterr));
         }
     }
-    return err == PYR_OK && missing
-               ? err_set(reterr, PYR_ERR_NOT_FOUND, "key '%s' does not exist", missing)
-               : err;
+    return missing ? err_set(reterr, PYR_ERR_NOT_FOUND, "key '%s' does not exist", missing)
+                   : PYR_OK;
 }
 
 /* -- Writing -- */
@@ -240,18 +239,26 @@ static enum pyr_err write_changes(struct kv_cli *cli,
 /* Set the key in the first operand to @value, or to the standard input if @value is NULL. */
 static enum pyr_err put_one(struct kv_cli *cli, const char *value, struct pyr_error *reterr)
 {
-    struct pyr_kv_write write = {.key = cli->operands[0]};
-    char *input = value ? NULL : malloc(BATCH_BYTES_MAX + 1);
-    if (!value && !input) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the value");
+    struct pyr_kv_write write = {.key = cli->operands[0], .value = value};
+    enum pyr_err err;
+    if (value) {
+        write.value_bytes = strlen(value);
+        return write_changes(cli, &write, 1, reterr);
     }
-    write.value = value ? value : input;
-    write.value_bytes = value ? strlen(value) : fread(input, 1, BATCH_BYTES_MAX + 1, stdin);
-    enum pyr_err err = ferror(stdin) ? err_set_errno(reterr, errno, "cannot read the value")
-                       : write.value_bytes > BATCH_BYTES_MAX
-                           ? err_set(reterr, PYR_ERR_TOO_LARGE, "the value is larger than %s",
-                                     format_bytes(BATCH_BYTES_MAX).text)
-                           : write_changes(cli, &write, 1, reterr);
+    char *input = malloc(BATCH_BYTES_MAX + 1);
+    if (!input) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for reading standard input");
+    }
+    write.value = input;
+    write.value_bytes = fread(input, 1, BATCH_BYTES_MAX + 1, stdin);
+    if (ferror(stdin)) {
+        err = err_set_errno(reterr, errno, "cannot read the value");
+    } else if (write.value_bytes > BATCH_BYTES_MAX) {
+        err = err_set(reterr, PYR_ERR_TOO_LARGE, "the value is larger than %s",
+                      format_bytes(BATCH_BYTES_MAX).text);
+    } else {
+        err = write_changes(cli, &write, 1, reterr);
+    }
     free(input);
     return err;
 }
@@ -266,7 +273,7 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
     }
     struct pyr_kv_write *writes = calloc(ARGS_OPERANDS_MAX, sizeof *writes);
     if (!writes) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the changes");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the keys to write");
     }
     for (size_t index = 0; index < count; index++) {
         const char *value = step > 1 ? cli->operands[index * step + 1] : NULL;
@@ -281,7 +288,10 @@ static enum pyr_err write_operands(struct kv_cli *cli, size_t step, struct pyr_e
 
 static enum pyr_err put_keys(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    return cli->operand_count == 1 ? put_one(cli, NULL, reterr) : write_operands(cli, 2, reterr);
+    if (cli->operand_count == 1) {
+        return put_one(cli, NULL, reterr);
+    }
+    return write_operands(cli, 2, reterr);
 }
 
 static enum pyr_err delete_keys(struct kv_cli *cli, struct pyr_error *reterr)
@@ -326,13 +336,15 @@ static enum pyr_err scan_table(struct kv_cli *cli, struct pyr_error *reterr)
     uint64_t count = 0;
 
     range.limit = (uint64_t)cli->options.limit;
-    enum pyr_err err =
-        shows_progress ? pyr_kv_estimate(cli->reader, &range, &total, reterr) : PYR_OK;
-    err = err ? err : pyr_kv_scan(cli->reader, &range, reterr);
+    if (shows_progress) {
+        TRY(pyr_kv_estimate(cli->reader, &range, &total, reterr));
+    }
+    enum pyr_err err = pyr_kv_scan(cli->reader, &range, reterr);
     while (err == PYR_OK && !ferror(stdout) && pyr_kv_next(cli->reader, &entry)) {
         err =
             print_entry(cli, &entry, pyr_kv_partition(cli->kv, entry.key, entry.key_bytes), reterr);
-        total += ++count > total;
+        count++;
+        total = MAX(total, count);
         if (shows_progress && io_now_mono_ns(cli->client->io) >= due_ns) {
             due_ns = io_now_mono_ns(cli->client->io) + PROGRESS_MS * NS_PER_MS;
             (void)fprintf(stderr, "\r%s of about %s keys [%-*s]\x1b[K", format_count(count).text,
@@ -341,7 +353,8 @@ static enum pyr_err scan_table(struct kv_cli *cli, struct pyr_error *reterr)
         }
     }
     (void)fputs(shows_progress ? "\r\x1b[K" : "", stderr);
-    return err == PYR_OK ? pyr_kv_scan_error(cli->reader, reterr) : err;
+    TRY(err);
+    return pyr_kv_scan_error(cli->reader, reterr);
 }
 
 static enum pyr_err export_table(struct kv_cli *cli, struct pyr_error *reterr)
@@ -448,8 +461,13 @@ static enum pyr_err import_line(struct import *import, struct bytes line, struct
 {
     cJSON *object = NULL;
 
-    line.count -= line.count > 0 && line.data[line.count - 1] == '\r';
-    reterr->code = line.count > 0 ? body_parse_text("the line", line, &object, reterr) : PYR_OK;
+    if (line.count > 0 && line.data[line.count - 1] == '\r') {
+        line.count--;
+    }
+    if (line.count == 0) {
+        return PYR_OK;
+    }
+    reterr->code = body_parse_text("the line", line, &object, reterr);
     if (object) {
         import_object(import, line, object, reterr);
         cJSON_Delete(object);

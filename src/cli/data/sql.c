@@ -229,13 +229,17 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     shell->progress_ns = start_ns + PROGRESS_MS * NS_PER_MS;
     (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, NULL);
     enum pyr_err err = pyr_sql_prepare(shell->sql, text, &statement, reterr);
-    err = err ? err : pyr_sql_execute(statement, parameters, given->count, &result, reterr);
+    if (err == PYR_OK) {
+        err = pyr_sql_execute(statement, parameters, given->count, &result, reterr);
+    }
     (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
     (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
     uint64_t duration_ns = io_now_mono_ns(shell->client->io) - start_ns;
     (void)fputs(terminal_can_redraw(stderr) ? "\r\x1b[K" : "",
                 stderr); /* Erase the progress bar. */
-    err = err ? err : put_result(&result, (enum format)shell->options.format, reterr);
+    if (err == PYR_OK) {
+        err = put_result(&result, (enum format)shell->options.format, reterr);
+    }
     if (err == PYR_OK && shell->is_interactive && result.column_count > 0) {
         (void)printf("(%s in %s%s)\n", plural(result.row_count, "row").text,
                      format_duration(duration_ns).text, result.is_cached ? ", cached" : "");

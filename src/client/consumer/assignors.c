@@ -44,8 +44,11 @@ static void topic_range(struct assign *assign, uint32_t topic, uint32_t subscrib
     uint32_t over = assign->topics[topic].count % subscribers;
     for (uint32_t member = 0; member < assign->member_count; member++) {
         bool is_reading = assign->members[member].subscribes[topic];
-        uint32_t count = is_reading ? each + (over > 0) : 0;
-        over -= is_reading && over > 0;
+        uint32_t count = is_reading ? each : 0;
+        if (is_reading && over > 0) {
+            count++;
+            over--;
+        }
         for (uint32_t given = 0; given < count; given++) {
             set_owner(assign, next++, member);
         }

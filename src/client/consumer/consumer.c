@@ -149,7 +149,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
         uint32_t space = consumer->source_capacity > 0 ? 2 * consumer->source_capacity : 4;
         struct source *sources = realloc(consumer->sources, space * sizeof *sources);
         if (!sources) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition");
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an assigned partition");
         }
         consumer->sources = sources;
         consumer->source_capacity = space;

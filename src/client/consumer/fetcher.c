@@ -28,10 +28,8 @@ struct client_reader {
     /* True if the next fetch is the first at this position. That fetch does not long-poll, so the
      * reader learns the log's bounds at once. */
     bool is_fresh;
-    bool
-        /* The fetch offset was past the log end of a replica that may be lagging, so ask the leader
-         * next. */
-        needs_leader_check;
+    /* The fetch offset was past the log end of a replica that may lag, so ask the leader next. */
+    bool needs_leader_check;
     bool is_resolving; /* A seek to `position` is pending: its offset has not been looked up yet. */
     enum client_position position;
     int64_t timestamp_ms;
@@ -142,26 +140,23 @@ static enum pyr_err position_resolve(struct client_reader *reader,
                                      uint64_t deadline_ns,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-    while (reader->is_resolving && err == PYR_OK) {
+    while (reader->is_resolving) {
         if (!reader->is_fetching) {
             struct wire_message message = list_offsets_request(
                 reader->client, reader->options.partition, reader->position, reader->timestamp_ms);
-            err = reader_send(reader, &message, reterr);
+            TRY(reader_send(reader, &message, reterr));
         }
-        if (err == PYR_OK && !fetch_wait(reader, deadline_ns)) {
+        if (!fetch_wait(reader, deadline_ns)) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out looking up the start offset");
         }
-        if (err != PYR_OK) {
-            return err;
-        }
-        err = list_offsets_result(&reader->fetch, &reader->offset, reterr);
+        enum pyr_err err = list_offsets_result(&reader->fetch, &reader->offset, reterr);
         client_call_release(reader->client, &reader->fetch);
         reader->is_resolving = err != PYR_OK;
         reader->offset_next = reader->offset;
         reader->cleaned_to = INT64_MAX; /* A new reader needs no earlier tombstones. */
+        TRY(err);
     }
-    return err;
+    return PYR_OK;
 }
 
 static bool budget_charge(struct client_reader *reader, int64_t bytes)
@@ -420,17 +415,18 @@ static enum pyr_err batch_next(struct client_reader *reader,
                                uint64_t deadline_ns,
                                struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
-
     if (reader->is_walking) {
         reader->is_walking = false;
-        err = record_iter_end(&reader->walk, reterr);
+        TRY(record_iter_end(&reader->walk, reterr));
     }
-    if (err == PYR_OK && reader->rest.count == 0) {
+    if (reader->rest.count == 0) {
         reader->offset = reader->frame ? reader->offset_next : reader->offset;
-        err = batches_fill(reader, deadline_ns, reterr);
+        TRY(batches_fill(reader, deadline_ns, reterr));
     }
-    return err == PYR_OK && reader->rest.count > 0 ? batch_open(reader, reterr) : err;
+    if (reader->rest.count == 0) {
+        return PYR_OK;
+    }
+    return batch_open(reader, reterr);
 }
 
 enum pyr_err client_reader_next(struct client_reader *reader,

@@ -125,10 +125,10 @@ static enum pyr_err on_joined(struct client_group *group, struct pyr_error *rete
     }
     bool is_leader = bytes_equal(response->group_leader, bytes_of_text(group->id));
     group->watches_growth = is_leader;
-    enum pyr_err err =
-        is_leader && !response->has_assignment && response->member_count > 0
-            ? group_assignments_compute(group->client, response, &group->computed, reterr)
-            : PYR_OK;
+    enum pyr_err err = PYR_OK;
+    if (is_leader && !response->has_assignment && response->member_count > 0) {
+        err = group_assignments_compute(group->client, response, &group->computed, reterr);
+    }
     if (err != PYR_OK) {
         /* Rejoin: sending GROUP_SYNC now would give every member an empty assignment. */
         group->phase = GROUP_PHASE_JOINING;
@@ -346,8 +346,11 @@ static enum pyr_err sync_step(struct client_group *group,
         const struct wire_group_sync_response *response = &call.response.as.group_sync_response;
         ASSERT(call.response.kind == WIRE_GROUP_SYNC_RESPONSE);
         enum wire_verdict verdict = (enum wire_verdict)response->verdict;
-        err = verdict == WIRE_VERDICT_DONE ? assignment_adopt(group, response->assignment, reterr)
-                                           : on_rejected(group, verdict, reterr);
+        if (verdict == WIRE_VERDICT_DONE) {
+            err = assignment_adopt(group, response->assignment, reterr);
+        } else {
+            err = on_rejected(group, verdict, reterr);
+        }
     }
     client_call_release(group->client, &call);
     return err;

@@ -194,6 +194,9 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     struct pyr_batch batch = {.topic = client_topic_name(source->topic),
                               .partition = source->number};
 
+    if (!source->reader) {
+        TRY(source_open_reader(consumer, source, reterr));
+    }
     TRY(source_resolve_start(consumer, source, reterr));
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
     if (err == PYR_OK) {
@@ -204,9 +207,7 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
     } else if (err == PYR_ERR_TIMEOUT && !source->is_end_reported && source_is_at_end(source)) {
         err = PYR_OK;
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     batch.is_partition_end = source_is_at_end(source);
     source->is_end_reported = batch.is_partition_end;
     batch.is_end = all_ends_reported(consumer);
@@ -237,10 +238,7 @@ static enum pyr_err sources_poll(struct pyr_consumer *consumer,
             continue;
         }
         source->is_end_reported = source->is_end_reported && !is_end_pending;
-        enum pyr_err err = source->reader ? PYR_OK : source_open_reader(consumer, source, reterr);
-        if (err == PYR_OK) {
-            err = source_poll(consumer, source, ret_batch, reterr);
-        }
+        enum pyr_err err = source_poll(consumer, source, ret_batch, reterr);
         if (err == PYR_ERR_TIMEOUT) {
             continue;
         }
@@ -266,8 +264,9 @@ static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error
         ASSERT(source->offset_returned >= -1); /* -1: no record was returned yet. */
         source->offset_processed = source->offset_returned;
     }
-    return consumer->records ? PYR_OK
-                             : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for records");
+    return consumer->records
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a poll's records");
 }
 
 /* Return when a poll should stop sleeping. A group member wakes before @deadline_ns to handle
@@ -288,14 +287,16 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
 
     uint64_t deadline_ns = api_deadline_ns(consumer->client, timeout_ms);
     bool has_time = true;
-    enum pyr_err err = PYR_OK;
     while (has_time) {
         bool is_woken = false;
         uint64_t events = events_read(consumer, &is_woken);
         if (is_woken) {
             return err_set(reterr, PYR_ERR_CLOSED, "pyr_consumer_wake was called");
         }
-        err = consumer->membership ? consumer_group_step(consumer, deadline_ns, reterr) : PYR_OK;
+        enum pyr_err err = PYR_OK;
+        if (consumer->membership) {
+            err = consumer_group_step(consumer, deadline_ns, reterr);
+        }
         if (err == PYR_OK) {
             err = sources_poll(consumer, ret_batch, reterr);
         }

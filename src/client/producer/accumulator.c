@@ -321,7 +321,7 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
     struct partition_queue *queue =
         calloc(1, sizeof *queue + COMPRESS_WORKSPACE_ALIGNMENT + workspace);
     if (!queue) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition's send queue");
     }
     enum pyr_err err = client_producer_open(client, &inner, &queue->inner, reterr);
     if (err != PYR_OK) {

@@ -222,6 +222,9 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
 {
     struct client *client = producer->client;
 
+    if (producer->options.is_plain) {
+        return PYR_OK;
+    }
     client_lock(client);
     bool is_broken = producer->stream.is_broken;
     bool is_empty = !producer->stream.first;
@@ -310,7 +313,7 @@ enum pyr_err client_produce_start(struct client_producer *producer,
     ASSERT(batch->frame);
 
     (void)pthread_mutex_lock(&producer->lock);
-    enum pyr_err err = producer->options.is_plain ? PYR_OK : stream_renew(producer, reterr);
+    enum pyr_err err = stream_renew(producer, reterr);
     if (err == PYR_OK) {
         err = append_start(producer, batch, append, reterr);
     } else {
