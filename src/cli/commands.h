@@ -2,7 +2,7 @@
 /*
  * The table of pyralog's commands.
  *
- * To add a command, define a struct args_command and list it in commands.c. Help, completion and
+ * To add a command, define a struct args_command and list it in commands.def. Help, completion and
  * the golden help files are generated from the table.
  */
 #ifndef CLI_COMMANDS_H
@@ -10,70 +10,9 @@
 
 #include "cli/common/session.h"
 
-/* All commands, grouped by their first word. */
-extern const struct args_command topic_create_command;
-extern const struct args_command topic_list_command;
-extern const struct args_command topic_describe_command;
-extern const struct args_command topic_alter_command;
-extern const struct args_command topic_trim_command;
-extern const struct args_command topic_delete_command;
-extern const struct args_command topic_restore_command;
-extern const struct args_command produce_command;
-extern const struct args_command consume_command;
-extern const struct args_command sql_command;
-extern const struct args_command group_list_command;
-extern const struct args_command group_describe_command;
-extern const struct args_command group_reset_command;
-extern const struct args_command group_delete_command;
-extern const struct args_command kv_create_command;
-extern const struct args_command kv_list_command;
-extern const struct args_command kv_describe_command;
-extern const struct args_command kv_get_command;
-extern const struct args_command kv_put_command;
-extern const struct args_command kv_del_command;
-extern const struct args_command kv_cas_command;
-extern const struct args_command kv_incr_command;
-extern const struct args_command kv_scan_command;
-extern const struct args_command kv_watch_command;
-extern const struct args_command kv_import_command;
-extern const struct args_command kv_export_command;
-extern const struct args_command why_command;
-extern const struct args_command doctor_command;
-extern const struct args_command top_command;
-extern const struct args_command slow_command;
-extern const struct args_command profile_command;
-extern const struct args_command cluster_init_command;
-extern const struct args_command cluster_status_command;
-extern const struct args_command cluster_check_command;
-extern const struct args_command cluster_transfer_command;
-extern const struct args_command cluster_elect_command;
-extern const struct args_command cluster_add_command;
-extern const struct args_command cluster_set_address_command;
-extern const struct args_command cluster_rebalance_command;
-extern const struct args_command cluster_remove_command;
-extern const struct args_command backup_create_command;
-extern const struct args_command backup_verify_command;
-extern const struct args_command backup_restore_command;
-extern const struct args_command user_create_command;
-extern const struct args_command user_passwd_command;
-extern const struct args_command user_delete_command;
-extern const struct args_command user_list_command;
-extern const struct args_command user_quota_command;
-extern const struct args_command user_token_command;
-extern const struct args_command acl_add_command;
-extern const struct args_command acl_remove_command;
-extern const struct args_command acl_list_command;
-extern const struct args_command admin_command;
-extern const struct args_command log_stat_command;
-extern const struct args_command log_dump_command;
-extern const struct args_command log_verify_command;
-extern const struct args_command log_repair_command;
-extern const struct args_command dev_command;
-extern const struct args_command serve_command;
-extern const struct args_command config_check_command;
-extern const struct args_command config_print_command;
-extern const struct args_command config_schema_command;
-extern const struct args_command completion_command;
+#define COMMAND(name) extern const struct args_command name;
+#include "cli/commands.def"
+#undef COMMAND
 
 /** Return the command at @index, or NULL if @index is one past the last. Larger values are
  * invalid. */

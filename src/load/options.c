@@ -309,7 +309,7 @@ static enum pyr_err check_table_options(const struct load_options *options,
     bool has_log_options = options->mode != LOAD_MODE_APPEND ||
                            options->order != LOAD_ORDER_SEQUENTIAL || options->batch > 0 ||
                            options->async_max > 0 || options->rate > 0 || options->count > 0 ||
-                           options->warmup_ns > 0 || options->acks != CLIENT_ACKS_ALL;
+                           options->warmup_ns > 0 || options->acks != PYR_ACKS_ALL;
     bool has_verify_options = options->must_verify || options->ack_file ||
                               options->verify_against || options->reports.count > 0 ||
                               options->baseline;
@@ -340,7 +340,7 @@ static enum pyr_err check_combinations(const struct load_options *options, struc
         return err_set(reterr, PYR_ERR_INVALID,
                        "--mode=read does not append; remove --ack-file, --async and --verify");
     }
-    if (options->acks == CLIENT_ACKS_NONE && (options->ack_file || options->must_verify)) {
+    if (options->acks == PYR_ACKS_NONE && (options->ack_file || options->must_verify)) {
         return err_set(
             reterr, PYR_ERR_INVALID,
             "--acks=none leaves no acknowledgements to verify; remove --ack-file and --verify");

@@ -63,8 +63,8 @@ struct load_options {
     int64_t order;       /* enum load_order */
     int64_t backend;     /* enum pyr_backend */
     int64_t compression; /* enum pyr_compression */
-    int64_t acks;  /* An enum client_acks. This and the next two fields apply only to a cluster. */
-    int64_t level; /* enum client_level */
+    int64_t acks;  /* An enum pyr_acks. This and the next two fields apply only to a cluster. */
+    int64_t level; /* enum pyr_level */
     int64_t timeout_ns; /* Per append. */
     int64_t batch;
     int64_t threads;

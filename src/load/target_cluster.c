@@ -112,7 +112,7 @@ static enum pyr_err get_producer(struct cluster_target *cluster,
     struct client *client = cluster->api->client;
     const struct client_producer_options options = {
         .partition = client_topic_partition(client, cluster->topic, partition),
-        .acks = (enum client_acks)cluster->options->acks,
+        .acks = (enum pyr_acks)cluster->options->acks,
         .lane = lane};
     ASSERT(lane < cluster->lane_count);
     if (!*producer) {
@@ -259,7 +259,7 @@ static enum pyr_err cluster_reader_seek(struct target_reader *reader,
     TRY(cluster_bounds(&cluster->target, reader->partition, &bounds, reterr));
     struct client_reader_options options = {
         .partition = client_topic_partition(client, cluster->topic, reader->partition),
-        .level = (enum client_level)cluster->options->level,
+        .level = (enum pyr_level)cluster->options->level,
         .lane = reader->lane,
         /* A random read needs only one batch. */
         .bytes_max = cluster->options->order == LOAD_ORDER_RANDOM ? 1 : 0,
@@ -476,8 +476,8 @@ static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error 
 static void describe_guarantees(struct cluster_target *cluster, const struct wire_topic *topic)
 {
     static const char *const early[] = {
-        [CLIENT_ACKS_LEADER] = "when the leader has it in memory",
-        [CLIENT_ACKS_NONE] = "as soon as the record is sent, without waiting for a response",
+        [PYR_ACKS_LEADER] = "when the leader has it in memory",
+        [PYR_ACKS_NONE] = "as soon as the record is sent, without waiting for a response",
     };
     const struct load_options *options = cluster->options;
     const struct wire_settings *settings = &topic->settings;
@@ -489,7 +489,7 @@ static void describe_guarantees(struct cluster_target *cluster, const struct wir
                    options->cluster, topic->partition_count, topic->partition_count == 1 ? "" : "s",
                    settings->replication_factor, settings->replication_factor == 1 ? "" : "s");
     (void)snprintf(words->sync, sizeof words->sync, "%s", topic_sync(topic));
-    if (options->acks != CLIENT_ACKS_ALL) {
+    if (options->acks != PYR_ACKS_ALL) {
         (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", early[options->acks]);
         return;
     }

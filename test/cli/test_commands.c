@@ -16,14 +16,14 @@
  *
  * Covers cli/common/connect.c, admin/snapshot.c, cli/cluster/status.c, cli/data/topic.c,
  * cli/data/topic_trim.c, cli/data/topic_list.c, cli/common/topic_print.c, cli/data/produce.c,
- * cli/data/produce_input.c, cli/data/produce_receipt.c, cli/common/interrupt.c, cli/data/consume.c,
- * cli/data/consume_group.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
+ * cli/data/produce_input.c, cli/common/interrupt.c, cli/data/consume.c,
+ * cli/common/session.c, cli/data/consume_print.c, cli/data/group.c, load/target_cluster.c and
  * load/target_embedded.c; and with cluster/test_diagnostics.py cli/cluster/why.c,
  * admin/diagnosis.c, admin/diagnosis_nodes.c, admin/rates.c, cli/cluster/check.c,
  * cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
  * cli/cluster/transfer.c,
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
- * cli/common/terminal.c, cli/cluster/view.c, admin/describe.c and admin/json.c; and with
+ * cli/common/terminal.c, admin/describe.c and admin/json.c; and with
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
  * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
  * protocol/http/users.c and admin/http_auth.c.

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Options that users know from Kafka's tools, kcat and rpk, against a real node; and shell completion.
 
-Covers cli/common/completion.c and cli/common/session.c.
+Covers cli/common/completion.c.
 """
 import base64
 import json

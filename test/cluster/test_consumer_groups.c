@@ -113,7 +113,7 @@ static void taken(void *ctx, const struct client_assignment *shares, uint32_t co
 
 static void reader_open(struct reader *reader,
                         struct fixture *fixture,
-                        enum client_assignor assignor,
+                        enum pyr_assignor assignor,
                         const char *instance)
 {
     static const char *const topics[] = {"orders"};
@@ -233,13 +233,13 @@ TEST(client_group, rebalances_and_survives_coordinator_move)
     struct fixture fixture;
     struct reader readers[MEMBERS] = {0};
     fixture_open(&fixture);
-    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_STICKY, NULL);
+    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_STICKY, NULL);
     settle(readers, 1);
     CHECK_INT(readers[0].offsets[0], -1);
     commit_twice(&readers[0], 6);
 
-    reader_open(&readers[1], &fixture, CLIENT_ASSIGNOR_STICKY, NULL);
-    reader_open(&readers[2], &fixture, CLIENT_ASSIGNOR_RANGE, NULL);
+    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_STICKY, NULL);
+    reader_open(&readers[2], &fixture, PYR_ASSIGNOR_RANGE, NULL);
     settle(readers, MEMBERS);
     for (uint32_t number = 0; number < PARTITIONS; number++) {
         uint32_t owner = 0;
@@ -271,8 +271,8 @@ TEST(client_group, evicts_stalled_member)
     struct fixture fixture;
     struct reader readers[2] = {{.session_ms = SESSION_MS_SHORT}, {.session_ms = SESSION_MS_SHORT}};
     fixture_open(&fixture);
-    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
-    reader_open(&readers[1], &fixture, CLIENT_ASSIGNOR_ROUND_ROBIN, NULL);
+    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, NULL);
+    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_ROUND_ROBIN, NULL);
     settle(readers, 2);
     CHECK(readers[0].owned != 0);
 
@@ -294,19 +294,19 @@ TEST(client_group, static_member_keeps_its_assignment)
     struct fixture fixture;
     struct reader readers[MEMBERS] = {0};
     fixture_open(&fixture);
-    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_RANGE, "first");
-    reader_open(&readers[1], &fixture, CLIENT_ASSIGNOR_RANGE, NULL);
+    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[1], &fixture, PYR_ASSIGNOR_RANGE, NULL);
     settle(readers, 2);
     uint8_t owned = readers[0].owned;
     int32_t assignment_count = readers[1].assignment_count;
 
     client_group_close(readers[0].group);
-    reader_open(&readers[0], &fixture, CLIENT_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[0], &fixture, PYR_ASSIGNOR_RANGE, "first");
     settle(readers, 2);
     CHECK_INT(readers[0].owned, owned);
     CHECK_INT(readers[1].assignment_count, assignment_count);
 
-    reader_open(&readers[2], &fixture, CLIENT_ASSIGNOR_RANGE, "first");
+    reader_open(&readers[2], &fixture, PYR_ASSIGNOR_RANGE, "first");
     settle(readers + 1, 2);
     enum pyr_err err = PYR_OK;
     for (int32_t steps = 0; steps < STEPS_MAX && err != PYR_ERR_CONDITION; steps++) {

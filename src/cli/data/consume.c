@@ -61,12 +61,13 @@ bool consume_parse_time(const char *text, int64_t *ret_time_ms)
     return false;
 }
 
-enum pyr_err consume_resolve_offset(struct cli_session *session,
-                                    struct client_partition *partition,
-                                    const char *option,
-                                    const char *position,
-                                    int64_t *ret_offset,
-                                    struct pyr_error *reterr)
+/* Resolve @position, the value of @option, to an offset in @partition. */
+static enum pyr_err resolve_offset(struct cli_session *session,
+                                   struct client_partition *partition,
+                                   const char *option,
+                                   const char *position,
+                                   int64_t *ret_offset,
+                                   struct pyr_error *reterr)
 {
     static const struct parse_range offsets = {0, INT64_MAX};
     int64_t ago_ns = 0;
@@ -93,6 +94,62 @@ enum pyr_err consume_resolve_offset(struct cli_session *session,
                               reterr);
 }
 
+enum pyr_err positions_resolve(struct cli_session *session,
+                               const char *name,
+                               const char *option,
+                               const char *position,
+                               struct positions *positions,
+                               struct pyr_error *reterr)
+{
+    struct view *view = NULL;
+    char topic[TOPIC_NAME_BYTES_MAX + 1] = "";
+    uint32_t first = 0;
+    TRY(view_open(session->client, NULL, &view, reterr));
+    enum pyr_err err = view_scope(view, name, &first, &positions->count, reterr);
+    if (err == PYR_OK) {
+        struct bytes text = view->partitions[first].topic->name;
+        (void)snprintf(topic, sizeof topic, "%.*s", (int)text.count, (const char *)text.data);
+        positions->first = view->partitions[first].row->number;
+    }
+    view_close(session->client, view);
+    TRY(err);
+    TRY(connect_open_topic(session, topic, &positions->topic, reterr));
+    positions->offsets = calloc(positions->count, sizeof *positions->offsets);
+    ASSERT(positions->offsets);
+    for (uint32_t index = 0; index < positions->count; index++) {
+        struct client_partition *partition =
+            client_topic_partition(session->client, positions->topic, positions->first + index);
+        TRY(resolve_offset(session, partition, option, position, &positions->offsets[index],
+                           reterr));
+    }
+    return PYR_OK;
+}
+
+void positions_print(const struct cli_session *session,
+                     const struct positions *positions,
+                     uint32_t index,
+                     const char *key,
+                     const char *text)
+{
+    const char *topic = client_topic_name(positions->topic);
+    uint32_t number = positions->first + index;
+    if (session->is_json) {
+        struct json json = json_start(stdout);
+        json_put_format(&json, "log", "%s-%" PRIu32, topic, number);
+        json_put_int(&json, key, positions->offsets[index]);
+        json_finish(&json);
+    } else {
+        (void)printf("%s-%" PRIu32 ": %s %" PRId64 "\n", topic, number, text,
+                     positions->offsets[index]);
+    }
+}
+
+void positions_free(struct cli_session *session, struct positions *positions)
+{
+    client_topic_close(session->client, positions->topic);
+    free(positions->offsets);
+}
+
 /* Resolve @position in partition @number. */
 static enum pyr_err find_offset(const struct consume *consume,
                                 uint32_t number,
@@ -102,8 +159,7 @@ static enum pyr_err find_offset(const struct consume *consume,
 {
     struct client_partition *partition =
         client_topic_partition(consume->session->client, consume->topic, number);
-    return consume_resolve_offset(consume->session, partition, "--from", position, ret_offset,
-                                  reterr);
+    return resolve_offset(consume->session, partition, "--from", position, ret_offset, reterr);
 }
 
 /* Ignore PYR_ERR_CONDITION from a commit. It means a rebalance, which the next poll handles. */
@@ -189,7 +245,7 @@ static enum pyr_err print_batch(struct consume *consume,
         pyr_consumer_unassign(consume->consumer, consume->name, (int32_t)batch->partition);
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
                        "%s-%" PRIu32 ": the offset to read is out of range: the log ends, or was "
-                                     "truncated, at offset %" PRId64 "%s",
+                       "truncated, at offset %" PRId64 "%s",
                        consume->name, batch->partition, batch->gap_first,
                        consume->options->group ? "; choose another with 'pyralog group reset'"
                                                : "");

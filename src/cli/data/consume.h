@@ -24,15 +24,33 @@ struct consume_options {
     bool is_from_beginning;
 };
 
-/** Resolve @position, the value of @option, to an offset in @partition. @position may be "start",
- * "end", an offset, an age or a timestamp. Returns PYR_ERR_INVALID for anything else, or an error
- * of client_find_offset. */
-MUST_CHECK enum pyr_err consume_resolve_offset(struct cli_session *session,
-                                               struct client_partition *partition,
-                                               const char *option,
-                                               const char *position,
-                                               int64_t *ret_offset,
-                                               struct pyr_error *reterr);
+/* An offset in each of `count` consecutive partitions of a topic. */
+struct positions {
+    struct client_topic *topic;
+    uint32_t first;
+    uint32_t count;
+    int64_t *offsets;
+};
+
+/** Resolve @position, the value of @option, in each partition of @name, which is a topic or one
+ * partition. A position is "start", "end", an offset, an age or a timestamp.
+ * The caller zeroes @positions, and must call positions_free even after an error. */
+MUST_CHECK enum pyr_err positions_resolve(struct cli_session *session,
+                                          const char *name,
+                                          const char *option,
+                                          const char *position,
+                                          struct positions *positions,
+                                          struct pyr_error *reterr);
+
+/** Print the offset at @index with its partition's name: after @text, or as the JSON field @key. */
+void positions_print(const struct cli_session *session,
+                     const struct positions *positions,
+                     uint32_t index,
+                     const char *key,
+                     const char *text);
+
+/** Release what positions_resolve has stored in @positions. */
+void positions_free(struct cli_session *session, struct positions *positions);
 
 /** Parse @text as an RFC 3339 timestamp or a UTC date. Return false if it is neither. */
 bool consume_parse_time(const char *text, int64_t *ret_time_ms);

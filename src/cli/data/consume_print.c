@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/json.h"
 #include "cli/data/consume.h"
+#include "protocol/http/records.h"
 
 #define FORMAT_DIRECTIVES "skSKtpoTh%"
 
@@ -110,31 +110,6 @@ static void put_formatted(const char *format,
     }
 }
 
-/* -- JSON -- */
-
-static void put_json(const struct pyr_batch *batch, const struct pyr_record *record)
-{
-    struct json json = json_start(stdout);
-    json_put_text(&json, "topic", batch->topic);
-    json_put_uint(&json, "partition", batch->partition);
-    json_put_int(&json, "offset", record->offset);
-    json_put_int(&json, "timestamp_ms", record->timestamp_ms);
-    json_put_bytes(&json, "key", (struct bytes){record->key, record->key_bytes});
-    json_put_bytes(&json, "value", (struct bytes){record->value, record->value_bytes});
-    if (record->header_count > 0) {
-        json_begin_array(&json, "headers");
-    }
-    for (size_t index = 0; index < record->header_count; index++) {
-        const struct pyr_header *header = &record->headers[index];
-        json_begin_object(&json, NULL);
-        json_put_bytes(&json, "key",
-                       (struct bytes){(const uint8_t *)header->key, header->key_bytes});
-        json_put_bytes(&json, "value", (struct bytes){header->value, header->value_bytes});
-        json_end(&json);
-    }
-    json_finish(&json);
-}
-
 /* -- Entry points -- */
 
 void record_print(const struct cli_session *session,
@@ -143,7 +118,9 @@ void record_print(const struct cli_session *session,
 {
     const struct consume_options *options = session->options;
     if (session->is_json) {
-        put_json(batch, record);
+        struct json json = json_to_file(stdout);
+        (void)records_put_record(&json, batch, record);
+        json_finish(&json);
         return;
     }
     if (options->format) {

@@ -75,58 +75,24 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
 
 /* -- Reset -- */
 
-static void print_new_offset(const struct snapshot_partition *partition,
-                             int64_t offset,
-                             bool is_json)
-{
-    if (is_json) {
-        struct json json = json_start(stdout);
-        json_put_text(&json, "log", partition->name);
-        json_put_int(&json, "offset", offset);
-        json_finish(&json);
-    } else {
-        (void)printf("%s: reset to offset %" PRId64 "\n", partition->name, offset);
-    }
-}
-
-/* Reset the group's offsets in @count @partitions of one topic to the --to position. */
-static enum pyr_err partitions_reset(struct cli_session *session,
-                                     const struct snapshot_partition *partitions,
-                                     uint32_t count,
-                                     struct pyr_error *reterr)
-{
-    const struct group_options *options = session->options;
-    struct client *client = session->client;
-    struct client_group_offsets places = {.first = partitions->row->number, .count = count};
-    char name[TOPIC_NAME_BYTES_MAX + 1];
-    int64_t *offsets = calloc(count, sizeof *offsets);
-    struct bytes text = partitions->topic->name;
-    ASSERT(offsets && text.count < sizeof name);
-    (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
-    enum pyr_err err = client_topic_open(client, name, 0, &places.topic, reterr);
-    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        err = consume_resolve_offset(
-            session, client_topic_partition(client, places.topic, places.first + index), "--to",
-            options->to, &offsets[index], reterr);
-    }
-    places.offsets = offsets;
-    err = err == PYR_OK ? client_group_reset(client, session->args.operands[0], &places, reterr)
-                        : err;
-    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-        print_new_offset(&partitions[index], offsets[index], session->is_json);
-    }
-    client_topic_close(client, places.topic);
-    free(offsets);
-    return err;
-}
-
 static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    uint32_t first = 0;
-    uint32_t count = 0;
-    TRY(cli_open_view(session, NULL, reterr));
-    TRY(view_scope(session->view, session->args.operands[1], &first, &count, reterr));
-    enum pyr_err err = partitions_reset(session, &session->view->partitions[first], count, reterr);
+    const struct group_options *options = session->options;
+    struct positions to = {0};
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err =
+        positions_resolve(session, session->args.operands[1], "--to", options->to, &to, reterr);
+    if (err == PYR_OK) {
+        const struct client_group_offsets offsets = {.topic = to.topic,
+                                                     .first = to.first,
+                                                     .count = to.count,
+                                                     .offsets = to.offsets};
+        err = client_group_reset(session->client, session->args.operands[0], &offsets, reterr);
+    }
+    for (uint32_t index = 0; index < to.count && err == PYR_OK; index++) {
+        positions_print(session, &to, index, "offset", "reset to offset");
+    }
+    positions_free(session, &to);
     return with_hint(session, err, reterr);
 }
 

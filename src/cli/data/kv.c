@@ -224,7 +224,7 @@ static enum pyr_err write_changes(struct kv_cli *cli,
     TRY(pyr_kv_write(cli->kv, writes, count, &receipt, reterr));
     int64_t last = receipt.offset_end - 1;
     if (cli->session->is_json) {
-        records_put_receipt(stdout, cli->name, &receipt);
+        records_put_receipt(stdout, cli->name, &receipt, receipt.offset_end - receipt.offset);
     } else if (last < receipt.offset) {
         (void)printf("nothing to delete\n");
     } else if (last == receipt.offset) {
@@ -559,26 +559,23 @@ static const char *const levels[] =
 
 /* clang-format off */
 #define FIELD(name) .field = offsetof(struct kv_options, name)
-#define TEXT_ROW(option, placeholder, member, about)                                              \
-    {.name = (option), .value = (placeholder), .kind = ARGS_TEXT, FIELD(member), .help = (about)}
-#define FLAG_ROW(option, member, about)                                                           \
-    {.name = (option), .kind = ARGS_FLAG, FIELD(member), .help = (about)}
 #define NUMBER_ROW(option, member, least, about)                                                  \
     {.name = (option), .value = "N", .kind = ARGS_NUMBER, FIELD(member),                          \
      .range = {(least), INT64_MAX - 1}, .help = (about)}
 #define LEVEL_ROW                                                                                 \
     {.name = "level", .value = "LEVEL", .default_value = "leader", .kind = ARGS_CHOICE,           \
-     FIELD(level), .names = levels, .name_count = COUNT_OF(levels),                               \
+     FIELD(level), NAMES(levels),                                                                 \
      .help = "read consistency: leader (every acknowledged write), local (any replica, which "    \
              "may be stale), or quorum (confirmed with a quorum on each read)"}
 #define TTL_ROW                                                                                   \
     {.name = "ttl", .value = "TIME", .kind = ARGS_DURATION, FIELD(ttl_ns),                        \
      .range = {NS_PER_MS, INT64_MAX}, .help = "let the written keys expire after this time"}
-#define COUNTER_ROW FLAG_ROW("counter", is_counter, "decode the counters that kv incr writes")
+#define COUNTER_ROW                                                                               \
+    {"counter", NULL, NULL, "decode the counters that kv incr writes", ARGS_FLAG, FIELD(is_counter)}
 #define RANGE_ROWS                                                                                \
-    TEXT_ROW("prefix", "TEXT", prefix, "only keys that start with this text"),                    \
-    TEXT_ROW("first", "KEY", first, "only this key and later ones"),                              \
-    TEXT_ROW("end", "KEY", end, "only keys before this one")
+    {"prefix", "TEXT", NULL, "only keys that start with this text", ARGS_TEXT, FIELD(prefix)},    \
+    {"first", "KEY", NULL, "only this key and later ones", ARGS_TEXT, FIELD(first)},              \
+    {"end", "KEY", NULL, "only keys before this one", ARGS_TEXT, FIELD(end)}
 
 /* Define `pyralog kv @verb`, which has the options in <verb>_rows and runs @action. */
 #define KV_COMMAND(verb, action, operands, least, most, ...)                                      \
@@ -611,7 +608,8 @@ KV_COMMAND(get, get_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog kv get users ada", "pyralog kv get --json users ada grace"));
 
 static const struct args_option put_rows[] = {
-    TTL_ROW, FLAG_ROW("if-absent", if_absent, "fail and write nothing if a key already exists"),
+    TTL_ROW, {"if-absent", NULL, NULL, "fail and write nothing if a key already exists", ARGS_FLAG,
+     FIELD(if_absent)},
     CONNECT_ROWS("print the receipt as a JSON object")};
 KV_COMMAND(put, put_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
     .summary = "set keys to values",
@@ -657,11 +655,12 @@ KV_COMMAND(incr, increment_counter, "TABLE KEY", 2, 2,
 
 static const struct args_option scan_rows[] = {
     RANGE_ROWS,
-    TEXT_ROW("index", "NAME", index,
-             "scan this secondary index; --prefix, --first and --end then refer to its field"),
-    FLAG_ROW("reverse", is_backward, "scan in descending order"),
+    {"index", "NAME", NULL,
+     "scan this secondary index; --prefix, --first and --end then refer to its field",
+     ARGS_TEXT, FIELD(index)},
+    {"reverse", NULL, NULL, "scan in descending order", ARGS_FLAG, FIELD(is_backward)},
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
-    FLAG_ROW("keys-only", is_keys_only, "do not read or print the values"),
+    {"keys-only", NULL, NULL, "do not read or print the values", ARGS_FLAG, FIELD(is_keys_only)},
     LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
 KV_COMMAND(scan, scan_table, "TABLE", 1, 1,
     .summary = "print keys and values in order",
@@ -687,8 +686,9 @@ KV_COMMAND(watch, watch_table, "TABLE", 1, 1,
                       "pyralog kv watch --from=120,97,133 users"));
 
 static const struct args_option import_rows[] = {
-    TEXT_ROW("key-field", "NAME", key_field,
-             "store each whole line as a value, under the key in this top-level field"),
+    {"key-field", "NAME", NULL,
+     "store each whole line as a value, under the key in this top-level field",
+     ARGS_TEXT, FIELD(key_field)},
     TTL_ROW, CONNECT_ROWS("print one JSON object")};
 KV_COMMAND(import, import_files, "TABLE", 1, ARGS_OPERANDS_MAX,
     .summary = "load keys and values from JSON lines",

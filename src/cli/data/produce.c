@@ -15,10 +15,10 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
-#include "base/json.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
 #include "cli/data/produce_input.h"
+#include "protocol/http/records.h"
 
 enum {
     BATCHES_MAX = 32, /* Batches in flight. */
@@ -89,32 +89,12 @@ static void tally_add(struct tally *total, const struct pyr_delivery *delivery)
     total->records += delivery->record_count;
 }
 
-static void tally_print_json(const char *topic, const struct tally *tally)
-{
-    const struct pyr_receipt *receipt = &tally->receipt;
-    struct json json = json_start(stdout);
-    json_put_text(&json, "topic", topic);
-    json_put_uint(&json, "partition", receipt->partition);
-    json_put_uint(&json, "records", tally->records);
-    if (receipt->offset < 0) {
-        json_put_bool(&json, "acknowledged", false);
-    } else {
-        json_put_int(&json, "offset", receipt->offset);
-        json_put_int(&json, "offset_end", receipt->offset_end);
-        json_put_format(&json, "epoch", "%d.%d", receipt->epoch / EPOCH_NODES,
-                        receipt->epoch % EPOCH_NODES);
-        json_put_uint(&json, "replicas_in_memory", receipt->replicas_in_memory);
-        json_put_uint(&json, "replicas_durable", receipt->replicas_durable);
-    }
-    json_finish(&json);
-}
-
 static void tally_print(const struct cli_session *session, const struct tally *tally)
 {
     const struct pyr_receipt *receipt = &tally->receipt;
     const char *topic = session->args.operands[0];
     if (session->is_json) {
-        tally_print_json(topic, tally);
+        records_put_receipt(stdout, topic, receipt, (int64_t)tally->records);
         return;
     }
     (void)printf("%s-%" PRIu32 ": %s", topic, receipt->partition,

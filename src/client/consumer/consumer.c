@@ -107,9 +107,6 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
                                 struct source *source,
                                 struct pyr_error *reterr)
 {
-    static const enum client_level levels[] = {[PYR_LEVEL_LEADER] = CLIENT_LEVEL_LEADER,
-                                               [PYR_LEVEL_LOCAL] = CLIENT_LEVEL_LOCAL,
-                                               [PYR_LEVEL_QUORUM] = CLIENT_LEVEL_QUORUM};
     struct client *client = consumer->client->client;
     const struct position *place = &source->position;
     bool is_known = !place->is_time && place->offset >= 0;
@@ -118,7 +115,7 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
         .offset = is_known ? place->offset : 0,
         .epoch = is_known ? place->epoch : 0,
         .needs_tombstones = consumer->needs_tombstones,
-        .level = levels[consumer->options.level],
+        .level = consumer->options.level,
         .lane = source->number,
         .bytes_max = consumer->options.fetch_bytes,
         .budget = &consumer->budget,

@@ -328,11 +328,6 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                const struct pyr_group_options *options,
                                struct pyr_error *reterr)
 {
-    static const enum client_assignor assignors[] = {[PYR_ASSIGNOR_STICKY] = CLIENT_ASSIGNOR_STICKY,
-                                                     [PYR_ASSIGNOR_RANGE] = CLIENT_ASSIGNOR_RANGE,
-                                                     [PYR_ASSIGNOR_ROUND_ROBIN] =
-                                                         CLIENT_ASSIGNOR_ROUND_ROBIN};
-
     TRY(api_check_fork(consumer->client, reterr));
 
     if (consumer->membership || !group || options->topic_count == 0 ||
@@ -353,7 +348,7 @@ enum pyr_err pyr_consumer_join(struct pyr_consumer *consumer,
                                                .topics = options->topics,
                                                .topic_count = (uint32_t)options->topic_count,
                                                .instance = options->instance,
-                                               .assignor = assignors[options->assignor],
+                                               .assignor = options->assignor,
                                                .session_ms = options->session_ms,
                                                .rebalance_ms = options->poll_ms_max,
                                                .on_assigned = on_assigned,

@@ -90,9 +90,9 @@ static enum pyr_err reader_send(struct client_reader *reader,
 /* Start a fetch at offset_next. */
 static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *reterr)
 {
-    static const uint8_t levels[] = {[CLIENT_LEVEL_LOCAL] = WIRE_LEVEL_LOCAL,
-                                     [CLIENT_LEVEL_LEADER] = WIRE_LEVEL_LEADER,
-                                     [CLIENT_LEVEL_QUORUM] = WIRE_LEVEL_QUORUM};
+    static const uint8_t levels[] = {[PYR_LEVEL_LOCAL] = WIRE_LEVEL_LOCAL,
+                                     [PYR_LEVEL_LEADER] = WIRE_LEVEL_LEADER,
+                                     [PYR_LEVEL_QUORUM] = WIRE_LEVEL_QUORUM};
     const struct client_reader_options *options = &reader->options;
     /* Limit the fetch's long-poll wait to half the client timeout, so that it returns in time. */
     uint32_t half_ms = reader->client->timeout_ms / 2;
@@ -268,7 +268,7 @@ static enum pyr_err response_accept(struct client_reader *reader, struct pyr_err
     bool is_outside = !divergence_check(reader) && err == PYR_ERR_OUT_OF_RANGE;
     bool is_behind = is_outside && reader->offset_next > reader->committed;
     reader->needs_leader_check =
-        is_behind && !reader->needs_leader_check && reader->options.level == CLIENT_LEVEL_LOCAL;
+        is_behind && !reader->needs_leader_check && reader->options.level == PYR_LEVEL_LOCAL;
     if (reader->needs_leader_check) {
         err = PYR_OK; /* Retry at leader consistency. */
     } else if (is_outside && (is_behind || reader->offset_next < reader->start)) {

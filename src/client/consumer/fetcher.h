@@ -15,17 +15,12 @@
 #ifndef CONSUMER_FETCHER_H
 #define CONSUMER_FETCHER_H
 
+#include "pyralog.h"
+
 #include "client/client.h"
 #include "record/iterator.h"
 
 struct client_reader;
-
-/* Read consistency level. */
-enum client_level {
-    CLIENT_LEVEL_LEADER, /* Read from the leader, which first confirms that it still leads. */
-    CLIENT_LEVEL_LOCAL,  /* Read up to the queried node's high watermark, which may be stale. */
-    CLIENT_LEVEL_QUORUM, /* Each read is confirmed by a quorum of replicas. */
-};
 
 /* Limits the memory that several readers use for decompressed batches. */
 struct reader_budget {
@@ -44,7 +39,7 @@ struct client_reader_options {
     int32_t epoch;
     /* Even at the log start, the caller may know keys already, and must not miss their deletion. */
     bool needs_tombstones;
-    enum client_level level;
+    enum pyr_level level;
     uint32_t lane;      /* See client_call.lane. */
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
     /* Called on an I/O thread when a response arrives. Must not block or call the reader. May be

@@ -30,16 +30,11 @@
 #ifndef CONSUMER_GROUP_MEMBER_H
 #define CONSUMER_GROUP_MEMBER_H
 
+#include "pyralog.h"
+
 #include "client/client.h"
 
 struct client_group;
-
-/* Partition assignment strategy. The group uses one that all members support. */
-enum client_assignor {
-    CLIENT_ASSIGNOR_STICKY,      /* Balanced, moving as few partitions as possible. */
-    CLIENT_ASSIGNOR_RANGE,       /* A contiguous range of each topic per member. */
-    CLIENT_ASSIGNOR_ROUND_ROBIN, /* Round-robin across all topics. */
-};
 
 /* A partition assigned to this member. */
 struct client_assignment {
@@ -59,9 +54,9 @@ struct client_group_options {
     /* Static membership ID: a member that restarts within session_ms keeps its partitions. If NULL,
      * the member is dynamic and leaves the group on close. */
     const char *instance;
-    enum client_assignor assignor; /* Preferred strategy. */
-    uint32_t session_ms;           /* Session timeout. */
-    uint32_t rebalance_ms;         /* Maximum time between steps. */
+    enum pyr_assignor assignor; /* Preferred strategy. */
+    uint32_t session_ms;        /* Session timeout. */
+    uint32_t rebalance_ms;      /* Maximum time between steps. */
 
     /** Called with a new assignment, which stays valid until it is revoked. */
     void (*on_assigned)(void *ctx, const struct client_assignment *assignments, uint32_t count);

@@ -19,7 +19,7 @@
 #include "io/io.h"
 #include "record/consumer_protocol.h"
 
-/* Kafka's assignor names, in the order of enum client_assignor. */
+/* Kafka's assignor names, in the order of enum pyr_assignor. */
 static const char *const protocol_names[] = {"sticky", "range", "roundrobin"};
 
 enum { PROTOCOLS = COUNT_OF(protocol_names) };

@@ -46,13 +46,8 @@ static void batch_report(struct producer_batch *pending)
 {
     struct partition_queue *queue = pending->partition_queue;
     struct pyr_producer *producer = queue->producer;
-    const struct client_receipt *whole = &pending->append.receipt;
-    struct pyr_receipt receipt = {.offset = whole->offset,
-                                  .offset_end = whole->offset_end,
-                                  .epoch = whole->epoch,
-                                  .replicas_in_memory = whole->replicas_in_memory,
-                                  .replicas_durable = whole->replicas_durable,
-                                  .partition = queue->number};
+    const struct pyr_receipt *whole = &pending->append.receipt;
+    struct pyr_receipt receipt = *whole;
     const struct pyr_delivery delivery = {receipt, pending->append.error,
                                           (uint64_t)pending->batch.builder.record_count,
                                           pending->record_first, pending->record_last};
@@ -127,7 +122,8 @@ static void batch_send(struct producer_batch *pending)
         err = client_produce_start(queue->inner, &batch, append, &append->error);
     }
     if (err != PYR_OK) {
-        append->receipt = (struct client_receipt){.offset = -1, .offset_end = -1};
+        append->receipt =
+            (struct pyr_receipt){.offset = -1, .offset_end = -1, .partition = queue->number};
         producer_lock(producer);
         pending->queue_next = producer->failed;
         producer->failed = pending;
@@ -304,13 +300,10 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
     struct client *client = producer->client->client;
     ASSERT(!producer->queues[number]);
 
-    static const enum client_acks acks[] = {[PYR_ACKS_ALL] = CLIENT_ACKS_ALL,
-                                            [PYR_ACKS_LEADER] = CLIENT_ACKS_LEADER,
-                                            [PYR_ACKS_NONE] = CLIENT_ACKS_NONE};
     const struct pyr_producer_options *options = &producer->options;
     const struct client_producer_options inner = {
         .partition = client_topic_partition(client, producer->topic, number),
-        .acks = acks[options->acks],
+        .acks = options->acks,
         .is_plain = !options->is_idempotent,
         .number = options->is_idempotent ? &producer->number : NULL,
         .token = options->token >= 0 ? &options->token : NULL,

@@ -167,7 +167,7 @@ enum pyr_err client_producer_open(struct client *client,
     producer->options = *options;
     producer->stamp = BATCH_IDENTITY_NONE;
     /* Disable idempotence (is_plain) if there are no acknowledgements, since nothing is retried. */
-    producer->options.is_plain = options->is_plain || options->acks == CLIENT_ACKS_NONE;
+    producer->options.is_plain = options->is_plain || options->acks == PYR_ACKS_NONE;
     (void)pthread_mutex_init(&producer->lock, NULL);
     producer->token = options->token ? *options->token : WIRE_NONE;
     producer->owns_id = !options->number;
@@ -203,9 +203,9 @@ static void append_done(struct client_call *call)
     const struct wire_produce_response *response = &call->response.as.produce_response;
 
     append->error = call->error;
-    append->receipt = (struct client_receipt){.partition = producer->options.partition->number,
-                                              .offset = -1,
-                                              .offset_end = -1};
+    append->receipt = (struct pyr_receipt){.partition = producer->options.partition->number,
+                                           .offset = -1,
+                                           .offset_end = -1};
     if (call->error.code == PYR_OK && call->response.kind == WIRE_PRODUCE_RESPONSE) {
         append->receipt.epoch = response->epoch;
         append->receipt.offset = response->offset;
@@ -259,9 +259,9 @@ static enum pyr_err append_start(struct client_producer *producer,
                                  struct client_append *append,
                                  struct pyr_error *reterr)
 {
-    static const uint8_t acks[] = {[CLIENT_ACKS_ALL] = WIRE_ACKS_ALL,
-                                   [CLIENT_ACKS_LEADER] = WIRE_ACKS_LEADER,
-                                   [CLIENT_ACKS_NONE] = WIRE_ACKS_NONE};
+    static const uint8_t acks[] = {[PYR_ACKS_ALL] = WIRE_ACKS_ALL,
+                                   [PYR_ACKS_LEADER] = WIRE_ACKS_LEADER,
+                                   [PYR_ACKS_NONE] = WIRE_ACKS_NONE};
     const struct client_producer_options *options = &producer->options;
     uint32_t timeout_ms =
         options->timeout_ms > 0 ? options->timeout_ms : producer->client->timeout_ms;
@@ -290,7 +290,7 @@ static enum pyr_err append_start(struct client_producer *producer,
         .stream = options->is_plain ? NULL : &producer->stream,
         .lane = lane_of(options->lane, false),
         .is_idempotent = !options->is_plain,
-        .is_one_way = options->acks == CLIENT_ACKS_NONE,
+        .is_one_way = options->acks == PYR_ACKS_NONE,
         .deadline_ns = append->deadline_ns,
         .done = append_done,
         .ctx = append,
@@ -332,7 +332,7 @@ static void produce_done(struct client_append *append)
 
 enum pyr_err client_produce(struct client_producer *producer,
                             struct client_batch *batch,
-                            struct client_receipt *ret_receipt,
+                            struct pyr_receipt *ret_receipt,
                             struct pyr_error *reterr)
 {
     sem_t wake;

@@ -21,19 +21,13 @@
 #ifndef PRODUCER_PARTITION_PRODUCER_H
 #define PRODUCER_PARTITION_PRODUCER_H
 
+#include "pyralog.h"
+
 #include "client/client.h"
 #include "record/adaptive_compress.h"
 #include "record/builder.h"
 
 struct client_producer;
-
-/* When an append is acknowledged. */
-enum client_acks {
-    /* Once a write quorum has the batch, as durably as the topic's sync policy requires. */
-    CLIENT_ACKS_ALL,
-    CLIENT_ACKS_LEADER, /* Once the leader has it in memory. */
-    CLIENT_ACKS_NONE,   /* Once sent. */
-};
 
 /* A producer ID and its epoch. The cluster issues each ID only once, but a client may use one ID
  * for several producers if they write to different partitions. */
@@ -44,7 +38,7 @@ struct client_producer_id {
 
 struct client_producer_options {
     struct client_partition *partition;
-    enum client_acks acks;
+    enum pyr_acks acks;
     /* Disable idempotence: no producer ID or sequence, and no retry after a lost response. */
     bool is_plain;
     /* Producer ID (copied), or NULL to request one. If set, starting an append never blocks. */
@@ -52,16 +46,6 @@ struct client_producer_options {
     const int64_t *token; /* Fencing token (see RAISE_TOKEN), or NULL. Copied. */
     uint32_t lane;        /* See client_call.lane. */
     uint32_t timeout_ms;  /* Per append; 0: the client's timeout. */
-};
-
-/* The result of a successful append. */
-struct client_receipt {
-    uint32_t partition;
-    int32_t epoch;  /* Leader epoch. */
-    int64_t offset; /* Offset of the first record; -1: unknown, as with CLIENT_ACKS_NONE. */
-    int64_t offset_end;
-    uint32_t replicas_in_memory; /* Replicas that have the batch at least in memory. */
-    uint32_t replicas_durable;   /* Replicas that have the batch on stable storage. */
 };
 
 /* A batch being built. */
@@ -78,7 +62,7 @@ struct client_append {
     uint64_t deadline_ns;        /* 0: now plus the producer's timeout. */
     const int64_t *expected_end; /* Append only if the log ends here; NULL: unconditional. */
     struct pyr_error error;      /* The result; see client/client.h. */
-    struct client_receipt receipt;
+    struct pyr_receipt receipt;
     struct client_producer *producer; /* This and the following field are private. */
     struct client_call call;
 };
@@ -133,7 +117,7 @@ MUST_CHECK enum pyr_err client_produce_start(struct client_producer *producer,
 /** Append @batch like client_produce_start, and wait for the result. @ret_receipt may be NULL. */
 MUST_CHECK enum pyr_err client_produce(struct client_producer *producer,
                                        struct client_batch *batch,
-                                       struct client_receipt *ret_receipt,
+                                       struct pyr_receipt *ret_receipt,
                                        struct pyr_error *reterr);
 
 #endif /* PRODUCER_PARTITION_PRODUCER_H */

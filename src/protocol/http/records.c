@@ -75,12 +75,20 @@ static void upload_add(struct upload *upload, cJSON *object, struct pyr_error *e
     (void)body_finish(object, error);
 }
 
-void records_put_receipt(FILE *out, const char *topic, const struct pyr_receipt *receipt)
+void records_put_receipt(FILE *out,
+                         const char *topic,
+                         const struct pyr_receipt *receipt,
+                         int64_t count)
 {
     struct json json = json_start(out);
     json_put_text(&json, "topic", topic);
     json_put_uint(&json, "partition", receipt->partition);
-    json_put_int(&json, "records", receipt->offset_end - receipt->offset);
+    json_put_int(&json, "records", count);
+    if (count > 0 && receipt->offset < 0) {
+        json_put_bool(&json, "acknowledged", false);
+        json_finish(&json);
+        return;
+    }
     json_put_int(&json, "offset", receipt->offset);
     json_put_int(&json, "offset_end", receipt->offset_end);
     json_put_text(&json, "epoch", format_epoch(receipt->epoch).text);
@@ -130,16 +138,16 @@ done:
     pyr_producer_close(producer);
     client_topic_close(request->client->client, topic);
     free(upload);
-    records_put_receipt(request->out, request->args[0], &receipt);
+    records_put_receipt(request->out, request->args[0], &receipt,
+                        receipt.offset_end - receipt.offset);
     return err;
 }
 
 /* -- Fetching -- */
 
-/* Write @record of @batch as JSON. Return the size of its contents. */
-static size_t record_put(struct json *json,
-                         const struct pyr_batch *batch,
-                         const struct pyr_record *record)
+size_t records_put_record(struct json *json,
+                          const struct pyr_batch *batch,
+                          const struct pyr_record *record)
 {
     size_t bytes = record->key_bytes + record->value_bytes;
     uint32_t depth = json->depth;
@@ -259,7 +267,7 @@ static void page_add(struct page *page, struct pyr_batch *batch, struct json *js
             return;
         }
         if (!page->key || (key.data && bytes_equal(key, bytes_of_text(page->key)))) {
-            page->bytes += record_put(json, batch, record);
+            page->bytes += records_put_record(json, batch, record);
             page->left = page->bytes < PAGE_BYTES ? page->left - 1 : 0;
         }
     }
@@ -329,7 +337,8 @@ static bool tail_next(struct http_request *request)
     }
     for (size_t index = 0; index < batch.record_count; index++) {
         (void)fputs("data: ", request->out);
-        (void)record_put(&(struct json){.file = request->out}, &batch, &batch.records[index]);
+        (void)records_put_record(&(struct json){.file = request->out}, &batch,
+                                 &batch.records[index]);
         (void)fputs("\n\n", request->out);
     }
     return true;

@@ -5,6 +5,9 @@
 #ifndef HTTP_RECORDS_H
 #define HTTP_RECORDS_H
 
+#include "pyralog.h"
+
+#include "base/json.h"
 #include "protocol/http/route.h"
 
 /** Append the records of the body as one batch, and respond with the receipt. */
@@ -16,8 +19,16 @@ enum pyr_err records_fetch(struct http_request *request, struct pyr_error *reter
 /** Stream a topic's records as server-sent events. */
 enum pyr_err records_tail(struct http_request *request, struct pyr_error *reterr);
 
-/** Write the @receipt of an append to @topic as JSON. */
-void records_put_receipt(FILE *out, const char *topic, const struct pyr_receipt *receipt);
+/** Write the @receipt for @count records that were appended to @topic as JSON. */
+void records_put_receipt(FILE *out,
+                         const char *topic,
+                         const struct pyr_receipt *receipt,
+                         int64_t count);
+
+/** Write @record of @batch as a JSON object. Return the size of its key, value and headers. */
+size_t records_put_record(struct json *json,
+                          const struct pyr_batch *batch,
+                          const struct pyr_record *record);
 
 /** Write @error as the last server-sent event of a stream. Return false, for `next` to return. */
 bool records_end_stream(FILE *out, const struct pyr_error *error);

@@ -290,7 +290,8 @@ static enum pyr_err changes_write(struct http_request *request,
     struct pyr_receipt receipt = {.offset = 0};
     TRY(reterr->code);
     TRY(pyr_kv_write(table->kv, changes, count, &receipt, reterr));
-    records_put_receipt(request->out, request->args[0], &receipt);
+    records_put_receipt(request->out, request->args[0], &receipt,
+                        receipt.offset_end - receipt.offset);
     return PYR_OK;
 }
 
@@ -352,7 +353,8 @@ static enum pyr_err increment_key(struct http_request *request, struct pyr_error
     struct json json = json_start(request->out);
     json_put_int(&json, "sum", sum);
     json_put_raw(&json, "receipt", "");
-    records_put_receipt(request->out, request->args[0], &receipt);
+    records_put_receipt(request->out, request->args[0], &receipt,
+                        receipt.offset_end - receipt.offset);
     json_finish(&json);
     return PYR_OK;
 }

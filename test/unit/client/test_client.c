@@ -75,7 +75,7 @@ static struct client_batch batch_of(struct fixture *fixture, int number)
 static enum pyr_err produce(struct fixture *fixture, struct client_producer *producer, int number)
 {
     struct client_batch batch = batch_of(fixture, number);
-    struct client_receipt receipt;
+    struct pyr_receipt receipt;
     enum pyr_err err = client_produce(producer, &batch, &receipt, NULL);
     CHECK(err != PYR_OK || receipt.replicas_durable == 2);
     return err;
