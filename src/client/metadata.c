@@ -15,6 +15,7 @@
 #include "base/checksum.h"
 #include "client/api.h"
 #include "client/internal.h"
+#include "io/grow.h"
 
 uint32_t client_shard(const char *topic, uint32_t number)
 {
@@ -71,16 +72,9 @@ static void topic_update(struct client *client,
     ASSERT(row->partition_count <= WIRE_PARTITIONS_MAX);
 
     if (row->partition_count > topic->capacity) {
-        struct partition_slot *partitions = io_alloc(
-            client->io, row->partition_count * sizeof *partitions, _Alignof(struct partition_slot));
-        if (!partitions) {
+        if (!IO_RESIZE(client->io, &topic->partitions, topic->capacity, row->partition_count)) {
             return; /* A later refresh retries. */
         }
-        if (topic->capacity > 0) {
-            memcpy(partitions, topic->partitions, topic->capacity * sizeof *partitions);
-        }
-        io_free(client->io, topic->partitions);
-        topic->partitions = partitions;
         topic->capacity = row->partition_count;
     }
     bool is_new = topic_was_recreated(topic, row);

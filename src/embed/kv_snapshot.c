@@ -28,11 +28,11 @@
 #define SPACE_FACTOR 2
 
 /* Write the path of the snapshot file to @path, which holds PATH_BYTES_MAX bytes. */
-static bool snapshot_path(const struct pyr_kv *kv, char *path)
+static void snapshot_path(const struct pyr_kv *kv, char *path)
 {
     char dir[PATH_BYTES_MAX];
     dir_path(&kv->log->store->dir, kv->log->partition->name, dir);
-    return segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME);
+    segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME);
 }
 
 /* Find the last batch below position->offset_end, and store its epoch and checksum in @position.
@@ -89,8 +89,8 @@ bool kv_load_snapshot(struct pyr_kv *kv,
 {
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_reader reader;
-    if (!snapshot_path(kv, path) ||
-        kv_snapshot_reader_open(&reader, table_options->io, path, NULL) != PYR_OK) {
+    snapshot_path(kv, path);
+    if (kv_snapshot_reader_open(&reader, table_options->io, path, NULL) != PYR_OK) {
         return false;
     }
     struct kv_table_options seeded = *table_options;
@@ -198,10 +198,7 @@ static enum pyr_err write_snapshot(struct pyr_kv *kv,
     char path[PATH_BYTES_MAX];
     struct kv_snapshot_writer writer;
     TRY(check_disk_space(kv, reterr));
-    if (!snapshot_path(kv, path)) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE,
-                       "cannot write a snapshot: the store's path is too long");
-    }
+    snapshot_path(kv, path);
     enum pyr_err err = write_file(kv, &writer, slot, path, reterr);
     kv_snapshot_writer_close(&writer);
     return err;

@@ -15,6 +15,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "io/file_posix.h"
+#include "io/grow.h"
 
 enum {
     DIR_MODE = 0700,
@@ -118,21 +119,7 @@ static enum io_kind kind_of_entry(int fd, const struct dirent *found)
  * memory. */
 static bool rows_grow(struct io *io, struct io_entries *entries, size_t *space)
 {
-    if (entries->count < *space) {
-        return true;
-    }
-    size_t more = *space == 0 ? ROWS_FIRST : *space * 2;
-    struct io_entry *grown = io_alloc(io, more * sizeof *grown, _Alignof(struct io_entry));
-    if (!grown) {
-        return false;
-    }
-    if (entries->rows) {
-        memcpy(grown, entries->rows, entries->count * sizeof *grown);
-        io_free(io, entries->rows);
-    }
-    entries->rows = grown;
-    *space = more;
-    return true;
+    return IO_RESERVE(io, &entries->rows, space, MAX(entries->count + 1, ROWS_FIRST));
 }
 
 static int compare_rows(const void *left, const void *right)

@@ -19,6 +19,7 @@ io_lib = static_library('io',
   'turn.c',
   'full_io.c',
   'by_path.c',
+  'grow.c',
   'uring.c',
   implicit_include_directories: false, include_directories: includes,
   dependencies: [base_dep, dep_threads, dep_uring], pic: true, gnu_symbol_visibility: 'hidden')

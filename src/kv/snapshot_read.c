@@ -7,6 +7,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "io/full_io.h"
+#include "io/grow.h"
 #include "kv/hash.h"
 #include "kv/internal.h"
 #include "kv/snapshot_format.h"
@@ -184,15 +185,8 @@ static enum pyr_err block_read(const struct kv_snapshot_reader *reader,
         /* The block claims to extend past the end of the file; do not allocate that much. */
         return PYR_ERR_CORRUPT;
     }
-    if (buffer->count < bytes) {
-        size_t wanted = MAX(bytes, KV_SAVED_BLOCK_BYTES);
-        io_free(reader->io, buffer->data);
-        *buffer = (struct bytes_mut){.data = io_alloc_raw(reader->io, wanted, BLOCK_BYTES),
-                                     .count = wanted};
-        if (!buffer->data) {
-            buffer->count = 0;
-            return PYR_ERR_NO_MEMORY;
-        }
+    if (!IO_ENSURE(reader->io, buffer, MAX(bytes, KV_SAVED_BLOCK_BYTES), BLOCK_BYTES)) {
+        return PYR_ERR_NO_MEMORY;
     }
     error = io_read_whole(reader->io, reader->file, (struct bytes_mut){buffer->data, bytes},
                           position + 8, &count);

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "io/grow.h"
 #include "node/controller/metadata_manager.h"
 #include "node/leadership.h"
 #include "node/peer/cluster_clock.h"
@@ -150,18 +151,11 @@ static struct peer *add_peer(struct broker_shard *broker, struct node_id node)
 
     uint32_t count = broker->peer_count;
     bool has_space = count < CONFIG_NODES_MAX - 1 && (!broker->leaders || leaders_add_peer(broker));
-    struct peer *peers =
-        has_space ? io_alloc(broker->io, (count + 1) * sizeof *peers, _Alignof(struct peer)) : NULL;
-    if (!peers) {
+    if (!has_space || !IO_RESIZE(broker->io, &broker->peers, count, count + 1)) {
         return NULL;
     }
-    if (broker->peers) {
-        memcpy(peers, broker->peers, count * sizeof *peers);
-    }
-    io_free(broker->io, broker->peers);
-    broker->peers = peers;
     broker->peer_numbers[node.value] = (uint8_t)++broker->peer_count;
-    return &peers[count];
+    return &broker->peers[count];
 }
 
 static void on_handshake(struct broker_shard *broker, const struct wire_message *message)

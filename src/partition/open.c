@@ -72,10 +72,9 @@ static void log_undo_create(struct shard *shard, const char *name)
     ASSERT(name[0] != 0);
 
     dir_path(shard->dir, name, dir);
-    if (segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
-        /* If the removal fails, a retried creation reports that the log exists. */
-        (void)!io_remove(shard->io, path);
-    }
+    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
+    /* If the removal fails, a retried creation reports that the log exists. */
+    (void)!io_remove(shard->io, path);
 }
 
 static bool dir_is_absent(const struct shard *shard, const char *name)

@@ -13,6 +13,7 @@
 #include "base/mutant.h"
 #include "base/parse.h"
 #include "io/by_path.h"
+#include "io/grow.h"
 #include "partition/cleanup/progress_file.h"
 #include "partition/shard/internal.h"
 
@@ -38,23 +39,8 @@ struct reshard {
 
 static bool table_grow(struct io *io, struct checkpoint_body *checkpoint_body, size_t bytes)
 {
-    ASSERT(checkpoint_body->bytes <= checkpoint_body->capacity);
-
-    if (checkpoint_body->capacity - checkpoint_body->bytes >= bytes) {
-        return true;
-    }
-    size_t capacity = 2 * checkpoint_body->capacity + bytes;
-    uint8_t *data = io_alloc(io, capacity, 16);
-    if (!data) {
-        return false;
-    }
-    if (checkpoint_body->bytes > 0) {
-        memcpy(data, checkpoint_body->data, checkpoint_body->bytes);
-    }
-    io_free(io, checkpoint_body->data);
-    checkpoint_body->data = data;
-    checkpoint_body->capacity = capacity;
-    return true;
+    return IO_RESERVE(io, &checkpoint_body->data, &checkpoint_body->capacity,
+                      checkpoint_body->bytes + bytes);
 }
 
 /* Add the entry for @partition to the checkpoint being built for the partition's new shard. */

@@ -131,9 +131,7 @@ static inline void account_record(struct builder *builder,
     builder->used = used;
     builder->record_count++;
     builder->last_offset_delta = offset_delta;
-    if (timestamp > builder->max_timestamp) {
-        builder->max_timestamp = timestamp;
-    }
+    builder->max_timestamp = MAX(builder->max_timestamp, timestamp);
 }
 
 enum pyr_err builder_add(struct builder *builder,
@@ -241,9 +239,7 @@ static struct batch_header header_compose(const struct builder *builder,
 {
     ASSERT((builder->attributes & BATCH_ATTRIBUTE_CODEC_MASK) == 0);
     int32_t last_offset_delta = builder->last_offset_delta;
-    if (last_offset_delta < builder->original_offset_delta) {
-        last_offset_delta = builder->original_offset_delta;
-    }
+    last_offset_delta = MAX(last_offset_delta, builder->original_offset_delta);
     ASSERT(last_offset_delta >= 0);
     ASSERT(builder->record_count - 1 <= last_offset_delta); /* REC-1 */
 

@@ -106,11 +106,6 @@ static enum pyr_err frame_decode(const struct frame *frame,
     return PYR_OK;
 }
 
-static size_t lz4_workspace_bytes(void)
-{
-    return 0;
-}
-
 static enum pyr_err lz4_bytes_max(struct bytes compressed,
                                   uint64_t *ret_bytes,
                                   bool *ret_is_exact,
@@ -187,7 +182,6 @@ static size_t lz4_compress(struct bytes records, struct bytes_mut workspace, str
 }
 
 const struct codec_ops codec_ops_lz4 = {
-    .workspace_bytes = lz4_workspace_bytes,
     .bytes_max = lz4_bytes_max,
     .decompress = lz4_decompress,
     .encode_workspace_bytes = compress_encode_workspace_bytes,

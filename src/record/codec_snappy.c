@@ -80,11 +80,6 @@ static enum pyr_err blocks_next(struct blocks *blocks,
     return PYR_OK;
 }
 
-static size_t snappy_workspace_bytes(void)
-{
-    return 0;
-}
-
 static enum pyr_err snappy_bytes_max(struct bytes compressed,
                                      uint64_t *ret_bytes,
                                      bool *ret_is_exact,
@@ -170,7 +165,6 @@ static size_t java_compress(struct bytes records, struct bytes_mut workspace, st
 }
 
 const struct codec_ops codec_ops_snappy = {
-    .workspace_bytes = snappy_workspace_bytes,
     .bytes_max = snappy_bytes_max,
     .decompress = snappy_decompress,
     .encode_workspace_bytes = snappy_encode_workspace_bytes,

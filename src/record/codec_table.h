@@ -15,7 +15,7 @@
 
 /* The functions of one codec. All are NULL if it is not built in. */
 struct codec_ops {
-    /** Return the workspace size that decompression needs. */
+    /** Return the workspace size that decompression needs. NULL if it needs none. */
     size_t (*workspace_bytes)(void);
 
     /** Compute the decompressed size, or an upper bound of it; @ret_is_exact says which. The caller

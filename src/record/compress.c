@@ -30,7 +30,6 @@ static const struct codec_ops *find_codec(enum batch_codec codec)
     if (!ops || !ops->decompress) {
         return NULL;
     }
-    ASSERT(ops->workspace_bytes);
     ASSERT(ops->bytes_max);
     return ops;
 }
@@ -50,7 +49,7 @@ bool compress_is_built_in(enum batch_codec codec)
 size_t compress_decode_workspace_bytes(enum batch_codec codec)
 {
     const struct codec_ops *ops = find_codec(codec);
-    size_t bytes = ops ? ops->workspace_bytes() : 0;
+    size_t bytes = ops && ops->workspace_bytes ? ops->workspace_bytes() : 0;
     ASSERT((int64_t)bytes <= MIB); /* Workspaces are expected to be small. */
     return bytes;
 }

@@ -108,8 +108,8 @@ enum pyr_err segment_append_plan(struct segment_log *log,
 static void use_preallocated_file(struct segment_append *job, const char *path)
 {
     char from[PATH_BYTES_MAX];
-    if (job->has_prepared && segment_path_join(from, job->dir, SEGMENT_PREPARED_FILE_NAME) &&
-        io_rename(job->io, from, path) == 0) {
+    segment_path_join(from, job->dir, SEGMENT_PREPARED_FILE_NAME);
+    if (job->has_prepared && io_rename(job->io, from, path) == 0) {
         job->has_prepared = false;
     }
 }
@@ -122,10 +122,7 @@ static enum pyr_err create_segment_files(struct segment_append *job)
 
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (!segment_path(path, job->dir, job->info.identity.offset_base, SEGMENT_KIND_LOG,
-                      SEGMENT_SUFFIX_NONE)) {
-        return err_set(&job->error, PYR_ERR_INVALID, "the path of '%s' is too long", job->dir);
-    }
+    segment_log_path(path, job->dir, job->info.identity.offset_base);
     bool had_prepared = job->has_prepared;
     use_preallocated_file(job, path);
     bool is_prepared = had_prepared && !job->has_prepared;
@@ -217,10 +214,10 @@ static struct io_file *open_direct(struct segment_append *job)
 {
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (!job->buffer.data || !segment_path(path, job->dir, job->info.identity.offset_base,
-                                           SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
+    if (!job->buffer.data) {
         return NULL;
     }
+    segment_log_path(path, job->dir, job->info.identity.offset_base);
     int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_DIRECT, &file);
     return errnum == 0 ? file : NULL;
 }
@@ -424,10 +421,7 @@ void segment_prepare_run(struct segment_prepare *job)
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     ASSERT(job->bytes > 0);
-    if (!segment_path_join(path, job->dir, SEGMENT_PREPARED_FILE_NAME)) {
-        job->error = ENAMETOOLONG;
-        return;
-    }
+    segment_path_join(path, job->dir, SEGMENT_PREPARED_FILE_NAME);
     job->error = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (job->error != 0) {
         return;

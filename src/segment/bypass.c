@@ -2,6 +2,7 @@
 #include "segment/bypass.h"
 
 #include "base/mutant.h"
+#include "io/grow.h"
 #include "segment/internal.h"
 
 static uint32_t ranges_end(const struct segment_bypass *bypass)
@@ -54,11 +55,9 @@ struct io_file *segment_bypass_open(struct segment_log *log, const struct bypass
 enum pyr_err segment_bypass_reserve(struct segment_log *log)
 {
     struct segment_bypass *bypass = &log->bypass;
-    void *ranges = bypass->ranges;
-    enum pyr_err err = segment_array_grow(log->io, &ranges, sizeof *bypass->ranges, bypass->count,
-                                          1, &bypass->capacity);
-    bypass->ranges = ranges;
-    return err;
+    return IO_RESERVE(log->io, &bypass->ranges, &bypass->capacity, bypass->count + 1)
+               ? PYR_OK
+               : PYR_ERR_NO_MEMORY;
 }
 
 size_t segment_bypass_lead(const struct segment_log *log, int64_t position)

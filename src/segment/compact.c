@@ -16,6 +16,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/full_io.h"
+#include "io/grow.h"
 #include "segment/compact_filter.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
@@ -72,7 +73,7 @@ struct segment_compact {
     struct group group;
     struct digest_entry *history;
     uint32_t history_count;
-    uint32_t history_capacity;
+    size_t history_capacity;
     struct segment_compact_report report;
     enum pyr_err err;
     struct pyr_error error;
@@ -95,29 +96,12 @@ static enum pyr_err read_run(struct segment_compact *compact,
     ASSERT(view->io == compact->io);
     ASSERT(offset < view->info.end.offset);
 
-    enum pyr_err err = PYR_ERR_TOO_LARGE;
-    size_t wanted = SEGMENT_READ_BYTES;
-    for (int round = 0; round < 2 && err == PYR_ERR_TOO_LARGE; round++) {
-        if (compact->buffer.count < wanted) {
-            io_free(compact->io, compact->buffer.data);
-            compact->buffer = (struct bytes_mut){.data = io_alloc(compact->io, wanted, BLOCK_BYTES),
-                                                 .count = wanted};
-        }
-        if (!compact->buffer.data) {
-            compact->buffer.count = 0;
-            return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
-                           compact->dir);
-        }
-        struct segment_read want = {
-            .offset = offset,
-            .offset_end = INT64_MAX,
-            .bytes_max = SEGMENT_READ_BYTES,
-            .buffer = compact->buffer,
-            .cursor = cursor,
-        };
-        err = segment_view_read(view, &want, ret_run, &compact->error);
-        wanted = err == PYR_ERR_TOO_LARGE ? ret_run->bytes_needed : wanted;
-    }
+    const struct segment_read want = {.offset = offset,
+                                      .offset_end = INT64_MAX,
+                                      .bytes_max = SEGMENT_READ_BYTES,
+                                      .cursor = cursor};
+    enum pyr_err err =
+        segment_view_read_into(view, want, &compact->buffer, ret_run, &compact->error);
     if (segment_error_is_damage(err) || err == PYR_ERR_IO) {
         compact->report.offset_damaged = offset;
     }
@@ -187,22 +171,11 @@ static enum pyr_err add_history_entry(struct segment_compact *compact,
     ASSERT(compact->history_count <= compact->history_capacity);
     ASSERT(point->offset >= compact->group.views[0].info.identity.offset_base);
 
-    if (compact->history_count == compact->history_capacity) {
-        uint32_t capacity = compact->history_capacity ? compact->history_capacity * 2 : 64;
-        struct digest_entry *rows =
-            io_alloc(compact->io, capacity * sizeof *rows, _Alignof(struct digest_entry));
-        if (!rows) {
-            return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
-                           compact->dir);
-        }
-        if (compact->history_count > 0) {
-            memcpy(rows, compact->history, compact->history_count * sizeof *rows);
-        }
-        io_free(compact->io, compact->history);
-        compact->history = rows;
-        compact->history_capacity = capacity;
+    if (!IO_RESERVE(compact->io, &compact->history, &compact->history_capacity,
+                    compact->history_count + 1)) {
+        return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
+                       compact->dir);
     }
-    ASSERT(compact->history_count < compact->history_capacity);
     struct digest_entry kept = *point;
     kept.kind = kind;
     kept.position = 0;
@@ -783,9 +756,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     compact->rewrite.keyless_end = options->keyless_end;
     compact->mapped_end = log->count ? log->rows[0]->info.identity.offset_base : 0;
     compact->group_next = compact->mapped_end;
-    if (options->offset_clean > compact->mapped_end) {
-        compact->mapped_end = options->offset_clean;
-    }
+    compact->mapped_end = MAX(compact->mapped_end, options->offset_clean);
     compact->report.offset_end = compact->mapped_end;
     bool has_work =
         log->count > 0 &&

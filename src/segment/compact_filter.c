@@ -5,6 +5,7 @@
 #include "base/endian.h"
 #include "base/limits.h"
 #include "base/mutant.h"
+#include "io/grow.h"
 #include "record/compress.h"
 
 /* -- Scratch -- */
@@ -13,16 +14,8 @@ static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
                                    struct bytes_mut *scratch,
                                    size_t count)
 {
-    if (scratch->count >= count) {
-        return PYR_OK;
-    }
-    uint8_t *data = io_alloc(rewrite->io, count, COMPRESS_WORKSPACE_ALIGNMENT);
-    if (!data) {
-        return PYR_ERR_NO_MEMORY;
-    }
-    io_free(rewrite->io, scratch->data);
-    *scratch = (struct bytes_mut){.data = data, .count = count};
-    return PYR_OK;
+    return IO_ENSURE(rewrite->io, scratch, count, COMPRESS_WORKSPACE_ALIGNMENT) ? PYR_OK
+                                                                                : PYR_ERR_NO_MEMORY;
 }
 
 void segment_rewrite_deinit(struct segment_rewrite *rewrite)

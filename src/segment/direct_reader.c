@@ -16,10 +16,7 @@ enum pyr_err direct_reader_open(struct direct_reader *reader,
     ASSERT(reader->buffer.count % BLOCK_BYTES == 0);
 
     char path[PATH_BYTES_MAX];
-    if (!segment_path(path, view->dir, view->info.identity.offset_base, SEGMENT_KIND_LOG,
-                      SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s': the path is too long", view->dir);
-    }
+    segment_log_path(path, view->dir, view->info.identity.offset_base);
     int errnum = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_DIRECT, &reader->file);
     if (errnum == EINVAL) {
         errnum = io_open(view->io, path, IO_OPEN_READ, &reader->file);

@@ -16,9 +16,7 @@ static enum pyr_err open_one(struct io *io,
     ASSERT(kind == SEGMENT_KIND_LOG || kind == SEGMENT_KIND_DIGEST);
 
     char path[PATH_BYTES_MAX];
-    if (!segment_path(path, options->dir, options->offset_base, kind, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", options->dir);
-    }
+    segment_path(path, options->dir, options->offset_base, kind, SEGMENT_SUFFIX_NONE);
     uint32_t flags = IO_OPEN_READ | (options->is_writable ? (uint32_t)IO_OPEN_WRITE : 0);
     int errnum = io_open(io, path, flags, ret_file);
     if (errnum == ENOENT) {

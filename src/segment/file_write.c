@@ -14,8 +14,8 @@ static enum pyr_err write_run(struct io_task *task, struct pyr_error *reterr)
     int error = 0;
     if (write->creates_dir) {
         error = io_create_dir(write->io, write->dir);
-        write->is_new = segment_path_join(path, write->dir, write->name) &&
-                        io_stat(write->io, path, &stat) != 0;
+        segment_path_join(path, write->dir, write->name);
+        write->is_new = io_stat(write->io, path, &stat) != 0;
     }
     enum pyr_err err =
         error != 0 && error != EEXIST

@@ -6,25 +6,19 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "record/batch.h"
 #include "segment/chain.h"
 #include "segment/digest_index.h"
 #include "segment/read.h"
 
 static bool find_in_batches(struct bytes data, int64_t timestamp_ms, int64_t *ret_offset)
 {
-    size_t used = 0;
-    while (used < data.count) {
-        struct segment_batch batch;
-        const char *why =
-            segment_batch_peek(data.data + used, (int64_t)(data.count - used), &batch);
-        ASSERT(!why);
-        if (batch.timestamp_max >= timestamp_ms) {
-            *ret_offset = batch.offset_base;
+    for (struct batch_iter iter = {.rest = data}; batch_iter_next(&iter);) {
+        if (iter.header.max_timestamp >= timestamp_ms) {
+            *ret_offset = iter.header.base_offset;
             return true;
         }
-        used += batch.bytes;
     }
-    ASSERT(used == data.count);
     return false;
 }
 
@@ -44,20 +38,9 @@ static enum pyr_err scan_for_timestamp(struct segment_view *view,
             .offset = offset,
             .offset_end = INT64_MAX,
             .bytes_max = (size_t)2 * SEGMENT_INDEX_INTERVAL_BYTES,
-            .buffer = *buffer,
             .cursor = cursor,
         };
-        enum pyr_err err = segment_view_read(view, &want, &run, reterr);
-        if (err == PYR_ERR_TOO_LARGE) {
-            io_free(view->io, buffer->data);
-            *buffer = (struct bytes_mut){.data = io_alloc(view->io, run.bytes_needed, 1),
-                                         .count = run.bytes_needed};
-            if (!buffer->data) {
-                return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to search '%s' by time",
-                               view->dir);
-            }
-            continue;
-        }
+        enum pyr_err err = segment_view_read_into(view, want, buffer, &run, reterr);
         if (err == PYR_ERR_CORRUPT) {
             *ret_offset = offset;
         }

@@ -49,7 +49,10 @@ static const char base64_digits[] =
 
 /* -- Names -- */
 
-bool segment_path(char *path,
+ASSERT_STATIC(DIR_PATH_BYTES_MAX + LOG_NAME_BYTES_MAX + 100 <= PATH_BYTES_MAX,
+              "the path of a log's directory leaves space for the names of its files");
+
+void segment_path(char *path,
                   const char *dir,
                   int64_t offset_base,
                   enum segment_kind kind,
@@ -59,26 +62,25 @@ bool segment_path(char *path,
     ASSERT(kind < SEGMENT_KIND_COUNT);
     ASSERT(suffix < SEGMENT_SUFFIX_COUNT);
 
-    char name[PATH_BYTES_MAX];
-    int count = snprintf(name, sizeof name, "%s/%020" PRId64 "%s%s", dir, offset_base,
+    int count = snprintf(path, PATH_BYTES_MAX, "%s/%020" PRId64 "%s%s", dir, offset_base,
                          kind_text[kind], suffix_text[suffix]);
-    if (count < 0 || count >= PATH_BYTES_MAX) {
-        return false;
-    }
-    memcpy(path, name, (size_t)count + 1);
-    return true;
+    ASSERT(count < PATH_BYTES_MAX);
 }
 
-bool segment_path_join(char *path, const char *dir, const char *name)
+void segment_log_path(char *path, const char *dir, int64_t offset_base)
 {
-    char joined[PATH_BYTES_MAX];
-    int count = snprintf(joined, sizeof joined, "%s/%s", dir, name);
-    ASSERT(count > 0);
-    if (count >= PATH_BYTES_MAX) {
-        return false;
-    }
-    memcpy(path, joined, (size_t)count + 1);
-    return true;
+    segment_path(path, dir, offset_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+}
+
+bool segment_path_try_join(char *path, const char *dir, const char *name)
+{
+    return snprintf(path, PATH_BYTES_MAX, "%s/%s", dir, name) < PATH_BYTES_MAX;
+}
+
+void segment_path_join(char *path, const char *dir, const char *name)
+{
+    bool fits = segment_path_try_join(path, dir, name);
+    ASSERT(fits);
 }
 
 static bool is_digit(char character)
@@ -147,6 +149,15 @@ bool segment_name_parse(const char *name,
     }
     *ret_offset_base = offset_base;
     return true;
+}
+
+int64_t segment_name_base(const char *name, enum segment_kind kind, enum segment_suffix suffix)
+{
+    int64_t base = 0;
+    enum segment_kind found_kind;
+    enum segment_suffix found_suffix;
+    bool is_segment = segment_name_parse(name, &base, &found_kind, &found_suffix);
+    return is_segment && found_kind == kind && found_suffix == suffix ? base : -1;
 }
 
 /* -- Digest file -- */
@@ -427,11 +438,11 @@ static bool log_id_get(struct bytes text, struct log_id *ret_log)
     }
     for (size_t index = 0; index < HEX_DIGITS; index++) {
         uint8_t digit = text.data[index];
-        bool is_msg = digit >= 'a' && digit <= 'f';
-        if (!is_msg && !is_digit((char)digit)) {
+        bool is_letter = digit >= 'a' && digit <= 'f';
+        if (!is_letter && !is_digit((char)digit)) {
             return false;
         }
-        int value = is_msg ? digit - 'a' + DECIMAL : digit - '0';
+        int value = is_letter ? digit - 'a' + DECIMAL : digit - '0';
         log.value[index / 2] = (uint8_t)(log.value[index / 2] << 4 | value);
     }
     *ret_log = log;

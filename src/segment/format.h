@@ -189,16 +189,25 @@ struct segment_epoch {
     int64_t internal_count;
 };
 
-/** Format the path of a segment file into @path (PATH_BYTES_MAX bytes). Returns false if it does
- * not fit. */
-MUST_CHECK bool segment_path(char *path,
-                             const char *dir,
-                             int64_t offset_base,
-                             enum segment_kind kind,
-                             enum segment_suffix suffix);
+/** Write the path of a segment file to @path (PATH_BYTES_MAX bytes). It fits, because dir_open()
+ * limits the length of the data directory's path. */
+void segment_path(char *path,
+                  const char *dir,
+                  int64_t offset_base,
+                  enum segment_kind kind,
+                  enum segment_suffix suffix);
 
-/** Join @dir and @name into @path (PATH_BYTES_MAX bytes). Returns false if it does not fit. */
-MUST_CHECK bool segment_path_join(char *path, const char *dir, const char *name);
+/** Write the path of a segment's .log file, like segment_path(). */
+void segment_log_path(char *path, const char *dir, int64_t offset_base);
+
+/** Join @dir and the @name of one of Pyralog's own files, like segment_path(). */
+void segment_path_join(char *path, const char *dir, const char *name);
+
+/** Join @dir and a @name from a directory listing. Returns false if the path does not fit. */
+MUST_CHECK bool segment_path_try_join(char *path, const char *dir, const char *name);
+
+/** Return the base offset if @name is a segment's file of @kind with @suffix, and otherwise -1. */
+int64_t segment_name_base(const char *name, enum segment_kind kind, enum segment_suffix suffix);
 
 /** Parse a segment file name. Returns false if @name is not one. */
 MUST_CHECK bool segment_name_parse(const char *name,

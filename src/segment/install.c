@@ -499,10 +499,8 @@ enum pyr_err segment_install_finish(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     struct bytes_mut data = {0};
-    int errnum = ENOENT;
-    if (segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME)) {
-        errnum = io_path_load(io, path, INT64_MAX, &data);
-    }
+    segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME);
+    int errnum = io_path_load(io, path, INT64_MAX, &data);
     if (errnum == ENOENT) {
         return PYR_ERR_NOT_FOUND;
     }
@@ -517,8 +515,10 @@ enum pyr_err segment_install_finish(struct io *io,
 enum pyr_err segment_install_forget(struct io *io, const char *dir, struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    int errnum =
-        segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME) ? io_remove(io, path) : ENOENT;
-    return errnum == 0 || errnum == ENOENT ? io_dir_sync(io, dir, reterr)
-                                           : err_set_errno(reterr, errnum, "remove '%s'", path);
+    segment_path_join(path, dir, SEGMENT_INSTALL_FILE_NAME);
+    int errnum = io_remove(io, path);
+    if (errnum != 0 && errnum != ENOENT) {
+        return err_set_errno(reterr, errnum, "remove '%s'", path);
+    }
+    return io_dir_sync(io, dir, reterr);
 }

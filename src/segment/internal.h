@@ -87,14 +87,6 @@ struct digest_entry segment_log_end_entry(const struct segment_log *log);
 /** Return the index of the first segment that ends past @offset; the count if none does. */
 size_t segment_log_index_of(const struct segment_log *log, int64_t offset);
 
-/** Make space for @count more elements in the array *@rows, of which @used are in use. */
-MUST_CHECK enum pyr_err segment_array_grow(struct io *io,
-                                           void **rows,
-                                           size_t row_bytes,
-                                           size_t used,
-                                           size_t count,
-                                           size_t *capacity);
-
 /** Reserve capacity for @count more segments. */
 MUST_CHECK enum pyr_err segment_log_reserve(struct segment_log *log, size_t count);
 

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
+#include "io/grow.h"
 #include "segment/internal.h"
 
 /* -- The list -- */
@@ -44,44 +45,10 @@ size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
     return low;
 }
 
-enum pyr_err segment_array_grow(struct io *io,
-                                void **rows,
-                                size_t row_bytes,
-                                size_t used,
-                                size_t count,
-                                size_t *capacity)
-{
-    ASSERT(used <= *capacity);
-    ASSERT(*rows || *capacity == 0);
-
-    if (used + count <= *capacity) {
-        return PYR_OK;
-    }
-    size_t wanted = *capacity ? *capacity * 2 : 8;
-    wanted = MAX(used + count, wanted);
-    void *fresh = io_alloc(io, wanted * row_bytes, _Alignof(max_align_t));
-    if (!fresh) {
-        return PYR_ERR_NO_MEMORY;
-    }
-    if (used > 0) {
-        memcpy(fresh, *rows, used * row_bytes);
-    }
-    io_free(io, *rows);
-    *rows = fresh;
-    *capacity = wanted;
-    ASSERT(*capacity >= used + count);
-    return PYR_OK;
-}
-
 enum pyr_err segment_log_reserve(struct segment_log *log, size_t count)
 {
-    ASSERT(count > 0);
-
-    void *rows = log->rows;
-    enum pyr_err err = segment_array_grow(log->io, &rows, sizeof(struct segment *), log->count,
-                                          count, &log->capacity);
-    log->rows = rows;
-    return err;
+    return IO_RESERVE(log->io, &log->rows, &log->capacity, log->count + count) ? PYR_OK
+                                                                               : PYR_ERR_NO_MEMORY;
 }
 
 enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
@@ -92,11 +59,9 @@ enum pyr_err segment_log_reserve_epochs(struct segment_log *log, size_t count)
     if (log->epoch_count + count > SEGMENT_EPOCHS_MAX) {
         return PYR_ERR_TOO_LARGE;
     }
-    void *rows = log->epochs;
-    enum pyr_err err = segment_array_grow(log->io, &rows, sizeof(struct segment_epoch),
-                                          log->epoch_count, count, &log->epoch_capacity);
-    log->epochs = rows;
-    return err;
+    bool has_space =
+        IO_RESERVE(log->io, &log->epochs, &log->epoch_capacity, log->epoch_count + count);
+    return has_space ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
 void segment_log_push(struct segment_log *log, struct segment *segment)
@@ -161,9 +126,7 @@ void segment_log_replace(struct segment_log *log, size_t first, size_t end, stru
     segment->serial = ++log->serial_last;
     log->rows[first] = segment;
     log->count++;
-    if (segment->info.end.offset > log->cleaned_end) {
-        log->cleaned_end = segment->info.end.offset;
-    }
+    log->cleaned_end = MAX(log->cleaned_end, segment->info.end.offset);
 }
 
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset)
@@ -256,10 +219,8 @@ enum pyr_err segment_log_trim(struct segment_log *log, struct pyr_error *reterr)
     }
     char path[PATH_BYTES_MAX] = "";
     struct io_file *file = NULL;
-    int errnum = segment_path(path, log->dir, last->info.identity.offset_base, SEGMENT_KIND_LOG,
-                              SEGMENT_SUFFIX_NONE)
-                     ? io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file)
-                     : ENAMETOOLONG;
+    segment_log_path(path, log->dir, last->info.identity.offset_base);
+    int errnum = io_open(log->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (errnum == 0) {
         errnum = io_truncate(log->io, file, end);
         io_close(log->io, file);

@@ -15,6 +15,7 @@
 
 #include "base/assert.h"
 #include "io/full_io.h"
+#include "io/grow.h"
 #include "record/batch.h"
 #include "segment/chain.h"
 #include "segment/digest_index.h"
@@ -542,4 +543,21 @@ enum pyr_err segment_view_read(struct segment_view *view,
     }
     *ret_run = run;
     return PYR_OK;
+}
+
+enum pyr_err segment_view_read_into(struct segment_view *view,
+                                    struct segment_read want,
+                                    struct bytes_mut *buffer,
+                                    struct segment_run *ret_run,
+                                    struct pyr_error *reterr)
+{
+    for (size_t bytes = want.bytes_max; IO_ENSURE(view->io, buffer, bytes, BLOCK_BYTES);
+         bytes = ret_run->bytes_needed) {
+        want.buffer = *buffer;
+        enum pyr_err err = segment_view_read(view, &want, ret_run, reterr);
+        if (err != PYR_ERR_TOO_LARGE || ret_run->bytes_needed <= buffer->count) {
+            return err;
+        }
+    }
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read a segment of '%s'", view->dir);
 }

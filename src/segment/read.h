@@ -96,4 +96,12 @@ MUST_CHECK enum pyr_err segment_view_find_time(struct segment_view *view,
                                                int64_t *ret_offset,
                                                struct pyr_error *reterr);
 
+/** Read like segment_view_read() into *@buffer, which grows to `bytes_max` or to a larger batch.
+ * The caller must free it with io_free(). */
+MUST_CHECK enum pyr_err segment_view_read_into(struct segment_view *view,
+                                               struct segment_read want,
+                                               struct bytes_mut *buffer,
+                                               struct segment_run *ret_run,
+                                               struct pyr_error *reterr);
+
 #endif /* SEGMENT_READ_H */

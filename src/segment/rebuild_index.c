@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/full_io.h"
+#include "io/grow.h"
 #include "record/batch.h"
 #include "record/control.h"
 #include "segment/digest_index.h"
@@ -30,9 +31,7 @@ enum pyr_err segment_file_open(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    if (!segment_path(path, name->dir, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", name->dir);
-    }
+    segment_path(path, name->dir, name->offset_base, name->kind, SEGMENT_SUFFIX_NONE);
     int errnum = io_open(io, path, flags, &file);
     if (errnum != 0 && (errnum != ENOENT || (flags & IO_OPEN_CREATE))) {
         return err_set_errno(reterr, errnum, "open '%s'", path);
@@ -250,16 +249,9 @@ struct walk {
 /* Grow the buffer to @count bytes, discarding its contents. */
 static enum pyr_err scan_grow(struct walk *walk, size_t count, struct pyr_error *reterr)
 {
-    struct io *io = walk->rebuild->io;
-    if (count <= walk->buffer.count) {
-        return PYR_OK;
-    }
-    uint8_t *data = io_alloc(io, count, BLOCK_BYTES);
-    if (!data) {
+    if (!IO_ENSURE(walk->rebuild->io, &walk->buffer, count, BLOCK_BYTES)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
     }
-    io_free(io, walk->buffer.data);
-    walk->buffer = (struct bytes_mut){.data = data, .count = count};
     return PYR_OK;
 }
 

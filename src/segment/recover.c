@@ -40,9 +40,7 @@ enum pyr_err segment_log_create(struct io *io,
     struct io_stat stat;
     char path[PATH_BYTES_MAX];
 
-    if (!segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
-    }
+    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
     if (io_stat(io, path, &stat) == 0) {
         return err_set(reterr, PYR_ERR_EXISTS, "'%s' already contains a log", dir);
     }
@@ -64,9 +62,7 @@ enum pyr_err segment_log_identify(struct io *io,
     char path[PATH_BYTES_MAX];
     uint8_t text[SEGMENT_METADATA_BYTES_MAX];
     size_t count = 0;
-    if (!segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
-    }
+    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
     int errnum = io_path_read(io, path, (struct bytes_mut){text, sizeof text}, 0, &count);
     if (errnum == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' is not a log directory: it has no %s", dir,
@@ -94,8 +90,8 @@ bool segment_log_repair_metadata(struct io *io,
     enum pyr_err err = segment_log_identify(io, dir, &found, NULL);
     bool is_damaged = segment_error_is_damage(err);
     if (err == PYR_ERR_VERSION) { /* A newer format would not have exactly the same size. */
-        is_damaged = segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME) &&
-                     io_stat(io, path, &stat) == 0 && (size_t)stat.bytes == data.count;
+        segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
+        is_damaged = io_stat(io, path, &stat) == 0 && (size_t)stat.bytes == data.count;
     } else if (err == PYR_OK && log_id_equal(&found.topic, &expected->topic)) {
         /* The log id has no checksum, and the file is also valid without its last line. */
         is_damaged = !log_id_equal(&found.log, &expected->log) ||
@@ -747,7 +743,8 @@ static bool is_epoch_file_good(struct segment_log *log)
     uint8_t *text = io_alloc(log->io, 2 * bytes, 1);
     size_t count = 0;
     int errnum = ENOMEM;
-    if (text && segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME)) {
+    if (text) {
+        segment_path_join(path, log->dir, SEGMENT_EPOCH_FILE_NAME);
         errnum = io_path_read(log->io, path, (struct bytes_mut){text, bytes}, 0, &count);
     }
     bool is_good = errnum == ENOENT && log->epoch_count == 0;

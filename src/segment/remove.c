@@ -23,8 +23,7 @@
 /* Numeric suffixes to try for a quarantined file. */
 enum { QUARANTINE_TRIES = 1000, NAME_BYTES = 300 };
 
-static const enum segment_kind kinds_in_order[SEGMENT_KIND_COUNT] = {
-    SEGMENT_KIND_LOG, SEGMENT_KIND_INDEX, SEGMENT_KIND_TIMEINDEX, SEGMENT_KIND_DIGEST};
+ASSERT_STATIC(SEGMENT_KIND_LOG == 0, "a loop over the kinds deletes or renames the .log first");
 
 /* -- Deleting and renaming -- */
 
@@ -48,11 +47,9 @@ static enum pyr_err remove_suffixed(struct io *io,
                                     enum segment_suffix suffix,
                                     struct pyr_error *reterr)
 {
-    for (size_t index = 0; index < SEGMENT_KIND_COUNT; index++) {
+    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
-        if (!segment_path(path, dir, offset_base, kinds_in_order[index], suffix)) {
-            return too_long(dir, reterr);
-        }
+        segment_path(path, dir, offset_base, kind, suffix);
         TRY(remove_path(io, path, reterr));
     }
     return PYR_OK;
@@ -69,7 +66,7 @@ enum pyr_err segment_files_remove(struct io *io,
 /* Change one file's suffix. A missing file is ignored. */
 static enum pyr_err rename_kind(struct io *io,
                                 const char *dir,
-                                const struct segment_identity *place,
+                                int64_t offset_base,
                                 enum segment_kind kind,
                                 const enum segment_suffix suffixes[2],
                                 struct pyr_error *reterr)
@@ -78,10 +75,8 @@ static enum pyr_err rename_kind(struct io *io,
 
     char from[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    if (!segment_path(from, dir, place->offset_base, kind, suffixes[0]) ||
-        !segment_path(path, dir, place->offset_base, kind, suffixes[1])) {
-        return too_long(dir, reterr);
-    }
+    segment_path(from, dir, offset_base, kind, suffixes[0]);
+    segment_path(path, dir, offset_base, kind, suffixes[1]);
     int errnum = io_rename(io, from, path);
     if (errnum != 0 && errnum != ENOENT) {
         return err_set_errno(reterr, errnum, "rename '%s'", from);
@@ -97,9 +92,9 @@ enum pyr_err segment_files_retire(struct io *io,
     ASSERT(offset_base >= 0);
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_NONE, SEGMENT_SUFFIX_DELETED};
-    struct segment_identity place = {.offset_base = offset_base};
-    for (size_t index = 0; index < SEGMENT_KIND_COUNT; index++) {
-        TRY(rename_kind(io, dir, &place, kinds_in_order[index], suffixes, reterr));
+
+    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+        TRY(rename_kind(io, dir, offset_base, kind, suffixes, reterr));
     }
     return PYR_OK;
 }
@@ -123,8 +118,8 @@ enum pyr_err segment_quarantine(struct io *io,
 
     char from[PATH_BYTES_MAX];
     char quarantine_dir[PATH_BYTES_MAX];
-    if (!segment_path_join(from, dir, name) ||
-        !segment_path_join(quarantine_dir, dir, SEGMENT_QUARANTINE_NAME)) {
+    if (!segment_path_try_join(from, dir, name) ||
+        !segment_path_try_join(quarantine_dir, dir, SEGMENT_QUARANTINE_NAME)) {
         return too_long(dir, reterr);
     }
     int errnum = io_create_dir(io, quarantine_dir);
@@ -136,7 +131,7 @@ enum pyr_err segment_quarantine(struct io *io,
         char path[PATH_BYTES_MAX];
         struct io_stat stat;
         (void)snprintf(fresh, sizeof fresh, try ? "%s.%d" : "%s", name, try);
-        if (!segment_path_join(path, quarantine_dir, fresh)) {
+        if (!segment_path_try_join(path, quarantine_dir, fresh)) {
             return too_long(dir, reterr);
         }
         if (io_stat(io, path, &stat) != ENOENT) {
@@ -173,8 +168,8 @@ static enum pyr_err remove_inputs(struct io *io,
             suffix != SEGMENT_SUFFIX_NONE || base <= offset_base || base >= offset_end) {
             continue;
         }
-        err = segment_path(path, dir, base, kind, suffix) ? remove_path(io, path, reterr)
-                                                          : too_long(dir, reterr);
+        segment_path(path, dir, base, kind, suffix);
+        err = remove_path(io, path, reterr);
     }
     io_entries_free(io, &entries);
     return err;
@@ -191,15 +186,14 @@ enum pyr_err segment_swap_finish(struct io *io,
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
 
     const enum segment_suffix last[2] = {SEGMENT_SUFFIX_SWAP, SEGMENT_SUFFIX_NONE};
-    struct segment_identity place = {.offset_base = offset_base};
 
     ASSERT(offset_end >= offset_base);
-    for (size_t index = 1; index < SEGMENT_KIND_COUNT; index++) {
-        TRY(rename_kind(io, dir, &place, kinds_in_order[index], sides, reterr));
+    for (enum segment_kind kind = 1; kind < SEGMENT_KIND_COUNT; kind++) {
+        TRY(rename_kind(io, dir, offset_base, kind, sides, reterr));
     }
     TRY(remove_inputs(io, dir, offset_base, offset_end, reterr));
     TRY(sync_dir(io, dir, reterr));
-    TRY(rename_kind(io, dir, &place, SEGMENT_KIND_LOG, last, reterr));
+    TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, last, reterr));
     return sync_dir(io, dir, reterr);
 }
 
@@ -211,9 +205,9 @@ enum pyr_err segment_swap_commit(struct io *io,
     ASSERT(offset_base >= 0);
 
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
-    struct segment_identity place = {.offset_base = offset_base};
+
     TRY(sync_dir(io, dir, reterr));
-    TRY(rename_kind(io, dir, &place, SEGMENT_KIND_LOG, suffixes, reterr));
+    TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, suffixes, reterr));
     return sync_dir(io, dir, reterr);
 }
 
@@ -231,9 +225,9 @@ enum pyr_err segment_cleaned_adopt(struct io *io,
                                    struct pyr_error *reterr)
 {
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
-    const struct segment_identity identity = {.offset_base = offset_base};
-    for (size_t index = 0; index < SEGMENT_KIND_COUNT; index++) {
-        TRY(rename_kind(io, dir, &identity, kinds_in_order[index], suffixes, reterr));
+
+    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
+        TRY(rename_kind(io, dir, offset_base, kind, suffixes, reterr));
     }
     return PYR_OK;
 }
@@ -249,10 +243,10 @@ static enum pyr_err swap_end(struct io *io,
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
     enum segment_status status = SEGMENT_STATUS_BAD;
     struct segment_info info;
-    TRY(rename_kind(io, dir, identity, SEGMENT_KIND_DIGEST, sides, reterr));
+    TRY(rename_kind(io, dir, identity->offset_base, SEGMENT_KIND_DIGEST, sides, reterr));
     TRY(segment_probe(io, dir, identity, &status, &info, reterr));
     /* Ignore `status`: it compares the new .digest file (the segment's checksum index) with the
-     * .log, but the compacted .log is not in place yet. Check only `shape`, which is read from the
+     * .log, but the compacted .log is not in place yet. Check only `info`, which is read from the
      * .digest file alone. */
     if (!info.is_cleaned || info.end.offset <= info.identity.offset_base) {
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -273,12 +267,11 @@ static enum pyr_err finish_swaps(struct io *io,
                                  struct pyr_error *reterr)
 {
     for (size_t index = 0; index < entries->count; index++) {
-        struct segment_identity identity = {.log = *log};
-        enum segment_kind kind;
-        enum segment_suffix suffix;
+        struct segment_identity identity = {
+            *log,
+            segment_name_base(entries->rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_SWAP)};
         int64_t offset_end = 0;
-        if (!segment_name_parse(entries->rows[index].name, &identity.offset_base, &kind, &suffix) ||
-            suffix != SEGMENT_SUFFIX_SWAP || kind != SEGMENT_KIND_LOG) {
+        if (identity.offset_base < 0) {
             continue;
         }
         TRY(swap_end(io, dir, &identity, &offset_end, reterr));
@@ -313,11 +306,8 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
         index--;
     }
     for (; index < entries->count && is_same_segment(entries, index, place); index++) {
-        int64_t base = 0;
-        enum segment_kind kind;
-        enum segment_suffix suffix;
-        if (segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) &&
-            base == offset_base && kind == SEGMENT_KIND_LOG && suffix == SEGMENT_SUFFIX_NONE) {
+        if (segment_name_base(entries->rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE) ==
+            offset_base) {
             return true;
         }
     }
@@ -329,28 +319,23 @@ static bool has_log_file(const struct io_entries *entries, size_t place, int64_t
  * between the log start offset and the recovery point (the end of the synced data). */
 static enum pyr_err recreate_missing_logs(struct io *io,
                                           const char *dir,
-                                          const struct recovery_point *claim,
+                                          const struct recovery_point *point,
                                           const struct io_entries *entries,
                                           struct pyr_error *reterr)
 {
-    ASSERT(claim->may_repair);
+    ASSERT(point->may_repair);
 
     for (size_t index = 0; index < entries->count; index++) {
-        int64_t base = 0;
-        enum segment_kind kind;
-        enum segment_suffix suffix;
+        int64_t base =
+            segment_name_base(entries->rows[index].name, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
         char path[PATH_BYTES_MAX];
         struct io_file *file = NULL;
-        bool is_gone = segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) &&
-                       kind == SEGMENT_KIND_DIGEST && suffix == SEGMENT_SUFFIX_NONE &&
-                       base >= claim->offset_start && base < claim->offset_end &&
+        bool is_gone = base >= point->offset_start && base < point->offset_end &&
                        !has_log_file(entries, index, base);
         if (!is_gone) {
             continue;
         }
-        if (!segment_path(path, dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
-            return too_long(dir, reterr);
-        }
+        segment_log_path(path, dir, base);
         int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
         TRY(err_check_errno(reterr, errnum, "recreate '%s'", path));
         io_close(io, file);
@@ -410,15 +395,16 @@ static enum pyr_err apply_action(struct io *io,
     char path[PATH_BYTES_MAX];
     switch (action) {
     case ACTION_KEEP:
-        if (entry->kind == IO_KIND_DIR && segment_path_join(path, dir, entry->name)) {
+        if (entry->kind == IO_KIND_DIR) {
+            segment_path_join(path, dir, entry->name);
             /* Also count unknown files that earlier startups moved to quarantine/. */
             report->quarantine_total = io_dir_count(io, path);
         }
         return PYR_OK;
     case ACTION_REMOVE:
         report->files_removed++;
-        return segment_path_join(path, dir, entry->name) ? remove_path(io, path, reterr)
-                                                         : too_long(dir, reterr);
+        segment_path_join(path, dir, entry->name);
+        return remove_path(io, path, reterr);
     case ACTION_QUARANTINE:
         report->quarantine_total++;
         if (report->quarantined++ == 0) {
@@ -443,11 +429,9 @@ static enum pyr_err collect_bases(struct io *io,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the list of segments");
     }
     for (size_t index = 0; index < entries->count; index++) {
-        int64_t base = 0;
-        enum segment_kind kind;
-        enum segment_suffix suffix;
-        if (segment_name_parse(entries->rows[index].name, &base, &kind, &suffix) &&
-            kind == SEGMENT_KIND_LOG && suffix == SEGMENT_SUFFIX_NONE) {
+        int64_t base =
+            segment_name_base(entries->rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+        if (base >= 0) {
             ASSERT(count == 0 || bases[count - 1] < base);
             bases[count++] = base;
         }

@@ -103,10 +103,7 @@ enum pyr_err segment_repair_write(struct segment_view *view,
                        ": the replacement batches differ from those first written: %s",
                        repair->before.offset, why);
     }
-    if (!segment_path(path, view->dir, info->identity.offset_base, SEGMENT_KIND_LOG,
-                      SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "'%s': its path is too long", view->dir);
-    }
+    segment_log_path(path, view->dir, info->identity.offset_base);
     int error = io_open(view->io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (error == 0) {
         size_t space = repair->position_end - repair->before.position;

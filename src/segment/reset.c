@@ -6,6 +6,7 @@
  * then, recovery starts from the log as it was before the reset, and needs those files.
  */
 #include "base/assert.h"
+#include "io/grow.h"
 #include "segment/internal.h"
 #include "segment/remove.h"
 
@@ -25,28 +26,6 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
                                 .internal_count = start->internal_count};
 }
 
-/* Reserve space to remember the current segments for later deletion. */
-static enum pyr_err reserve_pre_reset(struct segment_log *log)
-{
-    size_t count = log->pre_reset_count + log->count;
-    ASSERT(log->pre_reset_count <= log->pre_reset_capacity);
-
-    if (count <= log->pre_reset_capacity) {
-        return PYR_OK;
-    }
-    int64_t *left = io_alloc(log->io, count * sizeof *left, _Alignof(int64_t));
-    if (!left) {
-        return PYR_ERR_NO_MEMORY;
-    }
-    if (log->pre_reset_count > 0) {
-        memcpy(left, log->pre_reset, log->pre_reset_count * sizeof *left);
-    }
-    io_free(log->io, log->pre_reset);
-    log->pre_reset = left;
-    log->pre_reset_capacity = count;
-    return PYR_OK;
-}
-
 enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
@@ -55,7 +34,9 @@ enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *
     if (is_busy) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
-    if (reserve_pre_reset(log) != PYR_OK) {
+    /* Reserve space to remember the current segments for later deletion. */
+    if (!IO_RESERVE(log->io, &log->pre_reset, &log->pre_reset_capacity,
+                    log->pre_reset_count + log->count)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to empty '%s'", log->dir);
     }
     return PYR_OK;

@@ -156,10 +156,9 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
 {
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
-        if (segment_path(path, job->dir, offset_base, kind, SEGMENT_SUFFIX_DELETED)) {
-            /* On failure, recovery deletes the file. */
-            (void)!io_remove(job->io, path);
-        }
+        segment_path(path, job->dir, offset_base, kind, SEGMENT_SUFFIX_DELETED);
+        /* On failure, recovery deletes the file. */
+        (void)!io_remove(job->io, path);
     }
 }
 
@@ -171,7 +170,8 @@ static enum pyr_err remove_retired(struct segment_removal *job)
         remove_files(job, job->bases[index]);
     }
     char path[PATH_BYTES_MAX];
-    if (job->has_deleted_state && segment_path_join(path, job->dir, SEGMENT_DELETED_FILE_NAME)) {
+    if (job->has_deleted_state) {
+        segment_path_join(path, job->dir, SEGMENT_DELETED_FILE_NAME);
         (void)!io_remove(job->io, path); /* A leftover file is ignored. */
     }
     return PYR_OK;

@@ -81,20 +81,6 @@ bool segment_scrub_plan(struct segment_scrub *scrub, struct segment_log *log, ui
 
 /* -- Run -- */
 
-static enum pyr_err grow_buffer(struct segment_scrub *scrub, size_t bytes, struct pyr_error *reterr)
-{
-    ASSERT(bytes > scrub->buffer.count);
-
-    struct io *io = scrub->view.io;
-    io_free(io, scrub->buffer.data);
-    scrub->buffer = (struct bytes_mut){io_alloc(io, bytes, 1), bytes};
-    if (!scrub->buffer.data) {
-        scrub->buffer.count = 0;
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scrub '%s'", scrub->view.dir);
-    }
-    return PYR_OK;
-}
-
 /* Verify up to @bytes_max bytes, but at least one batch. */
 static enum pyr_err verify_batches(struct segment_scrub *scrub,
                                    size_t bytes_max,
@@ -108,16 +94,9 @@ static enum pyr_err verify_batches(struct segment_scrub *scrub,
         .offset = scrub->offset,
         .offset_end = scrub->offset_end,
         .bytes_max = bytes_max,
-        .buffer = scrub->buffer,
         .cursor = &scrub->cursor,
     };
-    enum pyr_err err = segment_view_read(&scrub->view, &want, &run, reterr);
-    if (err == PYR_ERR_TOO_LARGE) {
-        TRY(grow_buffer(scrub, run.bytes_needed, reterr));
-        want.buffer = scrub->buffer;
-        err = segment_view_read(&scrub->view, &want, &run, reterr);
-    }
-    TRY(err);
+    TRY(segment_view_read_into(&scrub->view, want, &scrub->buffer, &run, reterr));
     *ret_is_finished = run.offset_next <= scrub->offset || run.offset_next >= scrub->offset_end;
     scrub->offset = *ret_is_finished ? scrub->offset_end : run.offset_next;
     scrub->bytes += run.data.count;

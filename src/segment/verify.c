@@ -102,7 +102,6 @@ static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
 /* Read and verify every batch of a segment. */
 static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
 {
-    ASSERT(pass->buffer.data);
     ASSERT(!view->use_mmap);
 
     struct pyr_error error = {0};
@@ -114,11 +113,10 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
         struct segment_read want = {
             .offset = offset,
             .offset_end = INT64_MAX,
-            .bytes_max = pass->buffer.count,
-            .buffer = pass->buffer,
+            .bytes_max = SEGMENT_READ_BYTES,
             .cursor = &cursor,
         };
-        err = segment_view_read(view, &want, &run, &error);
+        err = segment_view_read_into(view, want, &pass->buffer, &run, &error);
         if (err == PYR_OK) {
             offset = run.offset_next;
             pass->result->batches += run.batches;
@@ -318,11 +316,6 @@ enum pyr_err segment_verify_dir(struct io *io,
     }
     TRY(err);
     TRY(list_files(&pass, reterr));
-    pass.buffer = (struct bytes_mut){.data = io_alloc(io, BATCH_BYTES_MAX, BLOCK_BYTES),
-                                     .count = BATCH_BYTES_MAX};
-    if (!pass.buffer.data) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify '%s'", dir);
-    }
     for (size_t index = 0; index < pass.count && err == PYR_OK; index++) {
         err = verify_segment(&pass, index, reterr);
     }

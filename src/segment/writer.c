@@ -3,6 +3,8 @@
 
 #include <inttypes.h>
 
+#include <stdio.h>
+
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
@@ -18,19 +20,18 @@ enum {
 
 /* -- Helpers -- */
 
-static enum pyr_err file_error(const struct segment_writer *writer,
-                               enum segment_kind kind,
-                               int errnum,
-                               const char *what,
-                               struct pyr_error *reterr)
+static enum pyr_err check_file_op(const struct segment_writer *writer,
+                                  enum segment_kind kind,
+                                  int errnum,
+                                  const char *what,
+                                  struct pyr_error *reterr)
 {
-    ASSERT(errnum != 0);
+    if (errnum == 0) {
+        return PYR_OK;
+    }
 
     char path[PATH_BYTES_MAX] = "";
-    if (!segment_path(path, writer->dir, writer->info->identity.offset_base, kind,
-                      writer->suffix)) {
-        path[0] = '\0';
-    }
+    segment_path(path, writer->dir, writer->info->identity.offset_base, kind, writer->suffix);
     return err_set_errno(reterr, errnum, "%s '%s'", what, path);
 }
 
@@ -45,10 +46,7 @@ static enum pyr_err ensure_open(struct segment_writer *writer,
         return PYR_OK;
     }
     char path[PATH_BYTES_MAX];
-    if (!segment_path(path, writer->dir, writer->info->identity.offset_base, kind,
-                      writer->suffix)) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", writer->dir);
-    }
+    segment_path(path, writer->dir, writer->info->identity.offset_base, kind, writer->suffix);
     int errnum =
         io_open(writer->io, path, IO_OPEN_READ | IO_OPEN_WRITE | flags, &writer->files[kind]);
     return err_check_errno(reterr, errnum, "open '%s'", path);
@@ -66,10 +64,7 @@ static enum pyr_err write_at(struct segment_writer *writer,
     }
     TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
     int errnum = io_write_whole(writer->io, writer->files[kind], data, position, false);
-    if (errnum != 0) {
-        return file_error(writer, kind, errnum, "write", reterr);
-    }
-    return PYR_OK;
+    return check_file_op(writer, kind, errnum, "write", reterr);
 }
 
 /* -- The .log -- */
@@ -130,7 +125,7 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
                           (int64_t)writer->info->end.position - (int64_t)data.count);
     }
     int errnum = write_buffer_put(&writer->stream, data);
-    return errnum == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
+    return check_file_op(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
 }
 
 static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *reterr)
@@ -138,7 +133,7 @@ static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *r
     ASSERT(writer->writes_log || !writer->stream.file);
 
     int errnum = write_buffer_flush(&writer->stream);
-    return errnum == 0 ? PYR_OK : file_error(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
+    return check_file_op(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
 }
 
 /* -- Index files -- */
@@ -265,9 +260,7 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
         }
         TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
         int errnum = io_truncate(writer->io, writer->files[kind], 0);
-        if (errnum != 0) {
-            return file_error(writer, kind, errnum, "truncate", reterr);
-        }
+        TRY(check_file_op(writer, kind, errnum, "truncate", reterr));
     }
     segment_digest_header_put(head, &header);
     TRY(write_at(writer, SEGMENT_KIND_DIGEST,
@@ -369,7 +362,7 @@ static enum pyr_err truncate_file(struct segment_writer *writer,
 
     TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
     int errnum = io_truncate(writer->io, writer->files[kind], bytes);
-    return errnum == 0 ? PYR_OK : file_error(writer, kind, errnum, "truncate", reterr);
+    return check_file_op(writer, kind, errnum, "truncate", reterr);
 }
 
 enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error *reterr)
@@ -415,8 +408,7 @@ enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error
             continue;
         }
         int errnum = io_sync(writer->io, writer->files[kind]);
-        if (errnum != 0) {
-            (void)file_error(writer, kind, errnum, "sync", reterr);
+        if (check_file_op(writer, kind, errnum, "sync", reterr) != PYR_OK) {
             /* A failed fsync is permanent, whatever its errno. */
             return err_recode(reterr, PYR_ERR_IO);
         }
@@ -454,12 +446,8 @@ static enum pyr_err replace(struct io *io,
 {
     char path[PATH_BYTES_MAX];
     char path_new[PATH_BYTES_MAX];
-    size_t count = segment_path_join(path, dir, name) ? strlen(path) : PATH_BYTES_MAX;
-    if (count + sizeof SEGMENT_NEW_SUFFIX > PATH_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
-    }
-    memcpy(path_new, path, count + 1);
-    memcpy(path_new + count, SEGMENT_NEW_SUFFIX, sizeof SEGMENT_NEW_SUFFIX);
+    segment_path_join(path, dir, name);
+    (void)snprintf(path_new, sizeof path_new, "%s" SEGMENT_NEW_SUFFIX, path);
     return io_path_replace(io, path, path_new, data, syncs, reterr);
 }
 

@@ -67,7 +67,7 @@ static void path_of(const struct shard_fixture *life, char *path)
 {
     char dir[PATH_BYTES_MAX];
     dir_path(&life->dir, shard_case_name(KEYS_LOG), dir);
-    CHECK(segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME));
+    segment_path_join(path, dir, SEGMENT_TABLE_FILE_NAME);
 }
 
 static void expect_equal(struct kv_table *table, const struct kv_map *map)

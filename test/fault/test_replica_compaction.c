@@ -371,8 +371,8 @@ static void flip(int number, int64_t offset, enum segment_kind kind, int64_t pos
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     dir_path(log->shard->dir, log->name, dir);
-    assert_true(segment_path(path, dir, segment_log_segment_of(log->segments, offset), kind,
-                             SEGMENT_SUFFIX_NONE));
+    segment_path(path, dir, segment_log_segment_of(log->segments, offset), kind,
+                 SEGMENT_SUFFIX_NONE);
     assert_true(sim_disk_flip(node_of(number)->disk, path, position, 0));
 }
 

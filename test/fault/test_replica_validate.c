@@ -477,7 +477,7 @@ static void path_of(int number, char *path)
 {
     char dir[PATH_BYTES_MAX];
     dir_path(&trio.nodes[number].fixture.dir, "replica-0", dir);
-    assert_true(segment_path_join(path, dir, SNAPSHOT_FILE_NAME));
+    segment_path_join(path, dir, SNAPSHOT_FILE_NAME);
 }
 
 /* Corrupt one byte of replica @number's snapshot. */

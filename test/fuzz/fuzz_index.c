@@ -31,7 +31,7 @@ static void try_name(struct bytes text)
     enum segment_suffix suffix;
     memcpy(name, text.data, text.count < sizeof name - 1 ? text.count : sizeof name - 1);
     if (segment_name_parse(name, &base, &kind, &suffix)) {
-        ASSERT(segment_path(path, "f", base, kind, suffix));
+        segment_path(path, "f", base, kind, suffix);
         ASSERT(strcmp(path + 2, name) == 0);
     }
 }

@@ -94,9 +94,7 @@ static bool segment_advance(struct cursor *cursor)
     cursor->digest = info.start.digest;
     cursor->position = 0;
     cursor->offset = identity.offset_base;
-    bool fits = segment_path(path, cursor->directory, identity.offset_base, SEGMENT_KIND_LOG,
-                             SEGMENT_SUFFIX_NONE);
-    ASSERT(fits); /* The file was found under this path. */
+    segment_log_path(path, cursor->directory, identity.offset_base);
     file_map(cursor, path);
     return true;
 }

@@ -8,12 +8,11 @@
 
 #include "base/assert.h"
 #include "io/by_path.h"
+#include "io/grow.h"
 #include "partition/cleanup/trash.h"
 #include "partition/recovery/recovery.h"
 #include "partition/shard/inline_log.h"
 #include "segment/log.h"
-
-enum { LOGS_MIN = 16 };
 
 /* -- The table of logs -- */
 
@@ -36,26 +35,22 @@ struct offline_log *offline_log_find(const struct offline *offline,
 static void log_free(struct offline_log *log)
 {
     free(log->bases);
-    free(log->epochs);
-    free(log->batches);
-    free(log->copied_batches.data);
+    io_free(log->io, log->epochs);
+    io_free(log->io, log->batches);
+    io_free(log->io, log->copied_batches.data);
 }
 
 static struct offline_log *log_add(struct offline *offline, const struct offline_log *log)
 {
-    ASSERT(offline->log_count <= offline->log_capacity);
-
-    if (offline->log_count == offline->log_capacity) {
-        size_t capacity = offline->log_capacity ? offline->log_capacity * 2 : LOGS_MIN;
-        struct offline_log *logs = realloc(offline->logs, capacity * sizeof *logs);
-        if (!logs) {
-            return NULL;
-        }
-        offline->logs = logs;
-        offline->log_capacity = capacity;
+    if (!IO_RESERVE(offline->io, &offline->logs, &offline->log_capacity, offline->log_count + 1)) {
+        return NULL;
     }
-    offline->logs[offline->log_count] = *log;
-    return &offline->logs[offline->log_count++];
+    struct offline_log *added = &offline->logs[offline->log_count++];
+    *added = *log;
+    added->io = offline->io;
+    added->keeps_batches = offline->keeps_batches;
+    added->epoch = -1;
+    return added;
 }
 
 /* -- Log directories -- */
@@ -70,15 +65,11 @@ static enum pyr_err log_count_segments(struct offline *offline,
     log->bases = calloc(entries.count + 1, sizeof *log->bases);
     ASSERT(log->bases);
     for (size_t index = 0; index < entries.count; index++) {
-        int64_t base;
-        enum segment_kind kind;
-        enum segment_suffix suffix;
+        int64_t base =
+            segment_name_base(entries.rows[index].name, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
         char file[PATH_BYTES_MAX];
         struct io_stat stat;
-        const char *name = entries.rows[index].name;
-        bool is_log = segment_name_parse(name, &base, &kind, &suffix) && kind == SEGMENT_KIND_LOG &&
-                      suffix == SEGMENT_SUFFIX_NONE;
-        if (is_log && segment_path_join(file, path, name) &&
+        if (base >= 0 && segment_path_try_join(file, path, entries.rows[index].name) &&
             io_stat(offline->io, file, &stat) == 0) {
             ASSERT(stat.bytes >= 0);
             log->bases[log->segments++] = base; /* Entries are sorted by name. */
@@ -124,9 +115,7 @@ static enum pyr_err add_log_dir(struct offline *offline, const char *name, struc
     struct log_id id;
     struct offline_log log = {.id = metadata.log,
                               .has_dir = true,
-                              .is_deleted = deleted_name_parse(name, name_before, &id),
-                              .keeps_batches = offline->keeps_batches,
-                              .epoch = -1};
+                              .is_deleted = deleted_name_parse(name, name_before, &id)};
     if (strlen(name) >= sizeof log.name) {
         return PYR_OK;
     }
@@ -172,9 +161,7 @@ static enum pyr_err load_checkpoint_row(struct offline *offline,
         return PYR_OK; /* DEL-1 */
     }
     if (!log) {
-        struct offline_log fresh = {.id = state->id,
-                                    .keeps_batches = offline->keeps_batches,
-                                    .epoch = -1};
+        struct offline_log fresh = {.id = state->id};
         (void)snprintf(fresh.name, sizeof fresh.name, "%s", state->name);
         log = log_add(offline, &fresh);
     }
@@ -396,7 +383,9 @@ void offline_close(struct offline *offline)
 {
     offline_clear(offline);
     free(offline->wals);
-    free(offline->logs);
+    if (offline->logs) {
+        io_free(offline->io, offline->logs);
+    }
     if (offline->dir.io) {
         dir_close(&offline->dir);
     }

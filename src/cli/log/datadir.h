@@ -38,6 +38,7 @@ struct offline_missing {
 
 /* One log in the data directory. */
 struct offline_log {
+    struct io *io;
     struct log_id id;
     char name[LOG_NAME_BYTES_MAX];
     uint32_t shard;
@@ -84,6 +85,7 @@ struct offline_log {
     size_t batch_capacity;
     /* A copy of this log's batches that are in the checkpoint or bypassed the WAL. */
     struct bytes_mut copied_batches;
+    size_t copied_capacity;
 };
 
 /* The result of reading one shard's WAL. */

@@ -112,9 +112,7 @@ static enum pyr_err segment_dump(struct dump *dump,
     char path[PATH_BYTES_MAX];
     struct io_file *file;
     dir_path(&dump->offline->dir, log->name, dir);
-    if (!segment_path_join(path, dir, name)) {
-        return err_set(reterr, PYR_ERR_INVALID, "path of '%s' is too long", name);
-    }
+    segment_path_join(path, dir, name);
     int error = io_open(dump->offline->io, path, IO_OPEN_READ, &file);
     TRY(err_check_errno(reterr, error, "open '%s'", path));
     dump_heading(dump, log->name, name);

@@ -11,9 +11,8 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "cli/log/datadir.h"
+#include "io/grow.h"
 #include "partition/recovery/replay_rules.h"
-
-enum { EPOCHS_MIN = 8, BATCHES_MIN = 64 };
 
 int64_t offline_record_offset(const struct offline_log *log, int64_t offset)
 {
@@ -40,14 +39,8 @@ static enum pyr_err epoch_add(struct offline_log *log,
         return PYR_OK;
     }
     internal_count += last ? last->internal_count : 0;
-    if (!log->epochs || log->epoch_count == log->epoch_capacity) {
-        size_t capacity = log->epoch_capacity ? 2 * log->epoch_capacity : EPOCHS_MIN;
-        struct segment_epoch *rows = realloc(log->epochs, capacity * sizeof *rows);
-        if (!rows) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a log's epoch history");
-        }
-        log->epochs = rows;
-        log->epoch_capacity = capacity;
+    if (!IO_RESERVE(log->io, &log->epochs, &log->epoch_capacity, log->epoch_count + 1)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a log's epoch history");
     }
     log->epochs[log->epoch_count++] = (struct segment_epoch){epoch, offset, internal_count};
     return PYR_OK;
@@ -61,14 +54,8 @@ static enum pyr_err batch_keep(struct offline_log *log,
     if (!log->keeps_batches) {
         return PYR_OK;
     }
-    if (log->batch_count == log->batch_capacity) {
-        size_t capacity = 2 * log->batch_capacity + BATCHES_MIN;
-        struct offline_batch *batches = realloc(log->batches, capacity * sizeof *batches);
-        if (!batches) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
-        }
-        log->batches = batches;
-        log->batch_capacity = capacity;
+    if (!IO_RESERVE(log->io, &log->batches, &log->batch_capacity, log->batch_count + 1)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
     }
     log->batches[log->batch_count++] = batch;
     return PYR_OK;
@@ -83,12 +70,11 @@ static enum pyr_err batches_copy(struct offline_log *log,
         return PYR_OK;
     }
     size_t bytes = log->copied_batches.count;
-    uint8_t *copy = realloc(log->copied_batches.data, bytes + batches.count);
-    if (!copy) {
+    if (!IO_RESERVE(log->io, &log->copied_batches.data, &log->copied_capacity,
+                    bytes + batches.count)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory indexing log '%s'", log->name);
     }
-    memcpy(copy + bytes, batches.data, batches.count);
-    log->copied_batches.data = copy;
+    memcpy(log->copied_batches.data + bytes, batches.data, batches.count);
     log->copied_batches.count += batches.count;
     return PYR_OK;
 }

@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "io/grow.h"
 #include "partition/partition_limits.h"
 
 /* Initial capacity; doubles as needed. */
@@ -120,17 +121,10 @@ static enum pyr_err grow(struct heartbeats_out *out, struct pyr_error *reterr)
                        SHARD_PARTITIONS_MAX);
     }
     uint32_t capacity = out->row_capacity == 0 ? ROWS_FIRST : 2 * out->row_capacity;
-    struct heartbeats_out_row *rows =
-        io_alloc(out->io, capacity * sizeof *rows, _Alignof(struct heartbeats_out_row));
-    if (!rows) {
+    if (!IO_RESIZE(out->io, &out->rows, out->row_count, capacity)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the heartbeats of %u logs",
                        capacity);
     }
-    if (out->rows) {
-        memcpy(rows, out->rows, out->row_count * sizeof *rows);
-        io_free(out->io, out->rows);
-    }
-    out->rows = rows;
     out->row_capacity = capacity;
     out->row_count = out->row_count == 0 ? 1 : out->row_count;
     return PYR_OK;
@@ -410,18 +404,11 @@ static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
         return PYR_OK;
     }
     uint32_t capacity = in->exception_capacity == 0 ? EXCEPTIONS_FIRST : 2 * in->exception_capacity;
-    struct heartbeat_exception *exceptions =
-        io_alloc(in->io, capacity * sizeof *exceptions, _Alignof(struct heartbeat_exception));
-    if (!exceptions) {
+    if (!IO_RESIZE(in->io, &in->exceptions, in->exception_count, capacity)) {
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "out of memory to list %u logs whose leader this node has not accepted",
                        capacity);
     }
-    if (in->exceptions) {
-        memcpy(exceptions, in->exceptions, in->exception_count * sizeof *exceptions);
-        io_free(in->io, in->exceptions);
-    }
-    in->exceptions = exceptions;
     in->exception_capacity = capacity;
     return PYR_OK;
 }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "io/grow.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
 #include "node/service/view_publisher.h"
@@ -430,18 +431,8 @@ bool leaders_open(struct broker_shard *broker)
 
 bool leaders_add_peer(struct broker_shard *broker)
 {
-    struct leader_table *table = broker->leaders;
-    struct link *links =
-        io_alloc(broker->io, (broker->peer_count + 1) * sizeof *links, _Alignof(struct link));
-    if (!links) {
-        return false;
-    }
-    if (table->links) {
-        memcpy(links, table->links, broker->peer_count * sizeof *links);
-    }
-    io_free(broker->io, table->links);
-    table->links = links;
-    return true;
+    return IO_RESIZE(broker->io, &broker->leaders->links, broker->peer_count,
+                     broker->peer_count + 1);
 }
 
 void leaders_close(struct broker_shard *broker)

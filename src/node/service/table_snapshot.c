@@ -57,8 +57,7 @@ static struct table_snapshot *snapshot_create(struct table_host *table)
         snapshot->memory = (struct table_memory){.pool = table->memory.pool,
                                                  .topic_bytes_max = table->memory.topic_bytes_max};
         dir_path(table->hosted->broker->node->dir, table->hosted->name, snapshot->dir);
-        bool fits = segment_path_join(snapshot->path, snapshot->dir, SEGMENT_TABLE_FILE_NAME);
-        ASSERT(fits); /* The names of the log's segment files are longer. */
+        segment_path_join(snapshot->path, snapshot->dir, SEGMENT_TABLE_FILE_NAME);
     }
     table->snapshot = snapshot;
     return snapshot;

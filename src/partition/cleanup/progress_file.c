@@ -87,9 +87,7 @@ void progress_file_load(struct shard *shard)
     char path[PATH_BYTES_MAX];
     struct bytes_mut body = {0};
     progress_file_dir(shard, dir);
-    if (!segment_path_join(path, dir, PROGRESS_FILE_NAME)) {
-        return;
-    }
+    segment_path_join(path, dir, PROGRESS_FILE_NAME);
     int error =
         io_path_load(io, path, FILE_BYTES_MIN + (int64_t)PROGRESS_FILE_ROWS_MAX * ROW_BYTES, &body);
     shard->progress_file.may_exist = error != ENOENT;
@@ -247,9 +245,7 @@ enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *r
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     progress_file_dir(shard, dir);
-    if (!segment_path_join(path, dir, PROGRESS_FILE_NAME)) {
-        return PYR_OK;
-    }
+    segment_path_join(path, dir, PROGRESS_FILE_NAME);
     int error = io_remove(shard->io, path);
     error = error == ENOENT ? 0 : error;
     if (error == 0) {

@@ -120,9 +120,7 @@ enum pyr_err deleted_state_read(struct io *io,
 {
     char file[PATH_BYTES_MAX];
     struct bytes_mut body = {NULL, 0};
-    if (!segment_path_join(file, path, DELETED_STATE_FILE_NAME)) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s': the path is too long", path);
-    }
+    segment_path_join(file, path, DELETED_STATE_FILE_NAME);
     int error = io_path_load(io, file, STATE_FILE_BYTES_MAX, &body);
     if (error == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", file);
@@ -349,7 +347,7 @@ static int remove_files(struct io *io, const char *path, bool is_inner)
         if (is_kept || entry->kind != IO_KIND_FILE) {
             continue;
         }
-        error = segment_path_join(file, path, entry->name) ? io_remove(io, file) : ENAMETOOLONG;
+        error = segment_path_try_join(file, path, entry->name) ? io_remove(io, file) : ENAMETOOLONG;
     }
     io_entries_free(io, &entries);
     return error;
@@ -362,7 +360,8 @@ static enum pyr_err remove_entry(struct io *io,
                                  struct pyr_error *reterr)
 {
     char file[PATH_BYTES_MAX];
-    int error = segment_path_join(file, path, name) ? io_remove(io, file) : ENAMETOOLONG;
+    segment_path_join(file, path, name);
+    int error = io_remove(io, file);
     return err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot remove '%s'", path);
 }
 
@@ -376,10 +375,9 @@ static enum pyr_err remove_log_dir(struct io *io,
 
     TRY(remove_entry(io, path, DELETED_STATE_FILE_NAME, reterr));
     TRY(io_dir_sync(io, path, reterr));
-    if (segment_path_join(inner, path, SEGMENT_QUARANTINE_NAME)) {
-        int error = remove_files(io, inner, true);
-        TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot empty '%s'", inner));
-    }
+    segment_path_join(inner, path, SEGMENT_QUARANTINE_NAME);
+    int error = remove_files(io, inner, true);
+    TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot empty '%s'", inner));
     TRY(remove_entry(io, path, SEGMENT_QUARANTINE_NAME, reterr));
     TRY(err_check_errno(reterr, remove_files(io, path, false), "cannot remove '%s'", path));
     TRY(io_dir_sync(io, path, reterr));

@@ -111,11 +111,9 @@ static enum pyr_err assemble(struct io *io,
 
     char path[PATH_BYTES_MAX] = "";
     size_t count = 0;
-    int errnum = ENAMETOOLONG;
-    if (segment_path(path, dir, ref->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
-        errnum = io_path_read(io, path, (struct bytes_mut){data + head, blocks},
+    segment_log_path(path, dir, ref->segment_base);
+    int errnum = io_path_read(io, path, (struct bytes_mut){data + head, blocks},
                               ref->position + (int64_t)head, &count);
-    }
     return errnum == 0 || errnum == ENOENT ? PYR_OK
                                            : err_set_errno(reterr, errnum, "read '%s'", path);
 }

@@ -43,9 +43,7 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
     ASSERT(partition->flush.tail);
     memcpy(partition->flush.tail, state->tail.data, state->tail.count);
     dir_path(partition->shard->dir, partition->name, dir);
-    if (!segment_path(path, dir, state->segment_base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
-    }
+    segment_log_path(path, dir, state->segment_base);
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
     if (error == ENOENT) {
@@ -195,9 +193,7 @@ static enum pyr_err partition_tail_read(struct partition *partition, struct pyr_
         return PYR_OK;
     }
     dir_path(partition->shard->dir, partition->name, dir);
-    if (!segment_path(path, dir, end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
-        return err_set(reterr, PYR_ERR_INVALID, "log '%s': the path is too long", partition->name);
-    }
+    segment_log_path(path, dir, end.segment);
     struct bytes_mut tail = {partition->flush.tail, partition->flush.tail_bytes};
     int error =
         io_path_read(io, path, tail, (int64_t)end.bytes - partition->flush.tail_bytes, &count);

@@ -67,11 +67,10 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
     (void)reterr;
 
     dir_path(partition->shard->dir, partition->name, dir);
-    if (segment_path_join(path, dir, SNAPSHOT_FILE_NAME)) {
-        /* An unreadable snapshot counts as a missing one. */
-        (void)!io_path_load(partition->shard->io, path,
-                            (int64_t)partition_state_encoded_bytes_max(), &build->snapshot);
-    }
+    segment_path_join(path, dir, SNAPSHOT_FILE_NAME);
+    /* An unreadable snapshot counts as a missing one. */
+    (void)!io_path_load(partition->shard->io, path, (int64_t)partition_state_encoded_bytes_max(),
+                        &build->snapshot);
     return PYR_OK;
 }
 

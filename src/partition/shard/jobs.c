@@ -23,10 +23,7 @@ static void work_tail_read(struct work *work)
     if (sync->err != PYR_OK || work->tail_bytes == 0) {
         return;
     }
-    if (!segment_path(path, sync->dir, sync->end.segment, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE)) {
-        work->tail_error = ENAMETOOLONG;
-        return;
-    }
+    segment_log_path(path, sync->dir, sync->end.segment);
     size_t count = 0;
     struct bytes_mut span = {work->tail, work->tail_bytes};
     work->tail_error = io_path_read(sync->io, path, span, position, &count);

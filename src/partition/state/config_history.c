@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/mutant.h"
+#include "io/grow.h"
 
 enum {
     ROWS_FIRST = 2,
@@ -65,16 +66,9 @@ enum pyr_err membership_reserve(struct membership *membership, uint32_t count)
         return PYR_OK;
     }
     uint32_t wanted = membership->count + MAX(count, ROWS_FIRST);
-    struct membership_row *rows =
-        io_alloc(membership->io, wanted * sizeof *rows, _Alignof(struct membership_row));
-    if (!rows) {
+    if (!IO_RESIZE(membership->io, &membership->rows, membership->count, wanted)) {
         return PYR_ERR_NO_MEMORY;
     }
-    if (membership->count > 0) {
-        memcpy(rows, membership->rows, membership->count * sizeof *rows);
-    }
-    io_free(membership->io, membership->rows);
-    membership->rows = rows;
     membership->count_max = wanted;
     return PYR_OK;
 }

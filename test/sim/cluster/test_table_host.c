@@ -907,7 +907,7 @@ static struct kv_snapshot_header snapshot_of(struct world *world, int32_t number
     struct kv_snapshot_reader reader;
     char dir[PATH_BYTES_MAX];
     dir_path(hosted->broker->node->dir, hosted->partition->name, dir);
-    CHECK(segment_path_join(ret_path, dir, SEGMENT_TABLE_FILE_NAME));
+    segment_path_join(ret_path, dir, SEGMENT_TABLE_FILE_NAME);
     CHECK_INT(kv_snapshot_reader_open(&reader, hosted->broker->io, ret_path, NULL), PYR_OK);
     kv_snapshot_reader_close(&reader);
     return reader.header;

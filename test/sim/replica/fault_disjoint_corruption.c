@@ -70,8 +70,8 @@ static bool corrupt_range(struct world *world,
     char path[PATH_BYTES_MAX];
     int64_t base = view.info.identity.offset_base;
     bool is_last = base == segment_log_synced(partition->segments).segment;
-    bool is_found = segment_repair_find(&view, offset, is_last, &place, NULL) == PYR_OK &&
-                    segment_path(path, view.dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_NONE);
+    bool is_found = segment_repair_find(&view, offset, is_last, &place, NULL) == PYR_OK;
+    segment_log_path(path, view.dir, base);
     segment_log_view_release(partition->segments, &view);
     if (!is_found ||
         !is_free(corruption, (struct world_range){place.before.offset, place.after.offset})) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests the blocking I/O calls on every backend. Covers io/io.c, io/file_posix.c and
- * io/dir_posix.c, and io/by_path.c.
+ * io/dir_posix.c, io/by_path.c and io/grow.c.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
+#include "io/grow.h"
 #include "io/io.h"
 #include "io/testing.h"
 #include "lib/case.h"
@@ -490,5 +491,22 @@ TEST(io_path_load, returns_the_replaced_file_up_to_a_limit)
     CHECK_INT(io_path_load(io, path, 3, &data), 0);
     CHECK(bytes_equal((struct bytes){data.data, data.count}, text("new")));
     io_free(io, data.data);
+    io_destroy(io);
+}
+
+TEST(io_reserve, keeps_the_elements_and_doubles)
+{
+    struct io *io = backend_create(&(struct backend_options){0});
+    int *rows = NULL;
+    size_t capacity = 0;
+    CHECK(IO_RESERVE(io, &rows, &capacity, 3));
+    rows[2] = 7;
+
+    CHECK(IO_RESERVE(io, &rows, &capacity, 4));
+
+    CHECK_INT(capacity, 6);
+    CHECK_INT(rows[2], 7);
+    CHECK_INT(rows[5], 0);
+    io_free(io, rows);
     io_destroy(io);
 }

@@ -75,7 +75,7 @@ static void remove_metadata(struct shard_fixture *life, const char *log)
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     dir_path(&life->dir, log, dir);
-    CHECK(segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME));
+    segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
     CHECK_INT(io_remove(life->io, path), 0);
 }
 
@@ -223,13 +223,13 @@ static void copy_and_extend(struct shard_fixture *life, const char *from, const 
         struct io_file *file = NULL;
         char path[PATH_BYTES_MAX];
         size_t count = 0;
-        CHECK(segment_path_join(path, from, name));
+        segment_path_join(path, from, name);
         CHECK_INT(io_open(life->io, path, IO_OPEN_READ, &file), 0);
         CHECK_INT(
             io_read_whole(life->io, file, (struct bytes_mut){space, SPACE_BYTES - 1}, 0, &count),
             0);
         io_close(life->io, file);
-        CHECK(segment_path_join(path, to, name));
+        segment_path_join(path, to, name);
         CHECK_INT(io_open(life->io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file), 0);
         bool is_log = strstr(name, ".log");
         space[count] = 'x';
@@ -249,7 +249,7 @@ static int64_t log_bytes(struct shard_fixture *life, const char *dir)
     for (size_t index = 0; index < entries.count; index++) {
         struct io_stat stat;
         char path[PATH_BYTES_MAX];
-        CHECK(segment_path_join(path, dir, entries.rows[index].name));
+        segment_path_join(path, dir, entries.rows[index].name);
         CHECK_INT(io_stat(life->io, path, &stat), 0);
         const char *end = strstr(entries.rows[index].name, ".log");
         bytes += end && strcmp(end, ".log") == 0 ? stat.bytes : 0;

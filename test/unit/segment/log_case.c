@@ -240,7 +240,7 @@ const char *log_case_path(struct log_case *subject, int64_t base, enum segment_k
     static char paths[8][PATH_BYTES_MAX];
     static unsigned next;
     char *path = paths[next++ % 8];
-    assert_true(segment_path(path, subject->dir, base, kind, SEGMENT_SUFFIX_NONE));
+    segment_path(path, subject->dir, base, kind, SEGMENT_SUFFIX_NONE);
     return path;
 }
 

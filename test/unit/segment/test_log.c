@@ -208,7 +208,7 @@ TEST(segment_prepare, preallocates_the_next_segment)
 
     struct io_stat stat;
     char path[PATH_BYTES_MAX];
-    CHECK(segment_path_join(path, fixture.log.dir, SEGMENT_PREPARED_FILE_NAME));
+    segment_path_join(path, fixture.log.dir, SEGMENT_PREPARED_FILE_NAME);
     CHECK(io_stat(fixture.io, path, &stat) != 0);
     CHECK_INT(segment_log_segments(fixture.log.log), 2);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
@@ -388,15 +388,15 @@ TEST(segment_open, moves_unknown_files_to_quarantine)
     char path[PATH_BYTES_MAX];
     size_t count = 0;
     setup(&fixture, 1 << 20);
-    CHECK(segment_path_join(path, fixture.log.dir, "precious.txt"));
+    segment_path_join(path, fixture.log.dir, "precious.txt");
     log_case_poke(fixture.io, path, 0, bytes_of_text("keep me"));
-    CHECK(segment_path_join(path, fixture.log.dir, "00000000000000000000.snapshot"));
+    segment_path_join(path, fixture.log.dir, "00000000000000000000.snapshot");
     log_case_poke(fixture.io, path, 0, bytes_of_text("me too"));
 
     reopen(&fixture);
 
     CHECK_INT(fixture.log.report.quarantined, 2);
-    CHECK(segment_path_join(path, fixture.log.dir, "quarantine/precious.txt"));
+    segment_path_join(path, fixture.log.dir, "quarantine/precious.txt");
     uint8_t *data = log_case_load(fixture.io, path, &count);
     CHECK_INT(count, 7);
     CHECK_BYTES(data, "keep me", 7);
@@ -498,7 +498,7 @@ TEST(segment_log, keeps_the_epoch_table)
     CHECK_INT(log_case_append(&fixture.log, 1), PYR_OK);
     CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
 
-    CHECK(segment_path_join(path, fixture.log.dir, SEGMENT_EPOCH_FILE_NAME));
+    segment_path_join(path, fixture.log.dir, SEGMENT_EPOCH_FILE_NAME);
     uint8_t *text = log_case_load(fixture.io, path, &count);
     CHECK_INT(count, strlen("0\n3\n0 0\n5 6\n9 306\n"));
     CHECK_BYTES(text, "0\n3\n0 0\n5 6\n9 306\n", count);
