@@ -26,7 +26,9 @@ static struct bytes key_after(struct pyr_kv_txn *txn, struct bytes key)
 static struct bytes keep(struct pyr_kv_txn *txn, struct bytes bytes)
 {
     struct bytes copy = key_after(txn, bytes);
-    copy.count -= copy.count > 0;
+    if (copy.count > 0) {
+        copy.count--;
+    }
     return copy;
 }
 
@@ -201,7 +203,9 @@ bool pyr_kv_txn_next(struct pyr_kv_txn *txn, struct pyr_kv_entry *ret_entry)
     while (span && span->left > 0 && !span->is_finished && !is_found &&
            txn->failed.code == PYR_OK) {
         is_found = merge_next(txn, span, &entry);
-        span->left -= is_found;
+        if (is_found) {
+            span->left--;
+        }
     }
     if (is_found && ret_entry) {
         *ret_entry = entry;

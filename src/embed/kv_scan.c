@@ -55,7 +55,9 @@ static bool next_served(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_e
     } else if (ret_entry) {
         *ret_entry = served_entry(row);
     }
-    reader->scan_left -= row != NULL;
+    if (row) {
+        reader->scan_left--;
+    }
     return row;
 }
 

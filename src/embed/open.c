@@ -395,7 +395,9 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
         store_wait_for_space(store, shard);
         err = shard_partition_open(shard, name, &partition_options, &log->partition, reterr);
     }
-    store->log_count += err == PYR_OK;
+    if (err == PYR_OK) {
+        store->log_count++;
+    }
     store_ensure_driver(store);
     store_unlock(store);
     if (err != PYR_OK) {

@@ -43,40 +43,29 @@ static void finish(struct io_transfer *transfer, int error)
     transfer->complete(transfer);
 }
 
-enum next_step {
-    STEP_DONE,
-    STEP_AGAIN, /* Resubmit from resume_at(). */
-};
-
-/* Decide whether @transfer is complete, now that one read or write has moved bytes [@from,
- * @reached) of it. Return 0, or the errno value that ends the transfer. */
-static int step_after(const struct io_transfer *transfer,
-                      size_t from,
-                      size_t reached,
-                      uint32_t *tries_stuck,
-                      enum next_step *ret_step)
+/* Record that one read or write has moved @count bytes of @transfer, starting at *@from. Advance
+ * *@from to where the next one starts, or to the transfer's `count` if it is complete. Return 0, or
+ * the errno value that ends the transfer. */
+static int advance(struct io_transfer *transfer, size_t *from, size_t count)
 {
+    size_t reached = *from + count;
+    if (MUTANT(short_write_as_whole) && transfer->kind == IO_OP_WRITE) {
+        reached = transfer->count;
+    }
     ASSERT(reached <= transfer->count);
-
-    if (reached == transfer->count) {
-        *ret_step = STEP_DONE;
+    transfer->count_done = MAX(reached, transfer->count_done);
+    int64_t file_bytes = INT64_MAX;
+    if (reached < transfer->count && transfer->kind == IO_OP_READ) {
+        TRY_ERRNO(io_bytes(transfer->file->io, transfer->file, &file_bytes));
+    }
+    if (reached == transfer->count || transfer->position + (int64_t)reached >= file_bytes) {
+        *from = transfer->count;
         return 0;
     }
-    if (transfer->kind == IO_OP_READ) {
-        int64_t bytes = 0;
-        TRY_ERRNO(io_bytes(transfer->file->io, transfer->file, &bytes));
-        if (transfer->position + (int64_t)reached >= bytes) {
-            *ret_step = STEP_DONE;
-            return 0;
-        }
-    }
-    bool is_stuck = resume_at(transfer->position, reached) <= from;
-    *tries_stuck = is_stuck ? *tries_stuck + 1 : 0;
-    if (*tries_stuck >= TRIES_STUCK_MAX) {
-        return EIO;
-    }
-    *ret_step = STEP_AGAIN;
-    return 0;
+    size_t next = resume_at(transfer->position, reached);
+    transfer->tries_stuck = next <= *from ? transfer->tries_stuck + 1 : 0;
+    *from = next;
+    return transfer->tries_stuck >= TRIES_STUCK_MAX ? EIO : 0;
 }
 
 static void piece_complete(struct io_op *op)
@@ -89,18 +78,12 @@ static void piece_complete(struct io_op *op)
         finish(transfer, op->error);
         return;
     }
-    size_t reached = from + op->count_done;
-    if (MUTANT(short_write_as_whole) && transfer->kind == IO_OP_WRITE) {
-        reached = transfer->count;
-    }
-    transfer->count_done = MAX(reached, transfer->count_done);
-    enum next_step step = STEP_DONE;
-    int error = step_after(transfer, from, reached, &transfer->tries_stuck, &step);
-    if (error != 0 || step == STEP_DONE) {
+    int error = advance(transfer, &from, op->count_done);
+    if (error != 0 || from == transfer->count) {
         finish(transfer, error);
         return;
     }
-    submit_rest(transfer, resume_at(transfer->position, reached));
+    submit_rest(transfer, from);
 }
 
 void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
@@ -122,34 +105,19 @@ void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
 
 static int transfer_blocking(struct io *io, struct io_transfer *transfer)
 {
-    size_t from = 0;
-    enum next_step step = transfer->count > 0 ? STEP_AGAIN : STEP_DONE;
-
-    while (step == STEP_AGAIN) {
+    for (size_t from = 0; from < transfer->count;) {
         size_t count = 0;
         uint8_t *data = transfer->data + from;
         size_t wanted = transfer->count - from;
         int64_t position = transfer->position + (int64_t)from;
-        int error =
-            transfer->kind == IO_OP_READ
-                ? io_read_at(io, transfer->file, (struct bytes_mut){data, wanted}, position, &count)
-                : io_write_at(io, transfer->file, (struct bytes){data, wanted}, position,
-                              transfer->is_durable, &count);
-        if (error != 0) {
-            return error;
+        if (transfer->kind == IO_OP_READ) {
+            TRY_ERRNO(
+                io_read_at(io, transfer->file, (struct bytes_mut){data, wanted}, position, &count));
+        } else {
+            TRY_ERRNO(io_write_at(io, transfer->file, (struct bytes){data, wanted}, position,
+                                  transfer->is_durable, &count));
         }
-        size_t reached = from + count;
-        if (MUTANT(short_write_as_whole) && transfer->kind == IO_OP_WRITE) {
-            reached = transfer->count;
-        }
-        if (reached > transfer->count_done) {
-            transfer->count_done = reached;
-        }
-        error = step_after(transfer, from, reached, &transfer->tries_stuck, &step);
-        if (error != 0) {
-            return error;
-        }
-        from = resume_at(transfer->position, reached);
+        TRY_ERRNO(advance(transfer, &from, count));
     }
     return 0;
 }
@@ -181,11 +149,9 @@ int io_read_whole(struct io *io,
                                    .data = span.data,
                                    .count = span.count,
                                    .position = position};
-    int error = transfer_blocking(io, &transfer);
-    if (error == 0) {
-        *ret_count = transfer.count_done;
-    }
-    return error;
+    TRY_ERRNO(transfer_blocking(io, &transfer));
+    *ret_count = transfer.count_done;
+    return 0;
 }
 
 int io_read_exact(struct io *io, struct io_file *file, struct bytes_mut span, int64_t position)
@@ -224,9 +190,7 @@ int io_write_whole(struct io *io,
                                    .data = bytes_unconst(span.data), /* Never modified. */
                                    .count = span.count,
                                    .position = position};
-    int error = transfer_blocking(io, &transfer);
-    if (error == 0) {
-        ASSERT(transfer.count_done == span.count); /* IO-10 */
-    }
-    return error;
+    TRY_ERRNO(transfer_blocking(io, &transfer));
+    ASSERT(transfer.count_done == span.count); /* IO-10 */
+    return 0;
 }

@@ -45,7 +45,9 @@ static struct io_job *queue_take(struct job_pool *pool, struct job_queue *queue)
         *link = job->next;
         queue->last = job->next ? queue->last : before;
         pool->bulk_count += job->is_bulk;
-        pool->background_count += !job->is_urgent;
+        if (!job->is_urgent) {
+            pool->background_count++;
+        }
         job->next = NULL;
     }
     return job;
@@ -68,7 +70,9 @@ static struct io_job *pool_take(struct job_pool *pool, const struct io_job *last
 {
     io_mutex_lock(&pool->lock);
     pool->bulk_count -= last->is_bulk;
-    pool->background_count -= !last->is_urgent;
+    if (!last->is_urgent) {
+        pool->background_count--;
+    }
     struct io_job *job = pool_dequeue(pool);
     while (!job && !pool->is_stopping) {
         io_mutex_wait(&pool->lock, &pool->arrived, IO_TIME_NEVER);

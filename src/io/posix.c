@@ -21,7 +21,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <linux/futex.h>
-#include <poll.h>
 #include <pthread.h>
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
@@ -249,29 +248,12 @@ static void posix_flush(struct io_loop *base)
 
 /* -- Waiting -- */
 
-/* Sleep until woken, timed out, or the watched descriptor is readable. */
-static void sleep_watching(struct posix_loop *loop, uint64_t until_ns)
-{
-    uint64_t now_ns = io_now_mono_ns(loop->base.io);
-    uint64_t left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
-    struct timespec left = {.tv_sec = (time_t)(left_ns / NS_PER_S),
-                            .tv_nsec = (long)(left_ns % NS_PER_S)};
-    struct pollfd rows[] = {{.fd = loop->wake_fd, .events = POLLIN},
-                            {.fd = loop->watched_fd, .events = POLLIN}}; /* poll ignores -1. */
-    uint64_t value = 0;
-
-    if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &left, NULL) > 0 && rows[0].revents) {
-        /* Does not block: poll reported the eventfd as readable. */
-        (void)!read(loop->wake_fd, &value, sizeof value);
-    }
-}
-
 /* Sleep until @until_ns, or until a wake-up clears the flag loop->sleeper. This uses a futex
  * instead of a condition variable because io_loop_wake() may run in a signal handler. */
 static void sleep_until(struct io_loop *loop, uint64_t until_ns)
 {
     if (posix_of(loop)->wake_fd >= 0) {
-        sleep_watching(posix_of(loop), until_ns);
+        kernel_sleep_watching(posix_of(loop)->wake_fd, posix_of(loop)->watched_fd, until_ns);
         return;
     }
 

@@ -2,6 +2,7 @@
 #include "io/system.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -64,6 +65,22 @@ int64_t kernel_now_wall_ms(struct io *io)
     int result = clock_gettime(CLOCK_REALTIME, &now);
     ASSERT(result == 0);
     return (int64_t)now.tv_sec * MS_PER_S + now.tv_nsec / NS_PER_MS;
+}
+
+void kernel_sleep_watching(int wake_fd, int watched_fd, uint64_t until_ns)
+{
+    uint64_t now_ns = kernel_now_mono_ns(NULL);
+    uint64_t left_ns = until_ns > now_ns ? until_ns - now_ns : 0;
+    struct timespec left = {.tv_sec = (time_t)(left_ns / NS_PER_S),
+                            .tv_nsec = (long)(left_ns % NS_PER_S)};
+    struct pollfd rows[] = {{.fd = wake_fd, .events = POLLIN},
+                            {.fd = watched_fd, .events = POLLIN}}; /* poll ignores -1. */
+    uint64_t value = 0;
+
+    if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &left, NULL) > 0 && rows[0].revents) {
+        /* Does not block: poll reported the eventfd as readable. */
+        (void)!read(wake_fd, &value, sizeof value);
+    }
 }
 
 void kernel_job_start(struct io_loop *loop, struct io_job *job)

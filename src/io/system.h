@@ -76,4 +76,8 @@ extern const struct io_ops uring_ops;
 /** Return 0 if io_uring is usable on this host, or else an errno value. */
 MUST_CHECK int uring_probe(void);
 
+/** Sleep until @until_ns, or until the eventfd @wake_fd or @watched_fd (-1 for none) is
+ * readable. */
+void kernel_sleep_watching(int wake_fd, int watched_fd, uint64_t until_ns);
+
 #endif /* IO_SYSTEM_H */

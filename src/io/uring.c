@@ -392,21 +392,6 @@ static int sleep_in_ring(struct uring_loop *loop, uint64_t until_ns, bool is_idl
     return is_fine ? 0 : -result;
 }
 
-/* Sleep after the ring has failed; timers, mailboxes and jobs still work. */
-static void sleep_without_ring(struct uring_loop *loop, uint64_t until_ns)
-{
-    struct __kernel_timespec left = time_left(loop->base.io, until_ns);
-    struct timespec timeout = {.tv_sec = left.tv_sec, .tv_nsec = (long)left.tv_nsec};
-    struct pollfd rows[] = {{.fd = loop->wake_fd, .events = POLLIN},
-                            {.fd = loop->watched_fd, .events = POLLIN}}; /* poll ignores -1. */
-    uint64_t value = 0;
-
-    if (ppoll(rows, 2, until_ns == IO_TIME_NEVER ? NULL : &timeout, NULL) > 0 && rows[0].revents) {
-        /* Does not block: poll reported the eventfd as readable. */
-        (void)!read(loop->wake_fd, &value, sizeof value);
-    }
-}
-
 static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
 {
     struct uring_loop *loop = uring_of(base);
@@ -431,7 +416,8 @@ static void uring_wait(struct io_loop *base, uint64_t deadline_ns)
         until_ns = MIN(soon_ns, until_ns);
     }
     if (is_dead) {
-        sleep_without_ring(loop, until_ns);
+        /* Timers, mailboxes and jobs still work without the ring. */
+        kernel_sleep_watching(loop->wake_fd, loop->watched_fd, until_ns);
     } else {
         error = sleep_in_ring(loop, until_ns, is_idle);
     }

@@ -175,7 +175,9 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
     }
     if (kv_table_is_movable(table, entry) &&
         move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
-        table->reinserted += !keeps_all;
+        if (!keeps_all) {
+            table->reinserted++;
+        }
     }
     /* The entry is kept. If it could not be moved to the newest memory page, it stays in the oldest
      * one, and the next eviction pass examines it again. */

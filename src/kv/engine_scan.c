@@ -216,7 +216,9 @@ const struct kv_entry *kv_scan_next(struct kv_scan *scan)
         if (!found && slot_of(scan)->skips_left == 0) {
             break;
         }
-        slot_of(scan)->skips_left -= !found;
+        if (!found) {
+            slot_of(scan)->skips_left--;
+        }
     }
     return found;
 }

@@ -215,7 +215,9 @@ enum pyr_err kv_engine_check_range(struct kv_engine *engine,
                            "the ranges that the transaction read have too many expired keys that "
                            "have yet to be deleted; retry");
         }
-        count += live != NULL;
+        if (live) {
+            count++;
+        }
         kv_order_step(&engine->table->order, &cursor, false);
     }
     if (count != seen->key_count) {

@@ -36,7 +36,9 @@ static bool skip_char(struct cursor *cursor, uint8_t ch)
 {
     skip_space(cursor);
     bool is_found = cursor->at < cursor->end && *cursor->at == ch;
-    cursor->at += is_found;
+    if (is_found) {
+        cursor->at++;
+    }
     skip_space(cursor);
     return is_found;
 }
@@ -72,9 +74,15 @@ static void skip_value(struct cursor *cursor)
         if ((ch == ',' || ch == '}' || ch == ']') && depth == 0) {
             return;
         }
-        depth += ch == '{' || ch == '[';
-        depth -= ch == '}' || ch == ']';
-        cursor->at += cursor->at < cursor->end;
+        if (ch == '{' || ch == '[') {
+            depth++;
+        }
+        if (ch == '}' || ch == ']') {
+            depth--;
+        }
+        if (cursor->at < cursor->end) {
+            cursor->at++;
+        }
     } while (cursor->at < cursor->end &&
              (depth > 0 || (*cursor->at != ',' && *cursor->at != '}' && *cursor->at != ']')));
 }
@@ -283,7 +291,9 @@ static bool parse_exponent(struct cursor *cursor, int64_t *exponent)
     }
     cursor->at++;
     bool is_negative = cursor->at < cursor->end && *cursor->at == '-';
-    cursor->at += cursor->at < cursor->end && (*cursor->at == '-' || *cursor->at == '+');
+    if (cursor->at < cursor->end && (*cursor->at == '-' || *cursor->at == '+')) {
+        cursor->at++;
+    }
     bool has_any = is_digit(cursor);
     int64_t number = 0;
     for (; is_digit(cursor); cursor->at++) {

@@ -272,7 +272,9 @@ static void *update_alloc(struct update *update, size_t bytes)
         update->has_failed ? NULL : kv_pool_alloc(update->order->pool, bytes, update->use_reserve);
     update->has_failed = !allocated;
     update->allocated[update->allocated_count] = allocated;
-    update->allocated_count += allocated != NULL;
+    if (allocated) {
+        update->allocated_count++;
+    }
     return allocated;
 }
 
@@ -311,7 +313,9 @@ static struct separator *make_separator(struct update *update,
     while (bytes < left.count && left.data[bytes] == right.data[bytes]) {
         bytes++;
     }
-    bytes += !MUTANT(kv_separator_too_short);
+    if (!MUTANT(kv_separator_too_short)) {
+        bytes++;
+    }
     struct separator *separator = update_alloc(update, sizeof *separator + bytes);
     if (separator) {
         separator->bytes = bytes;
@@ -491,7 +495,9 @@ static void drop_leaf(struct kv_order *order, const struct path *path)
     for (uint32_t from = 0; from < node->count; from++) {
         content.rows[content.count] = row_of(node, from);
         content.separators[content.count] = node->separators[from];
-        content.count += from != row;
+        if (from != row) {
+            content.count++;
+        }
     }
     struct kv_order_node *copy = make_node(&update, &content, 0, content.count);
     if (copy) {

@@ -627,7 +627,9 @@ void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot)
 int64_t kv_table_pin(struct kv_table *table, struct kv_reader_slot *slot)
 {
     int64_t visible_end = atomic_load_explicit(&table->visible_end, memory_order_acquire);
-    table->pinned += slot->limit == KV_NOT_PINNED;
+    if (slot->limit == KV_NOT_PINNED) {
+        table->pinned++;
+    }
     slot->limit = visible_end;
     return visible_end;
 }
@@ -637,13 +639,17 @@ void kv_table_pin_same(struct kv_table *table,
                        const struct kv_reader_slot *other)
 {
     ASSERT(other->limit != KV_NOT_PINNED);
-    table->pinned += slot->limit == KV_NOT_PINNED;
+    if (slot->limit == KV_NOT_PINNED) {
+        table->pinned++;
+    }
     slot->limit = other->limit;
 }
 
 void kv_table_unpin(struct kv_table *table, struct kv_reader_slot *slot)
 {
     ASSERT(table->pinned > 0 || slot->limit == KV_NOT_PINNED);
-    table->pinned -= slot->limit != KV_NOT_PINNED;
+    if (slot->limit != KV_NOT_PINNED) {
+        table->pinned--;
+    }
     slot->limit = KV_NOT_PINNED;
 }

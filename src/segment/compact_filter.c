@@ -154,7 +154,9 @@ static bool keep_record(struct segment_rewrite *rewrite,
 
     if (record_is_null(view->key)) {
         bool is_needed = view->offset >= rewrite->keyless_end;
-        rewrite->records_dropped += !is_needed;
+        if (!is_needed) {
+            rewrite->records_dropped++;
+        }
         return is_needed;
     }
     int64_t newest = offset_map_get(&rewrite->map, OFFSET_MAP_RECORD, view->key);
@@ -260,7 +262,9 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
     bool must_keep = false;
     TRY(decode_batch(rewrite, data, &header, &records, &must_keep));
     if (must_keep) {
-        rewrite->batches_undecodable += !batch_is_control(&header);
+        if (!batch_is_control(&header)) {
+            rewrite->batches_undecodable++;
+        }
         *ret_data = data;
         return PYR_OK;
     }

@@ -38,22 +38,22 @@ void direct_reader_close(struct direct_reader *reader, struct io *io)
 }
 
 /* Fill the buffer, starting at the block that contains @position. */
-static int fill_buffer(struct direct_reader *stage, struct io *io, int64_t position)
+static int fill_buffer(struct direct_reader *reader, struct io *io, int64_t position)
 {
-    ASSERT(stage->file);
-    ASSERT(position < stage->position_end);
+    ASSERT(reader->file);
+    ASSERT(position < reader->position_end);
 
     uint64_t first = align_down((uint64_t)position, BLOCK_BYTES);
-    uint64_t wanted = align_up((uint64_t)stage->position_end - first, BLOCK_BYTES);
-    struct bytes_mut span = stage->buffer;
+    uint64_t wanted = align_up((uint64_t)reader->position_end - first, BLOCK_BYTES);
+    struct bytes_mut span = reader->buffer;
     span.count = wanted < span.count ? (size_t)wanted : span.count;
     size_t got = 0;
-    stage->count = 0;
-    TRY_ERRNO(io_read_whole(io, stage->file, span, (int64_t)first, &got));
-    uint64_t true_bytes = (uint64_t)stage->position_end - first;
-    stage->position = (int64_t)first;
-    stage->count = got < true_bytes ? got : (size_t)true_bytes;
-    stage->bytes_read += stage->count;
+    reader->count = 0;
+    TRY_ERRNO(io_read_whole(io, reader->file, span, (int64_t)first, &got));
+    uint64_t true_bytes = (uint64_t)reader->position_end - first;
+    reader->position = (int64_t)first;
+    reader->count = got < true_bytes ? got : (size_t)true_bytes;
+    reader->bytes_read += reader->count;
     return 0;
 }
 
@@ -94,13 +94,13 @@ enum pyr_err segment_view_read_uncached(struct segment_view *view,
                                         struct segment_run *ret_run,
                                         struct pyr_error *reterr)
 {
-    struct direct_reader stage = {.buffer = buffer, .uses_page_cache = true};
+    struct direct_reader reader = {.buffer = buffer, .uses_page_cache = true};
     ASSERT(!view->direct_reader);
     ASSERT(buffer.count > 0);
 
-    bool is_read = !view->use_mmap && direct_reader_open(&stage, view, NULL) == PYR_OK &&
+    bool is_read = !view->use_mmap && direct_reader_open(&reader, view, NULL) == PYR_OK &&
                    segment_view_read(view, want, ret_run, NULL) == PYR_OK;
-    direct_reader_close(&stage, view->io);
+    direct_reader_close(&reader, view->io);
     view->direct_reader = NULL;
     /* If the direct read failed, retry with the files already open in @view: direct I/O reopens the
      * segment by name, and it may have been deleted or replaced. */

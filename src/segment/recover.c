@@ -790,7 +790,9 @@ static enum pyr_err recover_epochs(struct recovery *recovery)
     if (is_epoch_file_good(log)) {
         return PYR_OK;
     }
-    recovery->report->indexes_rebuilt += log->count > 0;
+    if (log->count > 0) {
+        recovery->report->indexes_rebuilt++;
+    }
     enum pyr_err err =
         segment_epochs_write(log->io, log->dir, log->epochs, log->epoch_count, recovery->reterr);
     /* A full disk must not keep the log from opening; the next sync writes the file. */

@@ -59,7 +59,9 @@ static void select_segments(struct segment_log *log, struct segment_sync *job)
         job->handles[job->count] = file_cache_get(log->files, segment, 0, true);
         job->infos[job->count] = segment->info;
         job->count++;
-        job->full_count += is_full;
+        if (is_full) {
+            job->full_count++;
+        }
         job->end = segment_end_of(&segment->info);
     }
 }

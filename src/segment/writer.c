@@ -2,7 +2,6 @@
 #include "segment/writer.h"
 
 #include <inttypes.h>
-
 #include <stdio.h>
 
 #include "base/assert.h"

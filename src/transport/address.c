@@ -20,10 +20,10 @@ static bool starts_with(const char *text, const char *prefix)
 /* Return whether @host is nonempty and has only letters, digits, and characters from @others. */
 static bool host_is_plain(const char *host, const char *others)
 {
-    for (const char *msg = host; *msg; msg++) {
-        bool is_alphanumeric = (*msg >= 'a' && *msg <= 'z') || (*msg >= 'A' && *msg <= 'Z') ||
-                               (*msg >= '0' && *msg <= '9');
-        if (!is_alphanumeric && !strchr(others, *msg)) {
+    for (const char *at = host; *at; at++) {
+        bool is_alphanumeric =
+            (*at >= 'a' && *at <= 'z') || (*at >= 'A' && *at <= 'Z') || (*at >= '0' && *at <= '9');
+        if (!is_alphanumeric && !strchr(others, *at)) {
             return false;
         }
     }
