@@ -100,8 +100,8 @@ MUST_CHECK enum pyr_err shard_case_settle(struct shard_fixture *fixture);
 /**
  * Verify every record of log @index from its start offset to its high watermark.
  *
- * Returns false and sets fixture->error at the first wrong record or read error. With @allows_corrupt,
- * PYR_ERR_CORRUPT ends the check successfully instead.
+ * Returns false and sets fixture->error at the first wrong record or read error. With
+ * @allows_corrupt, PYR_ERR_CORRUPT ends the check successfully instead.
  */
 bool shard_case_check(struct shard_fixture *fixture, size_t index, bool allows_corrupt);
 

@@ -4,6 +4,7 @@
  * with more nodes than replicas.
  *
  * Covers node/peer/leaders.c, node/peer/in_sync.c and node/service/metadata_view.c.
+ * The nodes learn all this from partition/replica/status.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"

@@ -457,7 +457,7 @@ TEST(table_host, repeated_increment_returns_the_first_result)
         run_ms(&world, 60000);
         struct partition *partition = hosted_on(&world, world.leader)->partition;
         cache_evict_below(&partition->cached, INT64_MAX);
-        CHECK_INT(table_cached_batches(partition, partition->offset_start).count, 0);
+        CHECK_INT(partition_cached_batches(partition, partition->offset_start).count, 0);
     }
     CHECK_INT(apply(&world, add_of("n", 1)).sum, 18);
     CHECK_INT(apply(&world, add_of("n", INT64_MAX)).error, PYR_ERR_OUT_OF_RANGE);
