@@ -314,6 +314,29 @@ static bool has_less(const struct consensus *consensus,
            !MUTANT(rollback_check_ignores_epoch);
 }
 
+/* Other messages only reveal who leads. They are not handled, and their sender will retry. */
+static void on_other_message(struct consensus *consensus,
+                             const struct consensus_message *message,
+                             int32_t member)
+{
+    bool leads = message->kind == CONSENSUS_APPEND;
+    bool would_lead =
+        message->kind == CONSENSUS_PREVOTE && message->config_end > consensus->config_end;
+    if ((leads || would_lead) && member >= consensus->set.member_count) {
+        member = consensus_retain_peer(consensus, member);
+        if (leads) {
+            consensus->rollback.append_sender = member;
+        } else if (consensus->rollback.append_sender == member) {
+            consensus->rollback.append_sender = QUORUM_NO_MEMBER;
+        }
+        rollback_check_query(consensus, member);
+    } else if (leads) {
+        consensus->rollback.append_sender = member;
+        consensus->rollback.has_leader_response |=
+            consensus->rollback.responses[member] == QUORUM_RESPONSE_GRANTED;
+    }
+}
+
 void rollback_check_on_message(struct consensus *consensus,
                                const struct consensus_event *event,
                                int32_t member)
@@ -326,24 +349,8 @@ void rollback_check_on_message(struct consensus *consensus,
     ASSERT(consensus->rollback.is_checking);
     ASSERT(member != consensus->peer);
 
-    /* Other messages are ignored during the check; the sender will retry. */
     if (!is_rollback_check) {
-        bool leads = message->kind == CONSENSUS_APPEND;
-        bool would_lead =
-            message->kind == CONSENSUS_PREVOTE && message->config_end > consensus->config_end;
-        if ((leads || would_lead) && member >= consensus->set.member_count) {
-            member = consensus_retain_peer(consensus, member);
-            if (leads) {
-                consensus->rollback.append_sender = member;
-            } else if (consensus->rollback.append_sender == member) {
-                consensus->rollback.append_sender = QUORUM_NO_MEMBER;
-            }
-            rollback_check_query(consensus, member);
-        } else if (leads) {
-            consensus->rollback.append_sender = member;
-            consensus->rollback.has_leader_response |=
-                consensus->rollback.responses[member] == QUORUM_RESPONSE_GRANTED;
-        }
+        on_other_message(consensus, message, member);
         return;
     }
     if (message->kind == CONSENSUS_GET_LOG_END) {

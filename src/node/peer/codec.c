@@ -21,6 +21,7 @@ struct field {
             BYTES_OF(wire_message, wire) /                                                    \
                 (BYTES_OF(wire_message, wire) == BYTES_OF(consensus_message, inner))          \
     }
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): the arguments name members. */
 #define POSITION(inner, wire) FIELD(inner.epoch, wire.epoch), FIELD(inner.end, wire.end)
 
 static const struct field vote_request[] = {

@@ -22,7 +22,7 @@
  *      other replicas do so too (CMP-5).
  *   2. The tombstone retention time passes, or the application declares that it needs no
  *      tombstones below an offset. A checkpoint records the offset below which both conditions
- *      hold (purge_durable).
+ *      hold.
  *   3. The next compaction drops the tombstones below that offset (purged_to).
  *
  * A reader that may have seen an older record, and would now miss its tombstone, gets an error from

@@ -102,7 +102,7 @@ static int64_t sync_target(const struct partition *partition)
 }
 
 /* Return whether the running checkpoint can cover @partition: its segments are synced up to
- * checkpoint_target, or up to the commit offset if that is lower. */
+ * its target, or up to the commit offset if that is lower. */
 static bool log_is_ready(const struct partition *partition)
 {
     ASSERT(partition->offset_synced <= partition->offset_written);

@@ -286,7 +286,7 @@ static void append_apply(struct shard *shard, struct work *work)
     partition->flush.continues = false;
     dirty_unlink(partition);
     if (partition->offset_written < flush_end(partition)) {
-        /* After a partial flush, keep the old dirty_since_ns so that the remaining data is flushed
+        /* After a partial flush, keep the old `since_ns` so that the remaining data is flushed
          * at once. */
         partition->flush.since_ns =
             is_cut_short ? partition->flush.since_ns : io_now_mono_ns(shard->io);

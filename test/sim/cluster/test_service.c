@@ -7,6 +7,7 @@
  * node/service/routing.c, node/service/fetch_result.c, protocol/native/session.c,
  * protocol/native/arguments.c and protocol/native/results.c. All other cluster tests use them too.
  */
+#include "base/json.h"
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
@@ -540,7 +541,9 @@ static bool reports_problem(struct world *world, const char *words)
 {
     static char json[1 << 16];
     struct strbuf text = strbuf_of(json, sizeof json);
-    health_put_json(world->owner, &text);
+    struct json writer = json_to_strbuf(&text);
+    json_begin_object(&writer, NULL);
+    health_put_json(world->owner, &writer);
     return strstr(json, words) != NULL;
 }
 
@@ -562,7 +565,8 @@ TEST(health, reports_a_stalled_write_until_it_completes)
     run_ms(&world, 3000);
     CHECK(!reports_problem(&world, "produce"));
     run_ms(&world, 3500);
-    CHECK(reports_problem(&world, "\"log\":\"orders-0\",\"error\":\"requests are waiting"));
+    CHECK(reports_problem(&world, "\"log\":\"orders-0\""));
+    CHECK(reports_problem(&world, "\"error\":\"requests are waiting"));
     run_ms(&world, 2000);
     CHECK_INT(world.done_count, 1);
     CHECK(!reports_problem(&world, "produce"));

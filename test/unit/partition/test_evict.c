@@ -494,7 +494,7 @@ TEST(cache_alloc, fails_cleanly_when_out_of_memory)
             CHECK_INT(cache_footprint(&fixture.cache), 0);
             nth++;
             cache_clear(&fixture.cache, &fixture.log);
-            chunk_pool_deinit(&fixture.cache);
+            cache_deinit(&fixture.cache);
             CHECK_INT(io_testing_allocations_live(fixture.io), 0);
             cache_init(&fixture.cache, fixture.io, 64 * MEBI);
             io_testing_fail_allocation(fixture.io, nth);
