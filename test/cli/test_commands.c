@@ -23,7 +23,7 @@
  * cli/cluster/add.c, cli/cluster/reassignments.c, cli/cluster/force_elect.c,
  * cli/cluster/transfer.c,
  * cli/cluster/rebalance.c, cli/cluster/remove.c, cli/cluster/top.c, cli/cluster/top_render.c and
- * cli/common/terminal.c, admin/describe.c and admin/json.c; and with
+ * cli/common/terminal.c and admin/describe.c; and with
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
  * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
  * protocol/http/users.c and admin/http_auth.c.

@@ -4,7 +4,7 @@
  *
  * Covers cli/pyralog.c, cli/commands.c, cli/complete.c, cli/complete_zsh.c, cli/log/datadir.c,
  * cli/log/stat.c, cli/log/dump.c, cli/log/dump_batch.c, cli/log/verify.c, cli/log/repair.c,
- * cli/common/json.c and cli/common/completion.c.
+ * and cli/common/completion.c.
  */
 #include <fcntl.h>
 #include <signal.h>

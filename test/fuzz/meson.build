@@ -8,7 +8,7 @@ fuzz_targets = {
   'index': segment_dep,
   'kafka': kafka_codec_dep,
   # These sources instead of the HTTP library, which would add the whole client to the fuzz build.
-  'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files('../../src/admin/json.c',
+  'login': declare_dependency(dependencies: [metadata_dep, io_dep, dep_cjson], sources: files(
     '../../src/protocol/http/authorization.c', '../../src/protocol/http/body.c', '../../src/protocol/http/route.c')),
   'replica': [partition_dep, sim_dep],
   'segment': [segment_dep, sim_dep],

@@ -20,8 +20,11 @@ static void report(const struct backup *backup,
         counts[list->rows[index].kind <= ACCESS_ACL ? list->rows[index].kind : 0]++;
     }
     if (backup->session->is_json) {
-        (void)printf("{\"credentials\":%" PRIu64 ",\"quotas\":%" PRIu64 ",\"acls\":%" PRIu64 "}\n",
-                     counts[ACCESS_CREDENTIAL], counts[ACCESS_QUOTA], counts[ACCESS_ACL]);
+        struct json json = json_start(stdout);
+        json_put_uint(&json, "credentials", counts[ACCESS_CREDENTIAL]);
+        json_put_uint(&json, "quotas", counts[ACCESS_QUOTA]);
+        json_put_uint(&json, "acls", counts[ACCESS_ACL]);
+        json_finish(&json);
     } else {
         (void)printf(
             "%s %s, %s and %s\n", verb, plural(counts[ACCESS_CREDENTIAL], "credential").text,

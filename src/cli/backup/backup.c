@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "admin/format.h"
+#include "base/json.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/common/terminal.h"
 #include "cli/data/consume.h"
 #include "io/io.h"
@@ -62,10 +62,13 @@ void backup_report(struct backup *backup, const char *verb, const cJSON *topic)
     int partitions = cJSON_GetArraySize(manifest_get(topic, "partitions"));
     progress_clear();
     if (backup->session->is_json) {
-        json_open_object(stdout, "topic", topic->string);
-        (void)printf(",\"partitions\":%d,\"records\":%" PRIu64 ",\"bytes\":%" PRIu64
-                     ",\"time_ms\":%" PRId64 "}\n",
-                     partitions, backup->records, backup->bytes, manifest_number(topic, "time_ms"));
+        struct json json = json_start(stdout);
+        json_put_text(&json, "topic", topic->string);
+        json_put_int(&json, "partitions", partitions);
+        json_put_uint(&json, "records", backup->records);
+        json_put_uint(&json, "bytes", backup->bytes);
+        json_put_int(&json, "time_ms", manifest_number(topic, "time_ms"));
+        json_finish(&json);
     } else {
         (void)printf("%s: %s %s (%s) in %s\n", topic->string, verb,
                      plural(backup->records, "record").text, format_bytes(backup->bytes).text,

@@ -9,10 +9,10 @@
 
 #include "admin/format.h"
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/limits.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/common/session.h"
 #include "cli/common/topic_print.h"
 #include "quorum/sizes.h"
@@ -87,9 +87,10 @@ static enum pyr_err change_begin(struct cli_session *session,
 static void print_state(const struct change *change, const char *word)
 {
     if (change->session->is_json) {
-        (void)printf("{");
-        json_field(false, "topic", change->name);
-        (void)printf(",\"state\":\"%s\"}\n", word);
+        struct json json = json_start(stdout);
+        json_put_text(&json, "topic", change->name);
+        json_put_text(&json, "state", word);
+        json_finish(&json);
     } else {
         (void)printf("%s topic '%s'\n", word, change->name);
     }

@@ -23,7 +23,6 @@
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/json.h"
-#include "cli/common/json.h"
 #include "cli/log/cursor.h"
 #include "cli/log/dump.h"
 #include "record/iterator.h"

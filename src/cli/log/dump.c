@@ -17,7 +17,6 @@
 #include "base/endian.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/log/cursor.h"
 #include "io/full_io.h"
 #include "segment/rebuild_index.h"

@@ -25,7 +25,6 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/log/datadir.h"
 #include "node/identity.h"
 

@@ -7,7 +7,6 @@
 #include "admin/format.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/log/datadir.h"
 
 struct stat_options {

@@ -15,7 +15,6 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/json.h"
 #include "cli/log/compare.h"
 #include "cli/log/datadir.h"
 
