@@ -27,6 +27,8 @@ RELEASE = ROOT / "build" / "release"
 CACHE = ROOT / "build" / "cache" / "clang-tidy"
 CLANG_TIDY = "clang-tidy"
 CLANG_FORMAT = "clang-format"
+# Other versions lay out a few macros and casts differently, so a file that they would change is reported as skipped.
+FORMAT_VERSION = "version 14."
 TIDY_NODES = 20000  # The analyzer's budget of states per function. Its default is 225,000.
 FORMAT_CHUNK = 20  # Files per clang-format call. Starting it takes as long as checking one file.
 
@@ -76,11 +78,15 @@ def check_format(tap):
     def check(some):
         return run([CLANG_FORMAT, "--dry-run", "-Werror", *some])
 
+    is_binding = FORMAT_VERSION in run([CLANG_FORMAT, "--version"])[1]
     paths = files(".c", ".h")
     chunks = [paths[first:first + FORMAT_CHUNK] for first in range(0, len(paths), FORMAT_CHUNK)]
     for chunk, (status, _) in zip(chunks, parallel_map(check, chunks)):
         for path in chunk:
             own_status, output = check([path]) if status != 0 else (0, "")
+            if own_status != 0 and not is_binding:
+                tap.case(f"{name_of(path)} # SKIP this clang-format would change it, but CI uses {FORMAT_VERSION}")
+                continue
             advice = f"{output}\nrun {CLANG_FORMAT} -i on it"
             tap.case(name_of(path), advice if own_status != 0 else "")
 

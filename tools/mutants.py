@@ -29,7 +29,9 @@ HANG_FACTOR = 20
 HANG_SECONDS_MIN = 60
 NO_SUCH_CASE = 2
 # The part `asan` looks for memory errors. Here, the sanitizer's expensive features would only cost time.
-ASAN_OPTIONS = "detect_leaks=0:poison_heap=0:quarantine_size_mb=0:malloc_context_size=0:detect_stack_use_after_return=0"
+ASAN_OPTIONS = "detect_leaks=0:quarantine_size_mb=0:malloc_context_size=0:detect_stack_use_after_return=0"
+# Tests in these meson suites are deterministic and slow, so a pass in the part `asan` serves as their baseline.
+DETERMINISTIC_SUITES = {"pyralog:fault", "pyralog:sim"}
 
 
 def read_mutants():
@@ -80,6 +82,23 @@ def run(row, case_filter, mutant, timeout):
     return done.returncode != 0, how, seconds
 
 
+def has_passed_before(row, case_filter):
+    """Return whether tools/suite.py has a log in which the current build of a test passed these cases."""
+    log = ROOT / "build" / "logs" / f"asan-{row['name']}.log"
+    if not log.exists() or log.stat().st_mtime < Path(row["cmd"][0]).stat().st_mtime:
+        return False
+    text = log.read_text(errors="replace")
+    names = subprocess.run([*row["cmd"], "--list", case_filter], capture_output=True, text=True, check=False).stdout.split()
+    return bool(names) and set(names) <= set(re.findall(r"^ok \d+ - (\w+)$", text, re.M))
+
+
+def run_baseline(row, case_filter):
+    """Like run, with no mutant enabled."""
+    if set(row["suite"]) <= DETERMINISTIC_SUITES and has_passed_before(row, case_filter):
+        return False, "", BASELINE_SECONDS_MAX / HANG_FACTOR
+    return run(row, case_filter, "", BASELINE_SECONDS_MAX)
+
+
 def check_mutant(mutant, killers, tests, baseline):
     """Return (error message or "", the test that detected it) for one mutant."""
     if mutant not in killers:
@@ -110,7 +129,7 @@ def main():
                     if pair[0] in tests})
     with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
         baseline = dict(zip(pairs, pool.map(
-            lambda pair: run(tests[pair[0]], pair[1], "", BASELINE_SECONDS_MAX), pairs)))
+            lambda pair: run_baseline(tests[pair[0]], pair[1]), pairs)))
         results = list(pool.map(lambda row: check_mutant(row[0], killers, tests, baseline), mutants))
 
     print(f"1..{len(mutants) + 1}")

@@ -136,8 +136,11 @@ class Suite:
     def command_job(self, part):
         # Builds start first, because other parts wait for them.
         is_needed = any(part.name in other.needs for other in self.parts)
+        env = self.environment()
+        if "PYRALOG_SCRATCH=memory" in part.command and self.tmpfs_scratch:
+            env["TMPDIR"] = self.tmpfs_scratch
         return Job(part.name, part.command, cpu=part.cpu, limit=2 * HANG_SECONDS + 5 * part.seconds,
-                   log=self.logs / f"{part.name}.log", cwd=ROOT, env=self.environment(),
+                   log=self.logs / f"{part.name}.log", cwd=ROOT, env=env,
                    priority=float("inf") if is_needed else 10 * part.seconds)
 
     def test_job(self, kind, test):

@@ -8,7 +8,7 @@ BYTES_PER_LINE = 32
 
 
 def main(output, name, *files):
-    lines, rows = ['#include "base/embedded.h"'], []
+    lines, rows = ['#include "base/embedded.h"', f"extern const struct embedded_file {name}[];"], []
     for index, path in enumerate(map(Path, files)):
         data = path.read_bytes()
         lines.append(f"static const uint8_t file_{index}[] = {{")

@@ -237,8 +237,10 @@ class OneNode(Monitored):
         """monitoring: a node that keeps crashing raises its alert"""
         def crash():
             self.cluster.kill(1)
+            killed = time.time()
             self.cluster.start()
-            harness.wait_for("two scrapes", lambda: self.get("query", query="2 < pyralog_uptime_seconds < 4")["result"])
+            query = f"pyralog_uptime_seconds > 2 and timestamp(pyralog_uptime_seconds) > {killed}"
+            harness.wait_for("two scrapes", lambda: self.get("query", query=query)["result"])
         self.provoke(CRASH_LOOP, crash)
 
     def test_3_slow_disk(self):

@@ -389,13 +389,14 @@ enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
                                       const struct controller_ctx *ctx,
                                       struct pyr_error *reterr)
 {
-    for (int32_t id = 1; id < EPOCH_NODES; id++) {
-        const struct cluster_peer *entry = &manager->node_list.nodes[id];
-        uint64_t down_ns = manager->unreachable_ns[id];
+    struct cluster_node node = {0};
+    while (metadata_image_next_node(manager->meta, &node)) {
+        const struct cluster_peer *entry = &manager->node_list.nodes[node.id.value];
+        uint64_t down_ns = manager->unreachable_ns[node.id.value];
         bool is_configured = entry->version == 0 && entry->address[0];
         bool has_stopped = down_ns > 0 && manager->broker->now_ns - down_ns >= REMOVE_AFTER_NS;
-        if ((!is_configured || has_stopped) && is_drained(manager, (struct node_id){id})) {
-            return build_change(manager, ctx, (struct node_id){id}, (struct bytes){0}, reterr);
+        if ((!is_configured || has_stopped) && is_drained(manager, node.id)) {
+            return build_change(manager, ctx, node.id, (struct bytes){0}, reterr);
         }
     }
     return PYR_OK;
