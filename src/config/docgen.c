@@ -130,6 +130,22 @@ static size_t shared_sections(const char *left, const char *right)
     return sections;
 }
 
+/* Open the schema of the key @path, whose first @kept sections are open already. */
+static void begin_key(struct json *json, const char *path, size_t kept)
+{
+    const char *name = path;
+    for (size_t section = 0; strchr(name, '.'); section++) {
+        char buffer[CONFIG_TEXT_BYTES_MAX];
+        (void)snprintf(buffer, sizeof buffer, "%.*s", (int)strcspn(name, "."), name);
+        if (section >= kept) {
+            json_begin_object(json, buffer);
+            begin_properties(json);
+        }
+        name += strlen(buffer) + 1;
+    }
+    json_begin_object(json, name);
+}
+
 void config_put_schema(const struct config_table *table, struct strbuf *text)
 {
     struct json json = {.text = text, .indented_levels = JSON_DEPTH_MAX};
@@ -143,17 +159,7 @@ void config_put_schema(const struct config_table *table, struct strbuf *text)
         /* The root and each section take two levels: the schema and its properties. */
         json_end_to(&json, 2 * (uint32_t)kept + 2);
         json.indented_levels = JSON_DEPTH_MAX;
-        const char *name = key->path;
-        for (size_t section = 0; strchr(name, '.'); section++) {
-            char buffer[CONFIG_TEXT_BYTES_MAX];
-            (void)snprintf(buffer, sizeof buffer, "%.*s", (int)strcspn(name, "."), name);
-            if (section >= kept) {
-                json_begin_object(&json, buffer);
-                begin_properties(&json);
-            }
-            name += strlen(buffer) + 1;
-        }
-        json_begin_object(&json, name);
+        begin_key(&json, key->path, kept);
         json.indented_levels = json.depth;
         json_put_text(&json, "description", key->help);
         put_value_schema(key, &json);
