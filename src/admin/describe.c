@@ -9,15 +9,10 @@
 
 /* -- Topics -- */
 
-const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT] = {"delete", "compact",
-                                                              "compact,delete"};
-const char *const topic_codec_names[TOPIC_CODEC_COUNT] = {"none", "gzip", "snappy", "lz4", "zstd"};
-const char *const topic_sync_names[TOPIC_SYNC_COUNT] = {"always", "batch", "os"};
-
 const char *topic_sync(const struct wire_topic *topic)
 {
-    return topic->settings.sync < TOPIC_SYNC_COUNT ? topic_sync_names[topic->settings.sync]
-                                                   : "unknown";
+    static const char *const names[] = {"always", "batch", "os"};
+    return topic->settings.sync < COUNT_OF(names) ? names[topic->settings.sync] : "unknown";
 }
 
 enum batch_codec topic_codec(const struct wire_settings *settings)
@@ -28,7 +23,6 @@ enum batch_codec topic_codec(const struct wire_settings *settings)
 void topic_put_json(struct json *json, const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
-    uint8_t policy = (uint8_t)(settings->cleanup_policy - PYR_CLEANUP_DELETE);
     json_put_string(json, "topic", topic->name);
     json_put_hex(json, "id", (struct bytes){topic->topic.value, sizeof topic->topic.value});
     json_put_text(json, "sync", topic_sync(topic));
@@ -36,19 +30,14 @@ void topic_put_json(struct json *json, const struct wire_topic *topic)
     json_put_uint(json, "version", topic->version);
     json_put_uint(json, "partition_count", topic->partition_count);
     json_put_uint(json, "replication_factor", settings->replication_factor);
-    json_put_uint(json, "write_quorum", settings->write_quorum);
-    json_put_uint(json, "read_quorum", settings->read_quorum);
-    json_put_uint(json, "sync_interval_ms", settings->sync_interval_ms);
-    json_put_uint(json, "segment_bytes",
-                  settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT);
-    json_put_uint(json, "retention_ms", settings->retention_ms);
-    json_put_uint(json, "retention_bytes", settings->retention_bytes);
-    json_put_uint(json, "min_compaction_lag_ms", settings->min_compaction_lag_ms);
-    json_put_uint(json, "max_compaction_lag_ms", settings->max_compaction_lag_ms);
-    json_put_uint(json, "tombstone_retention_ms", settings->tombstone_retention_ms);
-    json_put_uint(json, "dirty_percent", settings->dirty_percent);
     json_put_text(json, "cleanup_policy",
-                  policy < TOPIC_CLEANUP_COUNT ? topic_cleanup_names[policy] : "unknown");
+                  topic_config_format(TOPIC_CONFIG_CLEANUP, settings->cleanup_policy).text);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE; key++) {
+        if (topic_field_name(key) && !topic_config_info(key)->choices) {
+            json_put_uint(json, topic_field_name(key), topic_field_get(settings, key));
+        }
+    }
+    topic_put_configs(json, topic);
     if (settings->table == WIRE_TABLE_ON) {
         json_begin_object(json, "table");
         json_put_text(json, "partitioner", partitioner_name(settings->table_partitioner));
@@ -193,6 +182,7 @@ static void put_topic(struct json *json,
 void view_put_topic(struct json *json, const struct view *view)
 {
     put_topic(json, view, view->response->topics, 0);
+    topic_put_default_configs(json, view->response->topics);
     view_put_partitions(json, view);
 }
 

@@ -13,19 +13,8 @@
 
 #include "admin/diagnosis.h"
 #include "admin/listing.h"
+#include "admin/topic_json.h"
 #include "record/batch.h"
-
-/* Sync policy names, indexed by policy number. */
-#define TOPIC_SYNC_COUNT 3
-extern const char *const topic_sync_names[TOPIC_SYNC_COUNT];
-
-/* Names of the cleanup policies. The first is the name of PYR_CLEANUP_DELETE. */
-#define TOPIC_CLEANUP_COUNT 3
-extern const char *const topic_cleanup_names[TOPIC_CLEANUP_COUNT];
-
-/* Codec names, indexed by enum batch_codec. */
-#define TOPIC_CODEC_COUNT 5
-extern const char *const topic_codec_names[TOPIC_CODEC_COUNT];
 
 /** Return the name of the sync policy of @topic. */
 const char *topic_sync(const struct wire_topic *topic);

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-admin_deps = [client_dep, metadata_dep, quorum_dep, stats_dep, dep_cjson]
+admin_deps = [client_dep, config_dep, metadata_dep, quorum_dep, stats_dep, dep_cjson]
 admin_lib = static_library('admin',
   'describe.c',
   'diagnosis.c',
@@ -10,6 +10,7 @@ admin_lib = static_library('admin',
   'listing.c',
   'rates.c',
   'snapshot.c',
+  'topic_json.c',
   'users.c',
   include_directories: includes, implicit_include_directories: false,
   dependencies: admin_deps, gnu_symbol_visibility: 'hidden')

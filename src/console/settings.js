@@ -1,77 +1,95 @@
 // SPDX-License-Identifier: Apache-2.0
-// A topic's settings: one table describes them for display and for the form that changes them.
-import { send } from "./api.js";
+// A topic's settings, and the form that changes them. The OpenAPI document lists the settings.
+import { get, send } from "./api.js";
 import { h, path, toast } from "./dom.js";
 import { ask, field, input, select } from "./form.js";
 
-/** A kind of setting that is a whole number of one of `units`, largest first. 0 is `zero`. */
-function quantity(units, example, zero = "0") {
-  const show = (value) => {
-    const [unit, size] = Object.entries(units).find(([, size]) => value % size === 0);
-    return value === 0 ? zero : `${value / size} ${unit}`.trim();
-  };
-  const parse = (text, label) => {
-    const [, number, unit] = text.match(/^(\d+(?:\.\d+)?) *([a-z]*)$/i) ?? [];
-    const value = text === zero || text === "0" ? 0 : Math.round(number * units[unit]);
-    if (!Number.isNaN(value)) return value;
-    throw new Error(`${label}: cannot read "${text}". Write, for example, ${example}.`);
-  };
-  return { show, parse };
+/** The units of each kind of quantity, largest first, and an example. */
+const UNITS = {
+  bytes: [{ TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 1024, B: 1 }, "512 MiB"],
+  ms: [{ d: 864e5, h: 36e5, min: 6e4, s: 1e3, ms: 1 }, "7 d or 30 min"],
+};
+const UNLIMITED = ["-1", "9223372036854775807"];
+const COUNTS = [
+  ["partition_count", "Partitions", "Can grow later, but not shrink."],
+  ["replication_factor", "Replication factor", "Replicas of each partition."],
+];
+
+/** The title and the settings of each group. Those without an effect come last. */
+let groups = null;
+
+/** Fetch the list of settings, unless that is done. describeSettings needs it. */
+export async function loadSettings() {
+  if (groups) return;
+  const { properties } = (await get("openapi.json")).components.schemas.TopicConfigs;
+  const all = Object.entries(properties).map(([name, schema]) => ({ name, ...schema }));
+  groups = [...new Set(all.map((setting) => setting["x-group"]))]
+    .map((title) => [title, all.filter((setting) => setting["x-group"] === title)]);
 }
 
-const choice = (...choices) => ({ choices, show: String, parse: String });
-const number = quantity({ "": 1 }, "3");
-const size = (zero) =>
-  quantity({ TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 1024, B: 1 }, "512 MiB", zero);
-const duration = (zero) =>
-  quantity({ d: 864e5, h: 36e5, min: 6e4, s: 1e3, ms: 1 }, "7 d or 30 min", zero);
+/** Return the API's `text` for `setting` as people write it. */
+function show(setting, text) {
+  const [units] = UNITS[setting["x-unit"]] ?? [];
+  if (units && UNLIMITED.includes(text)) return "unlimited";
+  if (!units || !(text > 0) || !Number.isSafeInteger(Number(text))) return text;
+  const [unit, size] = Object.entries(units).find(([, size]) => text % size === 0);
+  return `${text / size} ${unit}`;
+}
 
-const GROUPS = Object.entries({
-  "Partitions and replicas": [
-    ["partition_count", "Partitions", number, "Can grow later, but not shrink."],
-    ["replication_factor", "Replication factor", number, "Replicas of each partition."],
-    ["write_quorum", "Write quorum", number, "Replicas that must have a record."],
-    ["read_quorum", "Read quorum", number, "Replicas that a quorum read asks."],
-  ],
-  Storage: [
-    ["sync", "Sync policy", choice("always", "batch", "os"),
-      "Only always acknowledges after fsync."],
-    ["sync_interval_ms", "Sync interval", duration(), "The longest delay for batch and os."],
-    ["compression", "Compression", choice("none", "gzip", "snappy", "lz4", "zstd")],
-    ["segment_bytes", "Segment size", size()],
-  ],
-  Retention: [
-    ["retention_ms", "Retention time", duration("unlimited"), "Such as 7 d, or unlimited."],
-    ["retention_bytes", "Retention size", size("unlimited"), "Per partition, such as 10 GiB."],
-    ["cleanup_policy", "Cleanup policy", choice("delete", "compact", "compact,delete")],
-  ],
-  Compaction: [
-    ["min_compaction_lag_ms", "Minimum compaction lag", duration()],
-    ["max_compaction_lag_ms", "Maximum compaction lag", duration("unlimited")],
-    ["tombstone_retention_ms", "Tombstone retention", duration()],
-    ["dirty_percent", "Dirty percentage", number, "Uncompacted share that starts a compaction."],
-  ],
-});
+/** The inverse of show(). A number needs a unit, lest "7" or "0" delete records at once. */
+function parse(setting, text) {
+  const [units, example] = UNITS[setting["x-unit"]] ?? [];
+  if (!units || text < 0) return text;
+  if (text === "unlimited") return setting.default < 0 ? UNLIMITED[0] : UNLIMITED[1];
+  const [, number, unit] = text.match(/^(\d+(?:\.\d+)?) *([a-z]*)$/i) ?? [];
+  const value = Math.round(number * units[unit]);
+  if (!Number.isNaN(value)) return String(value);
+  throw new Error(`${setting.name}: cannot read "${text}". Write, for example, ${example}.`);
+}
+
+function describe(topic, setting) {
+  const { name } = setting;
+  if (!(name in topic.configs)) {
+    return h("span.muted", `${show(setting, topic.default_configs[name]) || "none"} (default)`);
+  }
+  const note = topic.configs_without_effect.includes(name) ? " (no effect)" : "";
+  return h("strong", show(setting, topic.configs[name]) + note);
+}
 
 /** Return the title and the [label, value] pairs of each group of settings. */
-export const describeSettings = (topic) => GROUPS.map(([title, settings]) =>
-  [title, settings.map(([key, label, kind]) => [label, kind.show(topic[key])])]);
+export const describeSettings = (topic) => [
+  ["Partitions and replicas", COUNTS.map(([key, label]) => [label, String(topic[key])])],
+  ...groups.map(([title, settings]) =>
+    [title, settings.map((setting) => [setting.name, describe(topic, setting)])]),
+];
 
 /** Show the form that alters `topic`, or creates one if it is null. Then call `done(name)`. */
-export function editSettings(topic, done) {
-  const current = (key, kind) => (topic ? kind.show(topic[key]) : "");
-  const control = (key, kind) => (kind.choices
-    ? select(key, topic ? kind.choices : [["", "Default"], ...kind.choices], current(key, kind))
-    : input(key, { value: current(key, kind), placeholder: "Default" }));
-  const groups = GROUPS.map(([title, settings], index) =>
-    h("details", { open: index === 0 }, h("summary", title), h(".fields",
-      settings.map(([key, label, kind, help]) => field(label, control(key, kind), help)))));
+export async function editSettings(topic, done) {
+  await loadSettings();
+  const current = (setting) => show(setting, topic?.configs[setting.name] ?? "");
+  function control(setting) {
+    const inherited = topic?.default_configs[setting.name];
+    const placeholder = inherited ? `Default (${show(setting, inherited)})` : "Default";
+    return setting.enum
+      ? select(setting.name, [["", placeholder], ...setting.enum.filter(Boolean)], current(setting))
+      : input(setting.name, { value: current(setting), placeholder });
+  }
+  const counts = COUNTS.map(([key, label, help]) => field(label,
+    input(key, { type: "number", value: topic?.[key] ?? "", placeholder: "Default" }), help));
+  const sections = groups.map(([title, settings]) => h("details", h("summary", title), h(".fields",
+    settings.map((setting) => field(setting.name, control(setting), setting.description)))));
 
-  // Send only what the user changed, so that the cluster chooses the rest, such as the quorums.
+  // Send only what the user changed. A field that was cleared returns to its default.
   async function submit(values) {
-    const changes = Object.fromEntries(GROUPS.flatMap(([, settings]) => settings)
-      .filter(([key, , kind]) => ![current(key, kind), ""].includes(values[key].trim()))
-      .map(([key, label, kind]) => [key, kind.parse(values[key].trim(), label)]));
+    const changes = { configs: {} };
+    for (const [key] of COUNTS) {
+      if (values[key] && Number(values[key]) !== topic?.[key]) changes[key] = Number(values[key]);
+    }
+    for (const setting of groups.flatMap(([, settings]) => settings)) {
+      const text = values[setting.name].trim();
+      if (text === current(setting)) continue;
+      changes.configs[setting.name] = text ? parse(setting, text) : null;
+    }
     const name = topic?.topic ?? values.topic;
     if (topic) await send("PATCH", path("topics", name), changes);
     else await send("POST", "topics", { topic: name, ...changes });
@@ -80,5 +98,5 @@ export function editSettings(topic, done) {
   }
   ask({ title: topic ? `Edit ${topic.topic}` : "Create topic", action: topic ? "Save" : "Create",
     submit },
-    !topic && h("p", field("Name", input("topic", { required: true }))), groups);
+    !topic && h("p", field("Name", input("topic", { required: true }))), counts, sections);
 }

@@ -6,7 +6,7 @@ import { confirmDeletion, input } from "./form.js";
 import { bytes, integer, sum, total } from "./format.js";
 import { go } from "./page.js";
 import { produce, records } from "./records.js";
-import { describeSettings, editSettings } from "./settings.js";
+import { describeSettings, editSettings, loadSettings } from "./settings.js";
 import { column, numeric, Table } from "./table.js";
 
 const VIEWS = { records: "Records", partitions: "Partitions", settings: "Settings" };
@@ -76,6 +76,7 @@ function showTopic(page, name, view) {
     stats, tabs(VIEWS, view, "topics", name), content);
   const update = ({ partitions, settings }[view] ?? records)(page, content, name);
   page.poll(async () => {
+    if (view === "settings") await loadSettings();
     topic = await page.get(route);
     actions.forEach((action) => (action.disabled = false));
     const [health, tone] = healthOf(topic);
@@ -132,6 +133,7 @@ function partitions(page, content, name) {
 }
 
 function settings(page, content) {
+  content.classList.add("settings");
   return (topic) =>
     patch(content, describeSettings(topic).map(([title, pairs]) => card(title, facts(pairs))));
 }

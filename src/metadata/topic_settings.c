@@ -248,11 +248,11 @@ static enum pyr_err apply_configs(struct editor *editor, struct pyr_error *reter
     for (uint32_t index = 0; index < configs->count; index++) {
         const struct wire_config_change *change = &configs->items[index];
         enum topic_config key = topic_config_find(change->name);
-        /* Kafka clients may delete an unknown setting, because MirrorMaker deletes every setting
+        /* A client may delete an unknown setting, because MirrorMaker deletes every setting
          * that has its default value in the source cluster. */
         if (key < TOPIC_CONFIG_COUNT) {
             TRY(apply_change(editor, key, change, reterr));
-        } else if (change->action != TOPIC_CONFIG_ACTION_DELETE || editor->edit->fields) {
+        } else if (change->action != TOPIC_CONFIG_ACTION_DELETE) {
             return err_set(reterr, PYR_ERR_INVALID, "unknown topic configuration '%.80s'",
                            topic_config_text(change->name).text);
         }

@@ -15,6 +15,7 @@ import urllib.request
 from pathlib import Path
 
 import harness
+import setting_rows
 import test_http_auth
 from browser import CONTROL, Browser, BrowserError
 
@@ -120,18 +121,24 @@ class Console(unittest.TestCase):
         self.submit(topic="orders")
         browser.wait_text("dialog .problem", "exists")
         self.capture("topic-create")
-        self.submit(topic="audit", partition_count="2", replication_factor="3", retention_ms="7 d")
+        self.submit(topic="audit", partition_count="2", replication_factor="3", **{"retention.ms": "7 d", "segment.ms": "1 h"})
         browser.wait_text("h1", "audit")
         browser.click("button", "Edit settings")
-        self.submit(retention_bytes="much")
-        browser.wait_text("dialog .problem", "Retention size")
-        self.submit(retention_bytes="1.5 GiB", partition_count="3")
+        browser.click("summary", "Retention")
+        self.capture("topic-edit")
+        for row in setting_rows.ROWS:
+            browser.wait_text(f"dialog [name='{row.name}']")
+        self.submit(**{"retention.bytes": "much"})
+        browser.wait_text("dialog .problem", "retention.bytes")
+        self.submit(partition_count="3", preallocate="true", **{"retention.bytes": "1.5 GiB", "segment.ms": ""})
         browser.wait_text(".toast", "Saved")
         browser.click(".tabs a", "Settings")
         browser.wait_text("dd", "1536 MiB")
+        browser.wait_text("dd", "true (no effect)")
         self.capture("topic-settings")
         topic = api(self.node, "topics/audit")
         self.assertEqual((topic["partition_count"], topic["retention_ms"], topic["retention_bytes"]), (3, 7 * 24 * HOUR_MS, 3 << 29))
+        self.assertNotIn("segment.ms", topic["configs"])
 
         browser.click("button", "Produce record")
         self.capture("produce")

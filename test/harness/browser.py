@@ -134,8 +134,8 @@ class Browser:
     def fill(self, scope, **values):
         """Set the controls inside the element @scope, by name."""
         for name, value in values.items():
-            self.wait_text(f"{scope} [name={name}]")
-            self.evaluate(f"""Object.assign(document.querySelector("{scope} [name={name}]"), {{value: {json.dumps(value)}}})
+            self.wait_text(f"{scope} [name='{name}']")
+            self.evaluate(f"""Object.assign(document.querySelector("{scope} [name='{name}']"), {{value: {json.dumps(value)}}})
                 .dispatchEvent(new Event("change", {{bubbles: true}}))""")
 
     def resize(self, width, height):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pyralog for Python. Open a `Store` for embedded logs and tables, or a `Client` for a cluster."""
-from ._client import Client, Consumer, Producer
+from ._client import Client, Consumer, Producer, Setting
 from ._log import Log, Reader
 from ._records import END, FIRST, Receipt, Record
 from ._store import Store
@@ -12,7 +12,7 @@ from .errors import (
 )
 
 __all__ = [
-    "END", "FIRST", "Client", "Consumer", "Entry", "Log", "Producer", "Reader", "Receipt", "Record", "Scan",
+    "END", "FIRST", "Client", "Consumer", "Entry", "Log", "Producer", "Reader", "Receipt", "Record", "Scan", "Setting",
     "Store", "Table", "BusyError", "ClosedError", "ConditionError", "CorruptError", "DiskFullError", "Error",
     "ExistsError", "FailedError", "FencedError", "ForeignError", "ForkedError", "GapError", "InputOutputError",
     "InvalidError", "LockedError", "NoMemoryError", "NotFoundError", "NotLeaderError", "OutOfRangeError",

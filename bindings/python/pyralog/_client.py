@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The cluster client, producers and consumers."""
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from ._handle import Resource, call
@@ -109,6 +111,25 @@ def _gap_error(batch: Any) -> GapError:
     return error
 
 
+@dataclass(frozen=True)
+class Setting:
+    """The value of a topic setting, whether it was set on the topic, and whether Pyralog applies it."""
+    value: str
+    is_set: bool
+    has_effect: bool
+
+
+def _configs_to_c(configs: Mapping[str, object], keep: list[object]) -> Any:
+    rows = ffi.new("struct pyr_config[]", len(configs))
+    for row, (name, value) in zip(rows, configs.items()):
+        texts = [ffi.NULL if text is None else ffi.new("char[]", encode_name(str(text))) for text in (name, value)]
+        keep.append(texts)
+        row.name, row.value = texts
+        if lib.pyr_config_is_ignored(encode_name(name)) and value is not None:
+            warnings.warn(f"the topic setting {name} has no effect in Pyralog", stacklevel=3)
+    return rows
+
+
 class Client(Resource):
     """A connection to the cluster at "host:port,host:port". Thread-safe. The first request reports connection errors.
 
@@ -122,16 +143,35 @@ class Client(Resource):
         super().__init__("client", None, lib.pyr_client_open, default if addresses is None else encode_name(addresses),
                          make_options("pyr_client_options", options, keep), keep=keep)
 
-    def create_topic(self, name: str, *, exist_ok: bool = False, **options: Option) -> None:
-        """Create a topic. `options` are the fields of struct pyr_topic_options."""
+    def create_topic(self, name: str, *, exist_ok: bool = False, configs: Mapping[str, object] | None = None,
+                     **options: Option) -> None:
+        """Create a topic with the settings `configs`. `options` are the fields of struct pyr_topic_options."""
         keep: list[object] = []
-        self._handle.call(lib.pyr_topic_create, encode_name(name), make_options("pyr_topic_options", options, keep),
+        rows = _configs_to_c(configs or {}, keep)
+        self._handle.call(lib.pyr_topic_create_with, encode_name(name),
+                          make_options("pyr_topic_options", options, keep), rows, len(rows),
                           allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK)
 
     def create_table(self, name: str, *, exist_ok: bool = False, table: Mapping[str, Option] | None = None,
-                     **options: Option) -> None:
+                     configs: Mapping[str, object] | None = None, **options: Option) -> None:
         """Create a served table, like create_topic. `table` has the fields of struct pyr_table_options."""
-        self.create_topic(name, exist_ok=exist_ok, table={**(table or {}), "is_enabled": True}, **options)
+        self.create_topic(name, exist_ok=exist_ok, configs=configs, table={**(table or {}), "is_enabled": True},
+                          **options)
+
+    def configure_topic(self, name: str, configs: Mapping[str, object]) -> None:
+        """Change settings of a topic, such as {"retention.ms": 60000}. None resets a setting to its default."""
+        keep: list[object] = []
+        self._handle.call(lib.pyr_topic_configure, encode_name(name), _configs_to_c(configs, keep), len(configs))
+
+    def topic_settings(self, name: str) -> dict[str, Setting]:
+        """Return all settings of a topic, by name."""
+        rows, count = ffi.new("struct pyr_topic_setting **"), ffi.new("size_t *")
+        self._handle.call(lib.pyr_topic_settings_read, encode_name(name), rows, count)
+        try:
+            return {ffi.string(row.name).decode(): Setting(ffi.string(row.value).decode(), row.is_set, row.has_effect)
+                    for row in rows[0][0:count[0]]}
+        finally:
+            lib.pyr_topic_settings_free(rows[0])
 
     def delete_topic(self, name: str) -> None:
         """Delete a topic or a served table."""

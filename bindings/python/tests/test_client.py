@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pyralog
 import pytest
+import setting_rows
 
 SECONDS_MAX = 120
 
@@ -18,6 +19,19 @@ def test_profile(address, name, tmp_path):
         client.create_topic(name)
     with pytest.raises(pyralog.InvalidError, match="a user and a password"):
         pyralog.Client(profile=profile, user="alice")
+
+
+@pytest.mark.parametrize("row", setting_rows.ROWS, ids=lambda row: row.name)
+def test_topic_setting(client, name, row, recwarn):
+    """This also checks the C functions that the methods call."""
+    client.create_topic(name, configs={row.name: row.value})
+    assert client.topic_settings(name)[row.name] == pyralog.Setting(row.value, True, row.has_effect)
+    assert any("no effect" in str(warning.message) for warning in recwarn) != row.has_effect
+    client.configure_topic(name, {row.name: None})
+    assert not client.topic_settings(name)[row.name].is_set
+    client.configure_topic(name, {row.name: row.value})
+    assert client.topic_settings(name)[row.name].value == row.value
+    client.delete_topic(name)
 
 
 def test_produce_and_consume(client, name):

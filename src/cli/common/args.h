@@ -61,7 +61,7 @@ struct args_option {
     enum args_kind kind;
     size_t field;             /* offsetof the field in the command's struct. */
     struct parse_range range; /* ARGS_NUMBER, ARGS_BYTES, ARGS_DURATION. */
-    const char *const *names; /* ARGS_CHOICE. */
+    const char *const *names; /* ARGS_CHOICE, or the completions of an ARGS_TEXT. */
     size_t name_count;
     const char *heading;    /* Optional section heading printed before this option. */
     const char *variable;   /* Environment variable that overrides the default (ARGS_TEXT only). */

@@ -32,7 +32,7 @@ void completion_bash_values(const struct args_command *command, FILE *out)
         const struct args_option *option = &command->options[index];
         bool is_path = option->kind == ARGS_TEXT &&
                        (strcmp(option->value, "DIR") == 0 || strcmp(option->value, "FILE") == 0);
-        if (option->kind == ARGS_CHOICE) {
+        if (option->names) {
             print_choice(option, out);
         } else if (is_path) {
             (void)fprintf(out, "    --%s) files=%s ;;\n", option->name,
@@ -119,7 +119,7 @@ static void put_option(const struct args_option *option, FILE *out)
         completion_zsh_quote(option->value, ":\\", out);
         (void)fputc(':', out);
     }
-    if (option->kind == ARGS_CHOICE) {
+    if (option->names) {
         for (size_t index = 0; index < option->name_count; index++) {
             (void)fprintf(out, "%s%s", index == 0 ? "(" : " ", option->names[index]);
         }

@@ -10,6 +10,7 @@
 #include "metadata/topics.h"
 #include "record/batch.h"
 #include "record/partitioner.h"
+#include "wire/topic_fields.h"
 
 /* Print how durable a record is when it is acknowledged, such as "on stable storage". */
 static void put_durability(const struct wire_settings *settings)
@@ -88,6 +89,25 @@ static void put_table(const struct wire_settings *settings)
     }
 }
 
+/* Print the setting @key of @topic as a line that starts with @prefix. */
+static void put_setting(const char *prefix, const struct wire_topic *topic, enum topic_config key)
+{
+    const struct topic_setting setting = topic_setting_of(topic, key);
+    char buffer[4 * sizeof setting.value.text];
+    struct strbuf value = strbuf_of(buffer, sizeof buffer);
+
+    strbuf_put_printable(&value, bytes_of_text(setting.value.text));
+    (void)printf("%s%s=%s%s%s\n", prefix, topic_config_info(key)->name, buffer,
+                 setting.is_set ? "" : " (default)", setting.has_effect ? "" : " (no effect)");
+}
+
+void topic_put_all_settings(const struct wire_topic *topic)
+{
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        put_setting("", topic, key);
+    }
+}
+
 void topic_put_text(const struct wire_topic *topic)
 {
     const struct wire_settings *settings = &topic->settings;
@@ -109,6 +129,12 @@ void topic_put_text(const struct wire_topic *topic)
     }
     if (settings->table == WIRE_TABLE_ON) {
         put_table(settings);
+    }
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        bool is_summarized = topic_field_name(key) && key != TOPIC_CONFIG_READ_QUORUM;
+        if (!is_summarized && topic_setting_of(topic, key).is_set) {
+            put_setting("  config        ", topic, key);
+        }
     }
 }
 

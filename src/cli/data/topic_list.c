@@ -63,6 +63,10 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
 
 /* -- Describe -- */
 
+struct describe_options {
+    bool lists_settings;
+};
+
 /* Print the nodes and lag of the replicas of @partition. */
 static void replicas_print(const struct snapshot_partition *partition)
 {
@@ -103,11 +107,14 @@ static void describe_text(const struct view *view)
 
 static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    const struct describe_options *options = session->options;
     struct view *view = NULL;
     TRY(cli_connect(session, reterr));
     TRY(view_open(session->client, session->args.operands[0], &view, reterr));
     if (session->is_json) {
         view_put_topic(cli_json(session), view);
+    } else if (options->lists_settings) {
+        topic_put_all_settings(view->response->topics);
     } else {
         describe_text(view);
     }
@@ -122,7 +129,14 @@ static const struct args_option list_table[] = {
     CONNECT_ROWS("print one JSON object"),
 };
 
-static const struct args_option describe_table[] = {CONNECT_ROWS("print one JSON object")};
+static const struct args_option kv_list_table[] = {CONNECT_ROWS("print one JSON object")};
+
+static const struct args_option describe_table[] = {
+    {"settings", NULL, NULL,
+     "list only the settings, all of them, by the names that --config takes", ARGS_FLAG,
+     .field = offsetof(struct describe_options, lists_settings)},
+    CONNECT_ROWS("print one JSON object"),
+};
 
 const struct args_command topic_list_command = {
     .words = "pyralog topic list",
@@ -139,7 +153,7 @@ const struct args_command kv_list_command = {
     .summary = "list all tables",
     .usage = LINES("pyralog kv list [options]"),
     .about = LINES("Lists the topics that are served as tables."),
-    COMMON_OPTIONS(describe_table),
+    COMMON_OPTIONS(kv_list_table),
     .examples = LINES("pyralog kv list"),
     .run = list_run,
 };
@@ -147,11 +161,11 @@ const struct args_command kv_list_command = {
 const struct args_command topic_describe_command = {
     .words = "pyralog topic describe",
     .summary = "show a topic's settings, leaders and replicas",
-    .usage = LINES("pyralog topic describe TOPIC"),
+    .usage = LINES("pyralog topic describe [options] TOPIC"),
     .about =
         LINES("Shows a topic's settings and, for each partition, its leader, log start offset,",
               "high watermark, replicas and replica lag in records."),
-    COMMON_OPTIONS(describe_table),
+    OPTIONS(describe_table, struct describe_options),
     .operand = "TOPIC",
     .operands_min = 1,
     .operands_max = 1,

@@ -207,13 +207,42 @@ static struct wire_settings settings_of(const struct pyr_topic_options *options)
                           strnlen(table->indexes, TABLE_INDEXES_BYTES_MAX)}};
 }
 
-static enum pyr_err change_check(const struct pyr_client *client,
-                                 const char *name,
-                                 struct pyr_error *reterr)
+void client_topic_set(struct client_topic_change *change, enum topic_config key, const char *text)
 {
-    TRY(api_check_fork(client, reterr));
+    uint32_t index = 0;
+    while (index < change->config_count && topic_config_find(change->configs[index].name) != key) {
+        index++;
+    }
+    if (key == TOPIC_CONFIG_COMPRESSION && text && strcmp(text, "none") == 0) {
+        text = "producer"; /* Kafka's word for the same. */
+    }
+    change->configs[index] = topic_config_pair(topic_config_info(key)->name, text);
+    change->config_count = MAX(change->config_count, index + 1);
+}
 
-    return api_check_topic(name, reterr);
+void client_topic_set_number(struct client_topic_change *change,
+                             enum topic_config key,
+                             int64_t number)
+{
+    struct strbuf text = strbuf_of(change->numbers[key], sizeof change->numbers[key]);
+    strbuf_put(&text, topic_config_format(key, number).text);
+    client_topic_set(change, key, text.data);
+}
+
+enum pyr_err client_topic_set_named(struct client_topic_change *change,
+                                    struct bytes name,
+                                    const char *text,
+                                    struct pyr_error *reterr)
+{
+    enum topic_config key = topic_config_find(name);
+    if (key == TOPIC_CONFIG_COUNT) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "unknown topic setting '%.80s'; pyralog topic describe --settings lists the names",
+            topic_config_text(name).text);
+    }
+    client_topic_set(change, key, text);
+    return PYR_OK;
 }
 
 /* Return in *@ret_is_old whether the controller may run version 0.1.0. */
@@ -313,29 +342,16 @@ enum pyr_err client_topic_alter(struct client *client,
     return err;
 }
 
-/* Call @submit with @change and the @count settings in @configs. */
-static enum pyr_err submit_configs(struct pyr_client *client,
-                                   enum pyr_err (*submit)(struct client *,
-                                                          const struct client_topic_change *,
-                                                          struct pyr_error *),
-                                   struct client_topic_change change,
-                                   const struct pyr_config *configs,
-                                   size_t count,
-                                   struct pyr_error *reterr)
+static enum pyr_err set_configs(struct client_topic_change *change,
+                                const struct pyr_config *configs,
+                                size_t count,
+                                struct pyr_error *reterr)
 {
-    struct wire_config_change pairs[2 * TOPIC_CONFIG_COUNT];
-
-    TRY(change_check(client, change.name, reterr));
-    if (count > COUNT_OF(pairs)) {
-        return err_set(reterr, PYR_ERR_INVALID, "%zu settings given, but a topic has only %d",
-                       count, TOPIC_CONFIG_COUNT);
-    }
     for (size_t index = 0; index < count; index++) {
-        pairs[index] = topic_config_pair(configs[index].name, configs[index].value);
+        TRY(client_topic_set_named(change, bytes_of_text(configs[index].name), configs[index].value,
+                                   reterr));
     }
-    change.configs = pairs;
-    change.config_count = (uint32_t)count;
-    return submit(client->client, &change, reterr);
+    return PYR_OK;
 }
 
 enum pyr_err pyr_topic_create_with(struct pyr_client *client,
@@ -353,7 +369,9 @@ enum pyr_err pyr_topic_create_with(struct pyr_client *client,
         change.fields = &fields;
         change.partition_count = options->partitions;
     }
-    return submit_configs(client, client_topic_create, change, configs, count, reterr);
+    TRY(api_check_fork(client, reterr));
+    TRY(set_configs(&change, configs, count, reterr));
+    return client_topic_create(client->client, &change, reterr);
 }
 
 enum pyr_err pyr_topic_create(struct pyr_client *client,
@@ -374,7 +392,8 @@ enum pyr_err pyr_topic_alter(struct pyr_client *client,
                                                .partition_count = options->partitions,
                                                .fields = &fields,
                                                .version = options->version};
-    return submit_configs(client, client_topic_alter, change, NULL, 0, reterr);
+    TRY(api_check_fork(client, reterr));
+    return client_topic_alter(client->client, &change, reterr);
 }
 
 enum pyr_err pyr_topic_configure(struct pyr_client *client,
@@ -383,8 +402,10 @@ enum pyr_err pyr_topic_configure(struct pyr_client *client,
                                  size_t count,
                                  struct pyr_error *reterr)
 {
-    const struct client_topic_change change = {.name = name};
-    return submit_configs(client, client_topic_alter, change, configs, count, reterr);
+    struct client_topic_change change = {.name = name};
+    TRY(api_check_fork(client, reterr));
+    TRY(set_configs(&change, configs, count, reterr));
+    return client_topic_alter(client->client, &change, reterr);
 }
 
 bool pyr_config_is_ignored(const char *name)
@@ -425,7 +446,8 @@ enum pyr_err pyr_topic_settings_read(struct pyr_client *client,
 {
     struct client_call call;
 
-    TRY(change_check(client, name, reterr));
+    TRY(api_check_fork(client, reterr));
+    TRY(api_check_topic(name, reterr));
     enum pyr_err err = api_fetch_metadata(client->client, name, &call, reterr);
     if (err == PYR_OK) {
         err = copy_settings(call.response.as.metadata_response.topics, ret_settings, ret_count,
@@ -445,13 +467,10 @@ static enum pyr_err topic_delete_or_restore(struct pyr_client *client,
                                             enum wire_kind kind,
                                             struct pyr_error *reterr)
 {
-    TRY(change_check(client, name, reterr));
+    TRY(api_check_fork(client, reterr));
+    TRY(api_check_topic(name, reterr));
     struct wire_message message = {.kind = kind, .as.topic_selector.name = bytes_of_text(name)};
-    enum pyr_err err = client_run(client->client, NULL, &message, NULL, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "topic '%s'", name);
-    }
-    return err;
+    return client_run(client->client, NULL, &message, NULL, reterr);
 }
 
 enum pyr_err pyr_topic_delete(struct pyr_client *client, const char *name, struct pyr_error *reterr)

@@ -15,14 +15,32 @@ struct client_topic_change {
     uint32_t partition_count;
     uint32_t replication_factor; /* Changing it resets the quorums, unless `configs` names them. */
     bool unclean_election;       /* Only for a new topic. */
-    const struct wire_config_change *configs;
-    uint32_t config_count;
     /* Optional: all fields of a public struct or a backup. They replace `replication_factor` and
      * `unclean_election`, and `configs` takes precedence over them. */
     const struct wire_settings *fields;
     uint64_t version; /* With `fields`: the version that the altered topic must have, or 0. */
     bool may_exist;   /* Creating an existing topic succeeds, and changes nothing. */
+
+    /* The functions below fill these. The struct must not be copied afterward. */
+    struct wire_config_change configs[TOPIC_CONFIG_COUNT];
+    uint32_t config_count;
+    char numbers[TOPIC_CONFIG_COUNT][sizeof "-9223372036854775808."];
 };
+
+/** Make @change set @key to @text, which must outlive it, or reset @key if @text is NULL. The last
+ * call for a key wins. */
+void client_topic_set(struct client_topic_change *change, enum topic_config key, const char *text);
+
+/** Like client_topic_set, with the text for @number. */
+void client_topic_set_number(struct client_topic_change *change,
+                             enum topic_config key,
+                             int64_t number);
+
+/** Like client_topic_set, for the setting @name. PYR_ERR_INVALID: there is no such setting. */
+MUST_CHECK enum pyr_err client_topic_set_named(struct client_topic_change *change,
+                                               struct bytes name,
+                                               const char *text,
+                                               struct pyr_error *reterr);
 
 /** Create a topic, and wait until it accepts appends. The errors are those of pyr_topic_create. */
 MUST_CHECK enum pyr_err client_topic_create(struct client *client,

@@ -11,12 +11,12 @@
 #include "base/assert.h"
 #include "base/embedded.h"
 #include "base/json.h"
+#include "client/admin/topics.h"
 #include "client/api.h"
 #include "io/io.h"
 #include "protocol/http/body.h"
 #include "protocol/http/records.h"
 #include "protocol/protocol_limits.h"
-#include "record/partitioner.h"
 #include "security/credential.h"
 #include "wire/text.h"
 
@@ -80,8 +80,18 @@ void http_api_close(struct http_api *api)
 
 static enum pyr_err get_openapi(struct http_request *request, struct pyr_error *reterr)
 {
+    /* The schema TopicConfigs gets its properties from the table of settings. */
+    static const char marker[] = "\"TopicConfigs\": {";
+    const char *document = (const char *)http_api_files[0].content.data;
+    const char *schema = strstr(document, marker);
+    struct json json = json_to_file(request->out);
+    ASSERT(schema);
+
     (void)reterr;
-    (void)fputs((const char *)http_api_files[0].content.data, request->out);
+    (void)fprintf(request->out, "%.*s%s\"properties\": ", (int)(schema - document), document,
+                  marker);
+    topic_put_schemas(&json);
+    (void)fprintf(request->out, ", %s", schema + strlen(marker));
     return PYR_OK;
 }
 
@@ -205,151 +215,101 @@ static enum pyr_err get_node_page(struct http_request *request, struct pyr_error
 
 /* -- Topics -- */
 
-#define SETTING(field) \
-#field, offsetof(struct wire_settings, field), sizeof((struct wire_settings){0}.field)
-
-/* The topic settings that a request may give. */
-static const struct setting {
-    const char *name;
-    size_t offset;
-    size_t bytes;
-    const char *const *choices; /* NULL for a number. */
-    size_t choice_count;
-    int64_t first_choice; /* The value of choices[0]. */
-} settings_table[] = {
-    {SETTING(replication_factor), NULL, 0, 0},
-    {SETTING(write_quorum), NULL, 0, 0},
-    {SETTING(read_quorum), NULL, 0, 0},
-    {SETTING(sync), topic_sync_names, TOPIC_SYNC_COUNT, PYR_SYNC_ALWAYS},
-    {SETTING(sync_interval_ms), NULL, 0, 0},
-    {SETTING(compression), topic_codec_names, TOPIC_CODEC_COUNT, 1},
-    {SETTING(segment_bytes), NULL, 0, 0},
-    {SETTING(retention_ms), NULL, 0, 0},
-    {SETTING(retention_bytes), NULL, 0, 0},
-    {SETTING(cleanup_policy), topic_cleanup_names, TOPIC_CLEANUP_COUNT, PYR_CLEANUP_DELETE},
-    {SETTING(min_compaction_lag_ms), NULL, 0, 0},
-    {SETTING(max_compaction_lag_ms), NULL, 0, 0},
-    {SETTING(tombstone_retention_ms), NULL, 0, 0},
-    {SETTING(dirty_percent), NULL, 0, 0},
-};
-
-/* Apply the field "table" of @body, which is an object of table settings or false. */
-static void table_settings_take(cJSON *body,
-                                struct wire_settings *settings,
-                                struct pyr_error *error)
+/* Add the field @name of @object, if it is given, to @change as the setting @key. */
+static void take_field(cJSON *object,
+                       const char *name,
+                       enum topic_config key,
+                       struct client_topic_change *change,
+                       struct pyr_error *error)
 {
-    cJSON *table = body_take(body, "table", cJSON_Object | cJSON_False, error);
-    if (!cJSON_IsObject(table)) {
-        settings->table = table ? WIRE_TABLE_OFF : settings->table;
+    const struct topic_config_info *info = topic_config_info(key);
+
+    if (info->unit == TOPIC_CONFIG_UNIT_TEXT) {
+        const cJSON *text = body_take(object, name, cJSON_String, error);
+        if (text) {
+            client_topic_set(change, key, text->valuestring);
+        }
         return;
     }
-    int64_t partitioner =
-        body_take_choice(table, "partitioner", partitioner_names, PARTITIONER_COUNT, error);
-    int64_t memory_bytes = body_take_int(table, "memory_bytes", BODY_NATURAL, error);
-    const char *indexes = cJSON_GetStringValue(body_take(table, "indexes", cJSON_String, error));
-    settings->table = WIRE_TABLE_ON;
-    settings->table_partitioner =
-        partitioner < 0 ? settings->table_partitioner : (uint8_t)partitioner;
-    settings->table_memory_bytes =
-        memory_bytes < 0 ? settings->table_memory_bytes : (uint64_t)memory_bytes;
-    settings->table_indexes = indexes ? bytes_of_text(indexes) : settings->table_indexes;
-    (void)body_finish(table, error);
+    int64_t number = body_take_int(object, name, BODY_NATURAL, error);
+    if (number == 0 && info->zero == TOPIC_CONFIG_ZERO_DEFAULT) {
+        client_topic_set(change, key, NULL);
+    } else if (number >= 0) {
+        client_topic_set_number(change, key, number);
+    }
 }
 
-/* Apply the rest of @body to @settings. Return the partition count, or 0 if it is not given. */
-static uint32_t settings_take(cJSON *body, struct wire_settings *settings, struct pyr_error *error)
+/* Fill @change from the rest of @body. */
+static enum pyr_err take_topic_change(cJSON *body,
+                                      struct client_topic_change *change,
+                                      struct pyr_error *reterr)
 {
-    for (size_t index = 0; index < COUNT_OF(settings_table); index++) {
-        const struct setting *row = &settings_table[index];
-        struct parse_range range = {0,
-                                    row->bytes == sizeof(uint64_t) ? BODY_NATURAL.max : INT32_MAX};
-        int64_t value =
-            row->choices ? body_take_choice(body, row->name, row->choices, row->choice_count, error)
-                         : body_take_int(body, row->name, range, error);
-        uint8_t byte = (uint8_t)(value + row->first_choice);
-        uint32_t word = (uint32_t)value;
-        const void *from = row->choices                ? &byte
-                           : row->bytes == sizeof word ? (void *)&word
-                                                       : &value;
-        if (value >= 0) {
-            memcpy((char *)settings + row->offset, from, row->bytes);
+    int64_t partitions = body_take_int(body, "partition_count",
+                                       (struct parse_range){1, WIRE_PARTITIONS_MAX}, reterr);
+    int64_t replicas =
+        body_take_int(body, "replication_factor", (struct parse_range){0, INT32_MAX}, reterr);
+    cJSON *table = body_take(body, "table", cJSON_Object | cJSON_False, reterr);
+    const cJSON *configs = body_take(body, "configs", cJSON_Object, reterr);
+
+    change->partition_count = (uint32_t)MAX(partitions, 0);
+    change->replication_factor = (uint32_t)MAX(replicas, 0);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_TABLE; key++) {
+        if (topic_field_name(key)) {
+            take_field(body, topic_field_name(key), key, change, reterr);
         }
     }
-    table_settings_take(body, settings, error);
-    int64_t count =
-        body_take_int(body, "partition_count", (struct parse_range){1, WIRE_PARTITIONS_MAX}, error);
-    return count > 0 ? (uint32_t)count : 0;
+    if (cJSON_IsObject(table)) {
+        client_topic_set(change, TOPIC_CONFIG_TABLE, "true");
+        take_field(table, "partitioner", TOPIC_CONFIG_TABLE_PARTITIONER, change, reterr);
+        take_field(table, "memory_bytes", TOPIC_CONFIG_TABLE_MEMORY, change, reterr);
+        take_field(table, "indexes", TOPIC_CONFIG_TABLE_INDEXES, change, reterr);
+        TRY(body_finish(table, reterr));
+    } else if (table) {
+        client_topic_set(change, TOPIC_CONFIG_TABLE, NULL);
+    }
+    TRY(body_finish(body, reterr));
+    for (const cJSON *item = configs ? configs->child : NULL; item; item = item->next) {
+        if (!cJSON_IsString(item) && !cJSON_IsNull(item)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "configs: '%.80s' must be a string, or null for the default",
+                           item->string);
+        }
+        TRY(client_topic_set_named(change, bytes_of_text(item->string), cJSON_GetStringValue(item),
+                                   reterr));
+    }
+    return PYR_OK;
 }
 
-/* Send the change @message for the topic @name, and respond with the topic's new settings. */
-static enum pyr_err topic_change(struct http_request *request,
-                                 const char *name,
-                                 struct wire_message *message,
-                                 bool adds_partitions,
-                                 struct pyr_error *reterr)
+static enum pyr_err respond_settings(struct http_request *request,
+                                     const char *topic,
+                                     struct pyr_error *reterr)
 {
-    struct client *client = request->client->client;
-    struct client_call call = {.target = CLIENT_ANY};
-    enum pyr_err err = body_finish(request->state, reterr);
-    err = err ? err : api_check_topic(name, reterr);
-    err = err ? err : client_run(client, NULL, message, NULL, reterr);
-    err = err || !adds_partitions ? err : client_topic_await_leaders(client, name, reterr);
-    err = err ? err : api_fetch_metadata(request->client->client, name, &call, reterr);
+    struct client_call call;
+    enum pyr_err err = api_fetch_metadata(request->client->client, topic, &call, reterr);
     if (err == PYR_OK) {
         struct json json = json_start(request->out);
         topic_put_json(&json, call.response.as.metadata_response.topics);
         json_finish(&json);
     }
-    client_call_release(client, &call);
+    client_call_release(request->client->client, &call);
     return err;
 }
 
 static enum pyr_err create_topic(struct http_request *request, struct pyr_error *reterr)
 {
-    const char *name = body_take_text(request->state, "topic", reterr);
-    struct wire_message message = {.kind = WIRE_TOPIC_CREATE};
-    struct wire_topic_create *create = &message.as.topic_create;
-    struct wire_settings *settings = &create->settings;
-    *create = (struct wire_topic_create){.name = bytes_of_text(name),
-                                         .settings = {.sync = PYR_SYNC_DEFAULT,
-                                                      .retention_ms = PYR_FOREVER,
-                                                      .retention_bytes = PYR_FOREVER}};
-    uint32_t count = settings_take(request->state, settings, reterr);
-    create->partition_count = count > 0 ? count : 1;
-    /* In the API, a retention of 0 is always unlimited. In this message, it selects the default. */
-    uint64_t *limits[] = {&settings->retention_ms, &settings->retention_bytes};
-    for (size_t index = 0; index < 2; index++) {
-        *limits[index] = *limits[index] == PYR_FOREVER ? 0
-                         : *limits[index] == 0         ? PYR_FOREVER
-                                                       : *limits[index];
-    }
+    struct client_topic_change change = {.name = body_take_text(request->state, "topic", reterr)};
+    TRY(take_topic_change(request->state, &change, reterr));
+    TRY(client_topic_create(request->client->client, &change, reterr));
     request->status = 201;
-    return topic_change(request, name, &message, true, reterr);
+    return respond_settings(request, change.name, reterr);
 }
 
 static enum pyr_err alter_topic(struct http_request *request, struct pyr_error *reterr)
 {
-    struct client *client = request->client->client;
-    struct client_call call;
-    enum pyr_err err =
-        view_get_metadata(client, CLIENT_CONTROLLER, 0, request->args[0], &call, reterr);
-    if (err == PYR_OK) {
-        const struct wire_topic *topic = call.response.as.metadata_response.topics;
-        struct wire_message message = {.kind = WIRE_TOPIC_ALTER};
-        struct wire_topic_alter *alter = &message.as.topic_alter;
-        *alter = (struct wire_topic_alter){.topic = topic->topic,
-                                           .version = topic->version,
-                                           .settings = topic->settings};
-        if (cJSON_HasObjectItem(request->state, "replication_factor")) {
-            alter->settings.write_quorum = alter->settings.read_quorum = 0; /* Majorities. */
-        }
-        reterr->code = PYR_OK;
-        alter->partition_count = settings_take(request->state, &alter->settings, reterr);
-        bool is_larger = alter->partition_count > topic->partition_count;
-        err = topic_change(request, request->args[0], &message, is_larger, reterr);
-    }
-    client_call_release(client, &call);
-    return err;
+    struct client_topic_change change = {.name = request->args[0]};
+    TRY(take_topic_change(request->state, &change, reterr));
+    TRY(client_topic_alter(request->client->client, &change, reterr));
+    return respond_settings(request, change.name, reterr);
 }
 
 static enum pyr_err get_topics(struct http_request *request, struct pyr_error *reterr)

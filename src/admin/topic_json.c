@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "admin/topic_json.h"
+
+#include "config/value.h"
+
+static void put_values(struct json *json,
+                       const char *name,
+                       const struct wire_topic *topic,
+                       bool is_set)
+{
+    json_begin_object(json, name);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct topic_setting setting = topic_setting_of(topic, key);
+        if (setting.is_set == is_set) {
+            json_put_text(json, topic_config_info(key)->name, setting.value.text);
+        }
+    }
+    json_end(json);
+}
+
+void topic_put_configs(struct json *json, const struct wire_topic *topic)
+{
+    put_values(json, "configs", topic, true);
+    json_begin_array(json, "configs_without_effect");
+    for (uint32_t index = 0; index < topic->config_count; index++) {
+        enum topic_config key = topic_config_find(topic->configs[index].name);
+        if (key < TOPIC_CONFIG_COUNT && !topic_setting_of(topic, key).has_effect) {
+            json_put_text(json, NULL, topic_config_info(key)->name);
+        }
+    }
+    json_end(json);
+}
+
+void topic_put_default_configs(struct json *json, const struct wire_topic *topic)
+{
+    put_values(json, "default_configs", topic, false);
+}
+
+static void put_schema(struct json *json, enum topic_config key)
+{
+    const struct topic_config_info *info = topic_config_info(key);
+
+    json_begin_object(json, info->name);
+    json_put_raw(json, "type", "[\"string\",\"null\"]");
+    json_put_format(json, "description", "%s%s",
+                    info->group == TOPIC_CONFIG_GROUP_NO_EFFECT ? "Has no effect in Pyralog. " : "",
+                    info->help);
+    json_put_text(json, "default", info->standard);
+    json_put_text(json, "x-group", topic_config_group_name(info->group));
+    if (info->unit == TOPIC_CONFIG_UNIT_TIME || info->unit == TOPIC_CONFIG_UNIT_BYTES) {
+        json_put_text(json, "x-unit", info->unit == TOPIC_CONFIG_UNIT_TIME ? "ms" : "bytes");
+    }
+    if (info->choices && info->type != TOPIC_CONFIG_TYPE_LIST) {
+        struct bytes rest = bytes_of_text(info->choices);
+        struct bytes word;
+        json_begin_array(json, "enum");
+        while (config_next_choice(&rest, &word)) {
+            json_put_string(json, NULL, word);
+        }
+        json_put_null(json, NULL);
+        json_end(json);
+    }
+    json_end(json);
+}
+
+void topic_put_schemas(struct json *json)
+{
+    json_begin_object(json, NULL);
+    for (enum topic_config_group group = 0; group <= TOPIC_CONFIG_GROUP_NO_EFFECT; group++) {
+        for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+            if (topic_config_info(key)->group == group) {
+                put_schema(json, key);
+            }
+        }
+    }
+    json_end(json);
+}

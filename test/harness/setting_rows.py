@@ -1,0 +1,25 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The rows of src/wire/topic_config.def, each with a value that a topic with one replica accepts."""
+import re
+from collections import namedtuple
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TABLE = (ROOT / "src" / "wire" / "topic_config.def").read_text()
+ROW = re.compile(r'^TOPIC_CONFIG\(\w+, "(\S+)", \w+, (\w+), (ANY|\w+\(.*?\)),\s+\S+,\s+(\w+),\s+\w*FLAG(?:\("(\S+?)")?', re.M)
+# For each unit: a value, and the same value as the setting's own option takes it.
+SAMPLES = {"TIME": ("7200000", "2h"), "BYTES": ("8388608", "8MiB"), "PERCENT": ("0.25", "25"), "N": ("1", "1"), "TEXT": ("0:1", "0:1")}
+SPECIAL = {"pyralog.table.indexes": "city:text"}
+
+Row = namedtuple("Row", "name value option has_effect")
+
+
+def parse_row(name, unit, allowed, group, flag):
+    value, typed = SAMPLES[unit]
+    if allowed.startswith("ONE_OF") or name in SPECIAL:
+        value = typed = SPECIAL.get(name) or re.findall(r'[^"|]+', allowed)[2]  # The first choice is the default.
+    return Row(name, value, flag and f"--{flag}={typed}", group != "NO_EFFECT")
+
+
+ROWS = [parse_row(*columns) for columns in ROW.findall(TABLE)]
+assert len(ROWS) == TABLE.count("\nTOPIC_CONFIG(")
