@@ -163,3 +163,33 @@ enum pyr_err parse_choice(const char *text,
     }
     return err_set(reterr, PYR_ERR_INVALID, "'%s' is not one of %s", text, list.data);
 }
+
+size_t edit_distance(struct bytes from, struct bytes to)
+{
+    enum { BYTES_MAX = 128 };
+
+    size_t rows[3][BYTES_MAX + 1];
+    size_t from_count = MIN(from.count, BYTES_MAX);
+    size_t to_count = MIN(to.count, BYTES_MAX);
+
+    for (size_t column = 0; column <= to_count; column++) {
+        rows[0][column] = column;
+    }
+    for (size_t row = 1; row <= from_count; row++) {
+        size_t *now = rows[row % 3];
+        const size_t *last = rows[(row + 2) % 3];
+        const size_t *before = rows[(row + 1) % 3];
+        now[0] = row;
+        for (size_t column = 1; column <= to_count; column++) {
+            size_t is_other = from.data[row - 1] != to.data[column - 1] ? 1 : 0;
+            size_t best = last[column - 1] + is_other;
+            best = MIN(last[column] + 1, best);
+            best = MIN(now[column - 1] + 1, best);
+            bool can_swap = row > 1 && column > 1 && from.data[row - 1] == to.data[column - 2] &&
+                            from.data[row - 2] == to.data[column - 1];
+            size_t swapped = can_swap ? before[column - 2] + 1 : best;
+            now[column] = MIN(swapped, best);
+        }
+    }
+    return rows[from_count % 3][to_count];
+}

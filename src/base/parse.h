@@ -15,6 +15,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/err.h"
 
 /* Inclusive bounds. */
@@ -49,5 +50,9 @@ MUST_CHECK enum pyr_err parse_choice(const char *text,
                                      size_t name_count,
                                      size_t *ret_index,
                                      struct pyr_error *reterr);
+
+/** Return the edit distance between the first 128 bytes of @from and of @to, for spelling
+ * suggestions. A swap of adjacent bytes counts as one edit. */
+size_t edit_distance(struct bytes from, struct bytes to);
 
 #endif /* BASE_PARSE_H */

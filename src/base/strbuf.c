@@ -60,9 +60,7 @@ void strbuf_format(struct strbuf *text, const char *format, ...)
     text->count += text->is_truncated ? space - 1 : (size_t)written;
 }
 
-/* Return how many bytes the valid UTF-8 character at the start of @bytes has, 0 if there is none
- * (Unicode 15.0, table 3-7: no overlong forms, no surrogates, nothing above U+10FFFF). */
-static size_t utf8_bytes(struct bytes bytes)
+size_t strbuf_utf8_bytes(struct bytes bytes)
 {
     uint8_t lead = bytes.data[0];
     if (lead < 0x80) {
@@ -91,7 +89,7 @@ static size_t utf8_bytes(struct bytes bytes)
 bool strbuf_is_utf8(struct bytes bytes)
 {
     for (size_t done = 0; done < bytes.count;) {
-        size_t count = utf8_bytes((struct bytes){bytes.data + done, bytes.count - done});
+        size_t count = strbuf_utf8_bytes((struct bytes){bytes.data + done, bytes.count - done});
         if (count == 0) {
             return false;
         }
@@ -109,7 +107,7 @@ bool strbuf_is_control(struct bytes rest)
 void strbuf_put_printable(struct strbuf *text, struct bytes value)
 {
     while (value.count > 0) {
-        size_t count = utf8_bytes(value);
+        size_t count = strbuf_utf8_bytes(value);
         if (count == 0 || strbuf_is_control(value)) {
             count = 1;
             strbuf_format(text, "\\x%02x", value.data[0]);
@@ -122,7 +120,7 @@ void strbuf_put_printable(struct strbuf *text, struct bytes value)
 
 size_t strbuf_put_json_character(struct strbuf *text, struct bytes rest)
 {
-    size_t count = utf8_bytes(rest);
+    size_t count = strbuf_utf8_bytes(rest);
     uint8_t lead = rest.data[0];
     if (count == 0) {
         strbuf_put(text, "\\ufffd");

@@ -55,6 +55,10 @@ void strbuf_put_printable(struct strbuf *text, struct bytes value);
 /** Return whether the nonempty UTF-8 text @rest starts with a control character (C0, DEL or C1). */
 bool strbuf_is_control(struct bytes rest);
 
+/** Return the length of the first UTF-8 character of the nonempty @bytes, or 0 if it is invalid,
+ * overlong or a surrogate. */
+size_t strbuf_utf8_bytes(struct bytes bytes);
+
 /** Return whether @bytes is valid UTF-8. */
 bool strbuf_is_utf8(struct bytes bytes);
 

@@ -36,10 +36,9 @@
 #define CONFIG_DEPTH_MAX        8
 #define CONFIG_NUMBER_BYTES_MAX 32
 
-/* Maximum length of a key path, a string value and a string list. */
+/* Maximum length of a key path and of a string value. */
 #define CONFIG_PATH_BYTES_MAX 128
 #define CONFIG_TEXT_BYTES_MAX 256
-#define CONFIG_TEXTS_MAX      8
 
 /* A follower may start an election after missing this many consecutive heartbeats. */
 #define HEARTBEATS_PER_TIMEOUT 3

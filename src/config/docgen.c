@@ -107,13 +107,6 @@ static void put_value_schema(const struct config_key *key, struct json *json)
     case CONFIG_TYPE_TEXT:
         put_string_bounds(json, key->range.min, key->range.max);
         break;
-    case CONFIG_TYPE_TEXTS:
-        json_put_text(json, "type", "array");
-        json_put_int(json, "minItems", key->range.min);
-        json_put_int(json, "maxItems", key->range.max);
-        json_begin_object(json, "items");
-        put_string_bounds(json, 1, CONFIG_TEXT_BYTES_MAX - 1);
-        break;
     case CONFIG_TYPE_NODES:
         put_nodes_schema(json);
         break;
@@ -184,7 +177,6 @@ static void put_default(const struct config_key *key, struct strbuf *text)
     case CONFIG_TYPE_TEXT:
         strbuf_put_json_string(text, bytes_of_text(key->default_text));
         break;
-    case CONFIG_TYPE_TEXTS:
     case CONFIG_TYPE_NODES:
         strbuf_put(text, "[]");
         break;

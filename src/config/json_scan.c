@@ -9,7 +9,6 @@ enum {
     ASCII_END = 0x80,
     UTF8_CONT = 0x80,
     UTF8_CONT_MASK = 0xC0,
-    UTF8_CONT_BITS = 6,
     ESCAPE_DIGITS = 4,
     ESCAPE_BYTES = 6,
     HEX_BITS = 4,
@@ -44,47 +43,6 @@ struct scanner {
 
 /* -- Characters -- */
 
-/* Decode @more UTF-8 continuation bytes into @code. Return false if one is missing or invalid. */
-static bool decode_continuation(struct bytes bytes, size_t more, uint32_t *code)
-{
-    if (more >= bytes.count) {
-        return false;
-    }
-    for (size_t at = 1; at <= more; at++) {
-        if ((bytes.data[at] & UTF8_CONT_MASK) != UTF8_CONT) {
-            return false;
-        }
-        *code = *code << UTF8_CONT_BITS | (uint32_t)(bytes.data[at] & ~UTF8_CONT_MASK);
-    }
-    return true;
-}
-
-/* Return the length of the first UTF-8 character in @bytes, or 0 if it is invalid. */
-static size_t utf8_bytes(struct bytes bytes)
-{
-    static const struct {
-        uint8_t mask;
-        uint8_t lead;
-        uint32_t least; /* Smallest code point that needs this many bytes. */
-    } forms[] = {{0x80, 0x00, 0}, {0xE0, 0xC0, 0x80}, {0xF0, 0xE0, 0x800}, {0xF8, 0xF0, 0x10000}};
-
-    static const uint32_t code_last = 0x10FFFF;
-
-    size_t more = 0;
-    while (more < COUNT_OF(forms) && (bytes.data[0] & forms[more].mask) != forms[more].lead) {
-        more++;
-    }
-    if (more == COUNT_OF(forms)) {
-        return 0;
-    }
-    uint32_t code = (uint8_t)(bytes.data[0] & ~forms[more].mask);
-    if (!decode_continuation(bytes, more, &code) || code < forms[more].least || code > code_last) {
-        return 0;
-    }
-    bool is_surrogate = code >= SURROGATE_FIRST && code <= SURROGATE_LAST;
-    return is_surrogate ? 0 : more + 1;
-}
-
 /* Advance the line and column to byte offset @at, which must not move backward. */
 static struct config_position advance_position(struct scanner *scanner, size_t at)
 {
@@ -113,9 +71,9 @@ static bool syntax_error(struct scanner *scanner, size_t at, const char *why)
 
 static bool is_word_char(uint8_t byte)
 {
-    bool is_msg = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+    bool is_letter = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
     bool is_digit = byte >= '0' && byte <= '9';
-    return is_msg || is_digit || byte == '+' || byte == '-' || byte == '.' || byte == '_' ||
+    return is_letter || is_digit || byte == '+' || byte == '-' || byte == '.' || byte == '_' ||
            byte >= ASCII_END;
 }
 
@@ -165,7 +123,7 @@ static bool check_encoding(struct scanner *scanner)
         if (scanner->data[at] == 0) {
             return syntax_error(scanner, at, "unexpected NUL byte; save the file as UTF-8 text");
         }
-        size_t bytes = utf8_bytes((struct bytes){scanner->data + at, scanner->count - at});
+        size_t bytes = strbuf_utf8_bytes((struct bytes){scanner->data + at, scanner->count - at});
         if (bytes == 0) {
             return syntax_error(scanner, at, "invalid UTF-8; save the file as UTF-8 text");
         }

@@ -2,6 +2,7 @@
 #include "config/keys.h"
 
 #include "base/assert.h"
+#include "base/parse.h"
 #include "config/value.h"
 
 /* Suggest a known key for a misspelled one if the edit distance is at most 2, or at most a quarter
@@ -78,13 +79,17 @@ bool config_find(const struct config_table *table, struct bytes path, size_t *re
     return false;
 }
 
-int64_t config_number(const struct config *config, const char *path)
+size_t config_index(const char *path)
 {
     size_t index = 0;
-    bool is_found = config_find(config_table(), bytes_of_text(path), &index);
+    bool is_found = config_find(&all_keys, bytes_of_text(path), &index);
     ASSERT(is_found);
+    return index;
+}
 
-    const struct config_key *key = &config_table()->keys[index];
+int64_t config_number(const struct config *config, const char *path)
+{
+    const struct config_key *key = &config_table()->keys[config_index(path)];
     const void *field = (const char *)config + key->offset;
     if (key->type == CONFIG_TYPE_FLAG) {
         return *(const bool *)field;
@@ -116,32 +121,7 @@ void config_mark_rejected(struct config_target *target, struct bytes path)
 
 bool config_is_rejected(const struct config_target *target, const char *path)
 {
-    size_t index = 0;
-    bool is_found = config_find(target->table, bytes_of_text(path), &index);
-    ASSERT(is_found);
-    return target->origins[index].is_rejected;
-}
-
-size_t config_edit_distance(struct bytes left, struct bytes right)
-{
-    left.count = MIN(left.count, CONFIG_PATH_BYTES_MAX);
-    right.count = MIN(right.count, CONFIG_PATH_BYTES_MAX);
-
-    /* Levenshtein distance, computed one row at a time. */
-    size_t row[CONFIG_PATH_BYTES_MAX + 1];
-    for (size_t at = 0; at <= right.count; at++) {
-        row[at] = at;
-    }
-    for (size_t left_index = 0; left_index < left.count; left_index++) {
-        size_t diagonal = row[0];
-        row[0] = left_index + 1;
-        for (size_t at = 1; at <= right.count; at++) {
-            size_t changed = diagonal + (left.data[left_index] == right.data[at - 1] ? 0 : 1);
-            diagonal = row[at];
-            row[at] = MIN(changed, MIN(row[at], row[at - 1]) + 1);
-        }
-    }
-    return row[right.count];
+    return target->origins[config_index(path)].is_rejected;
 }
 
 struct candidate {
@@ -156,7 +136,7 @@ static void update_closest(struct bytes key, struct bytes path, struct candidate
     for (size_t end = 1; end <= key.count; end++) {
         struct bytes name = {.data = key.data, .count = end};
         bool is_name = end == key.count || key.data[end] == '.';
-        size_t distance = is_name ? config_edit_distance(path, name) : SIZE_MAX;
+        size_t distance = is_name ? edit_distance(path, name) : SIZE_MAX;
         if (distance < best->distance) {
             *best = (struct candidate){.name = name, .distance = distance};
         }

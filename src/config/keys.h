@@ -33,7 +33,6 @@ enum config_type {
     CONFIG_TYPE_FLAG,         /* Boolean; bool. */
     CONFIG_TYPE_CHOICE,       /* One of a list of words; uint32_t index. */
     CONFIG_TYPE_TEXT,         /* NUL-terminated char[CONFIG_TEXT_BYTES_MAX]. */
-    CONFIG_TYPE_TEXTS,        /* String list; struct config_texts. */
     CONFIG_TYPE_NODES,        /* Node list; struct config_nodes. */
 };
 
@@ -52,12 +51,6 @@ enum config_source {
     CONFIG_SOURCE_COMMAND_LINE,
 };
 
-/* A list of strings. */
-struct config_texts {
-    size_t count;
-    char texts[CONFIG_TEXTS_MAX][CONFIG_TEXT_BYTES_MAX];
-};
-
 /* A node of the cluster. */
 struct config_peer {
     int64_t id;
@@ -70,7 +63,7 @@ struct config_nodes {
     struct config_peer nodes[CONFIG_NODES_MAX];
 };
 
-/* Inclusive bounds on a number, a string's length or a list's length. */
+/* Inclusive bounds on a number or a string's length. */
 struct config_range {
     int64_t min;
     int64_t max;
@@ -120,7 +113,6 @@ struct config_target {
 #define CONFIG_FIELD_FLAG(field)         bool field;
 #define CONFIG_FIELD_CHOICE(field)       uint32_t field;
 #define CONFIG_FIELD_TEXT(field)         char field[CONFIG_TEXT_BYTES_MAX];
-#define CONFIG_FIELD_TEXTS(field)        struct config_texts field;
 #define CONFIG_FIELD_NODES(field)        struct config_nodes field;
 
 /* Allowed values and defaults, for use in keys.def. */
@@ -209,6 +201,9 @@ void config_defaults(struct config_target *target);
  * if there is no such key. */
 bool config_find(const struct config_table *table, struct bytes path, size_t *ret_index);
 
+/** Return the index of the key @path, which must exist, in config_table(). */
+size_t config_index(const char *path);
+
 /** Return the value of the key @path, which must be a number, a flag or a choice. */
 int64_t config_number(const struct config *config, const char *path);
 
@@ -227,9 +222,6 @@ bool config_is_rejected(const struct config_target *target, const char *path);
 bool config_suggest_key(const struct config_table *table,
                         struct bytes path,
                         struct bytes *ret_path);
-
-/** Return the edit distance between @left and @right, each truncated to CONFIG_PATH_BYTES_MAX. */
-size_t config_edit_distance(struct bytes left, struct bytes right);
 
 /** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
 void config_put_origin(const struct config_target *target, size_t index, struct strbuf *text);

@@ -2,6 +2,7 @@
 #include "config/override.h"
 
 #include "base/assert.h"
+#include "base/parse.h"
 #include "config/value.h"
 
 #define PREFIX "PYRALOG_"
@@ -94,7 +95,7 @@ static void apply_variable(struct config_target *target,
             apply_override(target, index, equals + 1, CONFIG_SOURCE_ENVIRONMENT, &where, problems);
             return;
         }
-        size_t distance = config_edit_distance(own, name);
+        size_t distance = edit_distance(own, name);
         if (distance < best) {
             best = distance;
             best_index = index;

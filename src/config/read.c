@@ -118,21 +118,6 @@ static bool set_number(const struct config_key *key, void *values, struct bytes 
            config_set_number(key, values, number);
 }
 
-static bool set_list(const struct config_key *key, void *values, const cJSON *item)
-{
-    ASSERT(cJSON_IsArray(item));
-
-    struct config_texts list = {0};
-    for (const cJSON *element = item->child; element; element = element->next) {
-        size_t count = cJSON_IsString(element) ? strlen(element->valuestring) : SIZE_MAX;
-        if (count >= CONFIG_TEXT_BYTES_MAX || list.count == CONFIG_TEXTS_MAX) {
-            return false;
-        }
-        memcpy(list.texts[list.count++], element->valuestring, count);
-    }
-    return config_set_texts(key, values, &list);
-}
-
 /* Add @item, a number or {"id": ..., "address": ...}, to @draft. */
 static bool add_node(struct config_nodes_draft *draft, const cJSON *item)
 {
@@ -179,8 +164,7 @@ static bool set_value(const struct config_key *key,
         ASSERT(cJSON_IsString(item)); /* CFG-4 */
         return config_set_string(key, values, item->valuestring);
     case CONFIG_KIND_LIST:
-        return key->type == CONFIG_TYPE_NODES ? config_set_nodes(key, values, read_nodes, item)
-                                              : set_list(key, values, item);
+        return config_set_nodes(key, values, read_nodes, item);
     case CONFIG_KIND_OBJECT:
     case CONFIG_KIND_NULL:
         break;
@@ -234,7 +218,6 @@ static void parse_member(struct reader *reader, const struct level *level, const
     size_t index = 0;
     if (check_duplicate(reader, level, item)) {
         config_mark_rejected(target, path);
-        reader->token = token->end;
     } else if (is_name && config_find(target->table, path, &index)) {
         const struct config_key *key = &target->table->keys[index];
         if (set_value(key, target->values, token, item)) {
@@ -244,18 +227,16 @@ static void parse_member(struct reader *reader, const struct level *level, const
         } else {
             report_invalid_value(reader, token, key); /* CFG-5 */
         }
-        reader->token = token->end;
     } else if (is_name && config_is_section(target->table, path)) {
         if (token->kind == CONFIG_KIND_OBJECT) {
             level_push(reader, item);
             return;
         }
         report_invalid_value(reader, token, NULL);
-        reader->token = token->end;
     } else {
         report_unknown_key(reader, token);
-        reader->token = token->end;
     }
+    reader->token = token->end;
 }
 
 static void walk(struct reader *reader, const cJSON *root)

@@ -44,9 +44,7 @@ void config_report_invalid(const struct config_target *target,
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf message = strbuf_of(buffer, sizeof buffer);
-    size_t index = 0;
-    bool is_found = config_find(target->table, bytes_of_text(path), &index);
-    ASSERT(is_found);
+    size_t index = config_index(path);
 
     if (depends_on_rejected(target, path)) {
         return;
@@ -101,10 +99,7 @@ static void validate_quorums(struct config_target *target, struct config_problem
 
 static struct config_origin *origin_of(const struct config_target *target, const char *path)
 {
-    size_t index = 0;
-    bool is_found = config_find(target->table, bytes_of_text(path), &index);
-    ASSERT(is_found);
-    return &target->origins[index];
+    return &target->origins[config_index(path)];
 }
 
 /* Derive the sync policy from sync_on_write, if that key is set. If topics.defaults.sync

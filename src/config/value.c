@@ -94,26 +94,6 @@ static bool set_milliseconds(const struct config_key *key, void *values, const c
     return config_set_number(key, values, time_ns / NS_PER_MS);
 }
 
-/* Parse a comma-separated list. An empty string is the empty list. */
-static bool parse_string_list(const struct config_key *key, void *values, const char *text)
-{
-    struct config_texts list = {0};
-    const char *at = text;
-    while (*at != '\0') {
-        const char *comma = strchr(at, ',');
-        size_t count = comma ? (size_t)(comma - at) : strlen(at);
-        if (list.count == CONFIG_TEXTS_MAX || count >= CONFIG_TEXT_BYTES_MAX) {
-            return false;
-        }
-        memcpy(list.texts[list.count++], at, count);
-        at += count + (comma ? 1 : 0);
-        if (comma && *at == '\0') {
-            return false; /* Trailing comma. */
-        }
-    }
-    return config_set_texts(key, values, &list);
-}
-
 /* -- Setting -- */
 
 void config_value_default(const struct config_key *key, void *values)
@@ -123,8 +103,6 @@ void config_value_default(const struct config_key *key, void *values)
         is_set = config_set_number(key, values, key->default_number);
     } else if (key->type == CONFIG_TYPE_FLAG) {
         is_set = config_set_flag(key, values, key->default_number != 0);
-    } else if (key->type == CONFIG_TYPE_TEXTS) {
-        *(struct config_texts *)field_of(key, values) = (struct config_texts){0};
     } else if (key->type == CONFIG_TYPE_NODES) {
         ((struct config_nodes *)field_of(key, values))->count = 0;
     } else {
@@ -166,27 +144,10 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
         return set_text(key, values, text);
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_FLAG:
-    case CONFIG_TYPE_TEXTS:
     case CONFIG_TYPE_NODES:
         break;
     }
     return false;
-}
-
-bool config_set_texts(const struct config_key *key, void *values, const struct config_texts *list)
-{
-    ASSERT(list->count <= CONFIG_TEXTS_MAX);
-
-    if (key->type != CONFIG_TYPE_TEXTS || !is_in_range(&key->range, (int64_t)list->count)) {
-        return false;
-    }
-    for (size_t index = 0; index < list->count; index++) {
-        if (list->texts[index][0] == '\0') {
-            return false;
-        }
-    }
-    *(struct config_texts *)field_of(key, values) = *list;
-    return true;
 }
 
 bool config_parse_value(const struct config_key *key, void *values, const char *text)
@@ -195,9 +156,6 @@ bool config_parse_value(const struct config_key *key, void *values, const char *
         bool is_true = strcmp(text, "true") == 0;
         bool is_false = strcmp(text, "false") == 0;
         return (is_true || is_false) && config_set_flag(key, values, is_true);
-    }
-    if (key->type == CONFIG_TYPE_TEXTS) {
-        return parse_string_list(key, values, text);
     }
     if (key->type == CONFIG_TYPE_NODES) {
         return config_parse_nodes(key, values, text);
@@ -273,18 +231,6 @@ static void put_choice(const struct config_key *key, uint32_t number, struct str
     strbuf_put_json_string(text, word);
 }
 
-static void put_texts(const struct config_texts *list, struct strbuf *text)
-{
-    ASSERT(list->count <= CONFIG_TEXTS_MAX);
-
-    strbuf_put(text, "[");
-    for (size_t index = 0; index < list->count; index++) {
-        strbuf_put(text, index == 0 ? "" : ", ");
-        strbuf_put_json_string(text, bytes_of_text(list->texts[index]));
-    }
-    strbuf_put(text, "]");
-}
-
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text)
 {
     const void *field = field_in(key, values);
@@ -303,9 +249,6 @@ void config_put_value(const struct config_key *key, const void *values, struct s
         break;
     case CONFIG_TYPE_TEXT:
         strbuf_put_json_string(text, bytes_of_text(field));
-        break;
-    case CONFIG_TYPE_TEXTS:
-        put_texts(field, text);
         break;
     case CONFIG_TYPE_NODES:
         config_put_nodes(field, text);
@@ -365,10 +308,6 @@ void config_put_allowed(const struct config_key *key, struct strbuf *text)
         strbuf_format(text, "a text of %" PRId64 " to %" PRId64 " bytes", key->range.min,
                       key->range.max);
         break;
-    case CONFIG_TYPE_TEXTS:
-        strbuf_format(text, "a list of %" PRId64 " to %" PRId64 " texts of 1 to %d bytes",
-                      key->range.min, key->range.max, CONFIG_TEXT_BYTES_MAX - 1);
-        break;
     case CONFIG_TYPE_NODES:
         strbuf_format(text,
                       "a list of up to %d nodes, such as [1, 2, 3] or [{\"id\": 1, \"address\": "
@@ -388,7 +327,4 @@ void config_put_allowed_cli(const struct config_key *key, struct strbuf *text)
         return;
     }
     config_put_allowed(key, text);
-    if (key->type == CONFIG_TYPE_TEXTS) {
-        strbuf_put(text, ", with commas between");
-    }
 }

@@ -24,15 +24,11 @@ bool config_set_flag(const struct config_key *key, void *values, bool flag);
  * invalid. */
 bool config_set_string(const struct config_key *key, void *values, const char *text);
 
-/** Set a string list. Return false if an element is empty or the number of elements is out of
- * range. */
-bool config_set_texts(const struct config_key *key, void *values, const struct config_texts *list);
-
 /** Set a key of any type from command-line syntax: true, 16, 64MiB, a word, or a comma-separated
  * list. Return false if @text is invalid. */
 bool config_parse_value(const struct config_key *key, void *values, const char *text);
 
-/** Append the value of @key as JSON: true, 16, "64MiB", ["a", "b"]. */
+/** Append the value of @key as JSON: true, 16, "64MiB", [1, 2]. */
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text);
 
 /** Append @number as JSON, in the unit of @key. */

@@ -146,8 +146,8 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
 {
     const struct pages *pages = request->ctx;
     const struct config_table *table = config_table();
-    size_t bytes =
-        (CONFIG_TEXTS_MAX + pages->config->node.cluster_nodes.count) * (CONFIG_TEXT_BYTES_MAX + 64);
+    /* The longest value is the node list, or a text in which each byte is escaped as six. */
+    size_t bytes = (6 + pages->config->node.cluster_nodes.count) * (CONFIG_TEXT_BYTES_MAX + 64);
     char *buffer = io_alloc_raw(pages->io, bytes, 1);
     if (!buffer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory printing the configuration");

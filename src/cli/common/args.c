@@ -17,37 +17,6 @@ enum {
 
 /* -- Spelling suggestions -- */
 
-/* Return the edit distance from @from to @to, counting an adjacent swap as one edit. */
-static size_t edit_distance(const char *from, const char *to)
-{
-    size_t rows[3][WORD_BYTES_MAX + 1];
-    size_t from_count = strlen(from);
-    size_t to_count = strlen(to);
-    ASSERT(from_count <= WORD_BYTES_MAX);
-    ASSERT(to_count <= WORD_BYTES_MAX);
-
-    for (size_t column = 0; column <= to_count; column++) {
-        rows[0][column] = column;
-    }
-    for (size_t row = 1; row <= from_count; row++) {
-        size_t *now = rows[row % 3];
-        const size_t *last = rows[(row + 2) % 3];
-        const size_t *before = rows[(row + 1) % 3];
-        now[0] = row;
-        for (size_t column = 1; column <= to_count; column++) {
-            size_t is_other = from[row - 1] != to[column - 1] ? 1 : 0;
-            size_t best = last[column - 1] + is_other;
-            best = MIN(last[column] + 1, best);
-            best = MIN(now[column - 1] + 1, best);
-            bool can_swap = row > 1 && column > 1 && from[row - 1] == to[column - 2] &&
-                            from[row - 2] == to[column - 1];
-            size_t swapped = can_swap ? before[column - 2] + 1 : best;
-            now[column] = MIN(swapped, best);
-        }
-    }
-    return rows[from_count % 3][to_count];
-}
-
 const char *args_nearest(const char *word, const char *const *names, size_t name_count)
 {
     size_t word_count = strlen(word);
@@ -59,7 +28,7 @@ const char *args_nearest(const char *word, const char *const *names, size_t name
     size_t steps_max = (word_count + 2) / 3;
     size_t best_distance = MIN(3, steps_max) + 1;
     for (size_t index = 0; index < name_count; index++) {
-        size_t steps = edit_distance(word, names[index]);
+        size_t steps = edit_distance(bytes_of_text(word), bytes_of_text(names[index]));
         if (steps < best_distance) {
             best = names[index];
             best_distance = steps;

@@ -6,7 +6,7 @@
 
 #include "lib/case.h"
 
-enum { NAME_BYTES_MAX = 8, NODES_MAX = 3 };
+enum { NAME_BYTES_MAX = 8 };
 
 static const struct config_key other_keys[] = {
     {.path = "node.name",
@@ -15,14 +15,9 @@ static const struct config_key other_keys[] = {
      .range = {.min = 1, .max = NAME_BYTES_MAX},
      .default_text = "one",
      .help = "A name."},
-    {.path = "node.nodes",
-     .type = CONFIG_TYPE_TEXTS,
-     .offset = offsetof(struct config_other, nodes),
-     .range = {.min = 1, .max = NODES_MAX},
-     .help = "The nodes."},
 };
 
-static const struct config_table other_table = {.keys = other_keys, .count = 2};
+static const struct config_table other_table = {.keys = other_keys, .count = 1};
 
 void config_case_init(struct config_case *at)
 {

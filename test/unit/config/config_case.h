@@ -2,7 +2,7 @@
 /*
  * Fixture for configuration tests: parse a string and check the errors.
  *
- * A second key table exercises types that no real key uses yet.
+ * A second key table has a text key with a small limit.
  */
 #ifndef CONFIG_CONFIG_CASE_H
 #define CONFIG_CONFIG_CASE_H
@@ -14,14 +14,13 @@
 /* Values of the test-only key table. */
 struct config_other {
     char name[CONFIG_TEXT_BYTES_MAX];
-    struct config_texts nodes;
 };
 
 /* Too large for the stack; declare it static. */
 struct config_case {
     struct config_loaded loaded;
     struct config_other other;
-    struct config_origin other_origins[2];
+    struct config_origin other_origins[1];
     struct config_target target;
     struct config_scan scan;
     struct config_problems problems;
@@ -30,8 +29,7 @@ struct config_case {
 /** Initialize with the defaults of the real keys. */
 void config_case_init(struct config_case *at);
 
-/** Initialize with the test-only keys: "node.name" (1 to 8 bytes) and "node.nodes" (1 to 3
- * strings). */
+/** Initialize with the test-only key "node.name" (1 to 8 bytes). */
 void config_case_init_other(struct config_case *at);
 
 /** Parse @text as the file "c.json". */

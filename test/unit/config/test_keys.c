@@ -6,6 +6,7 @@
 
 #include "pyralog.h"
 
+#include "base/parse.h"
 #include "config/config_case.h"
 #include "config/override.h"
 #include "config/value.h"
@@ -281,7 +282,7 @@ TEST(config_keys, have_a_sentence_of_help)
     }
 }
 
-TEST(config_edit_distance, counts_insertions_deletions_and_substitutions)
+TEST(edit_distance, counts_insertions_deletions_and_substitutions)
 {
     static const struct {
         const char *left;
@@ -289,11 +290,11 @@ TEST(config_edit_distance, counts_insertions_deletions_and_substitutions)
         size_t distance;
     } pairs[] = {{"", "", 0},        {"", "abc", 3},          {"abc", "", 3},
                  {"abc", "abc", 0},  {"abc", "abd", 1},       {"abc", "ac", 1},
-                 {"abc", "xabc", 1}, {"shards", "shrads", 2}, {"kitten", "sitting", 3}};
+                 {"abc", "xabc", 1}, {"shards", "shrads", 1}, {"kitten", "sitting", 3}};
 
     for (size_t index = 0; index < sizeof pairs / sizeof *pairs; index++) {
-        CHECK_INT(config_edit_distance(bytes_of_text(pairs[index].left),
-                                       bytes_of_text(pairs[index].right)),
-                  pairs[index].distance);
+        CHECK_INT(
+            edit_distance(bytes_of_text(pairs[index].left), bytes_of_text(pairs[index].right)),
+            pairs[index].distance);
     }
 }

@@ -345,24 +345,18 @@ TEST(config_read, accepts_empty_sections)
 
 /* -- Texts and lists -- */
 
-TEST(config_read, accepts_strings_and_string_lists)
+TEST(config_read, accepts_strings)
 {
     config_case_init_other(&one);
     CHECK_TEXT(one.other.name, "one");
-    CHECK_INT(one.other.nodes.count, 0);
-    config_case_read(&one, "{\"node\": {\"name\": \"\\u00e4\\ud83d\\ude00\", "
-                           "\"nodes\": [\"a:1\", \"b\", \"c\"]}}");
+    config_case_read(&one, "{\"node\": {\"name\": \"\\u00e4\\ud83d\\ude00\"}}");
 
     config_case_check(&one, NULL);
     CHECK_TEXT(one.other.name, "\xC3\xA4\xF0\x9F\x98\x80");
-    CHECK_INT(one.other.nodes.count, 3);
-    CHECK_TEXT(one.other.nodes.texts[0], "a:1");
-    CHECK_TEXT(one.other.nodes.texts[2], "c");
 }
 
-TEST(config_read, rejects_invalid_strings_and_lists)
+TEST(config_read, rejects_invalid_strings)
 {
-#define LIST "allowed: a list of 1 to 3 texts of 1 to 255 bytes"
     static const struct bad_file files[] = {
         {"{\"node\": {\"name\": \"\"}}",
          "c.json:1:19: node.name: found \"\"; allowed: a text of 1 to 8 bytes"},
@@ -370,23 +364,12 @@ TEST(config_read, rejects_invalid_strings_and_lists)
          "c.json:1:19: node.name: found \"123456789\"; allowed: a text of 1 to 8 bytes"},
         {"{\"node\": {\"name\": [\"a\"]}}",
          "c.json:1:19: node.name: found a list; allowed: a text of 1 to 8 bytes"},
-        {"{\"node\": {\"nodes\": []}}", "c.json:1:20: node.nodes: found a list; " LIST},
-        {"{\"node\": {\"nodes\": \"a\"}}", "c.json:1:20: node.nodes: found \"a\"; " LIST},
-        {"{\"node\": {\"nodes\": [\"a\", \"\"]}}", "c.json:1:20: node.nodes: found a list; " LIST},
-        {"{\"node\": {\"nodes\": [\"a\", 1]}}", "c.json:1:20: node.nodes: found a list; " LIST},
-        {"{\"node\": {\"nodes\": [\"a\", [\"b\"]]}}",
-         "c.json:1:20: node.nodes: found a list; " LIST},
-        {"{\"node\": {\"nodes\": [\"1\", \"2\", \"3\", \"4\"]}}",
-         "c.json:1:20: node.nodes: found a list; " LIST},
-        {"{\"node\": {\"nodes\": [\"1\",\"2\",\"3\",\"4\",\"5\",\"6\",\"7\",\"8\",\"9\"]}}",
-         "c.json:1:20: node.nodes: found a list; " LIST},
     };
     for (size_t index = 0; index < sizeof files / sizeof *files; index++) {
         config_case_init_other(&one);
         config_case_read(&one, files[index].text);
         config_case_check(&one, files[index].problem);
         CHECK_TEXT(one.other.name, "one");
-        CHECK_INT(one.other.nodes.count, 0);
     }
 }
 

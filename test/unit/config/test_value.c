@@ -37,21 +37,6 @@ TEST(config_value, is_printed_as_json)
     check_shown("topics.defaults.sync", "os", "\"os\"");
     config_case_init_other(&one);
     check_shown("node.name", "a\"b", "\"a\\\"b\"");
-    check_shown("node.nodes", "a,b:1", "[\"a\", \"b:1\"]");
-}
-
-TEST(config_value, rejects_lists_with_empty_elements)
-{
-    config_case_init_other(&one);
-    const struct config_key *key = &one.target.table->keys[1];
-    CHECK(config_parse_value(key, one.target.values, "a,b,c"));
-    CHECK(!config_parse_value(key, one.target.values, ""));
-    CHECK(!config_parse_value(key, one.target.values, "a,"));
-    CHECK(!config_parse_value(key, one.target.values, ",a"));
-    CHECK(!config_parse_value(key, one.target.values, "a,,b"));
-    CHECK(!config_parse_value(key, one.target.values, "a,b,c,d"));
-    CHECK(!config_parse_value(key, one.target.values, "1,2,3,4,5,6,7,8,9"));
-    CHECK_INT(one.other.nodes.count, 3);
 }
 
 static void set_bad_default(void *ctx)
