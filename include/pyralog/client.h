@@ -259,7 +259,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_topic_configure(struct pyr_client *clien
                                                         size_t count,
                                                         struct pyr_error *reterr);
 
-/** Return whether the topic setting @name is accepted for Kafka's tools, but never has an effect. */
+/** Return whether the topic setting @name is accepted for Kafka's tools, but never has an
+ * effect. */
 PYR_API bool pyr_config_is_ignored(const char *name);
 
 /* The current value of a topic setting. */
@@ -390,8 +391,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_leader_move(struct pyr_client *client,
 /**
  * Run the administrative @operation, such as "delete_records", with @arguments of the form
  * "name=value". The command `pyralog admin` lists the operations and their arguments. An omitted
- * argument is zero or empty. Stores the result in *@ret_json as a JSON object, which the caller must
- * release with free. Thread-safe. Blocks.
+ * argument is zero or empty. Stores the result in *@ret_json as a JSON object, which the caller
+ * must release with free. Thread-safe. Blocks.
  *
  * PYR_ERR_NOT_FOUND: the operation, or its topic or group, does not exist. PYR_ERR_INVALID: an
  * argument is unknown or malformed. PYR_ERR_TIMEOUT: the outcome is unknown.

@@ -8,7 +8,8 @@
 #include "base/json.h"
 #include "wire/topic_fields.h"
 
-/** Write the field "configs", the settings that were set on @topic, and "configs_without_effect". */
+/** Write the field "configs", the settings that were set on @topic, and
+ * "configs_without_effect". */
 void topic_put_configs(struct json *json, const struct wire_topic *topic);
 
 /** Write the field "default_configs", the settings that were not set on @topic. */

@@ -71,9 +71,9 @@ static bool syntax_error(struct scanner *scanner, size_t at, const char *why)
 
 static bool is_word_char(uint8_t byte)
 {
-    bool is_letter = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
+    bool is_alpha = (byte >= 'a' && byte <= 'z') || (byte >= 'A' && byte <= 'Z');
     bool is_digit = byte >= '0' && byte <= '9';
-    return is_letter || is_digit || byte == '+' || byte == '-' || byte == '.' || byte == '_' ||
+    return is_alpha || is_digit || byte == '+' || byte == '-' || byte == '.' || byte == '_' ||
            byte >= ASCII_END;
 }
 

@@ -17,7 +17,6 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/common/topic_print.h"
-#include "client/admin/topics.h"
 #include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"
 #include "io/io.h"
@@ -459,16 +458,18 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
 static enum pyr_err topic_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
-    const struct wire_settings fields = {.sync = (uint8_t)options->sync,
-                                         .sync_interval_ms = options->sync_interval_ms,
-                                         .segment_bytes = (uint64_t)options->segment_bytes,
-                                         .retention_bytes = (uint64_t)options->retention_bytes};
-    const struct client_topic_change change = {.name = options->topic,
-                                               .partition_count =
-                                                   (uint32_t)MAX(options->partitions, 1),
-                                               .fields = &fields,
-                                               .may_exist = true};
-    return client_topic_create(cluster->api->client, &change, reterr);
+    struct pyr_topic_options topic;
+    pyr_topic_options_init(&topic);
+    topic.partitions = (uint32_t)MAX(options->partitions, 1);
+    topic.sync = options->sync;
+    topic.sync_interval_ms = options->sync_interval_ms;
+    topic.segment_bytes = (uint64_t)options->segment_bytes;
+    topic.retention_bytes = (uint64_t)options->retention_bytes;
+    enum pyr_err err = pyr_topic_create(cluster->api, options->topic, &topic, reterr);
+    if (err == PYR_ERR_EXISTS) {
+        return client_topic_await_leaders(cluster->api->client, options->topic, reterr);
+    }
+    return err;
 }
 
 /* Describe @topic and its acknowledgement guarantee for the report. */

@@ -48,24 +48,20 @@ enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
 {
     struct metadata_record record = {.kind = METADATA_RECORD_NODE};
     struct controller_result result;
-    enum pyr_err err = PYR_OK;
 
     if (!metadata_image_node(ctx->meta, node, &record.as.node)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the cluster has no node %" PRId32, node.value);
     }
     bool is_same = record.as.node.is_decommissioning == !cancel;
-    if (!is_same && !cancel) {
-        err = check_replication_factors(ctx->meta, cluster_active_node_count(ctx->meta) - 1,
-                                        reterr); /* DRN-1 */
+    uint32_t remaining = cluster_active_node_count(ctx->meta) - 1;
+    if (!is_same && !cancel && check_replication_factors(ctx->meta, remaining, reterr) != PYR_OK) {
+        err_wrap(reterr, "node %" PRId32 " cannot be decommissioned", node.value); /* DRN-1 */
+        return PYR_ERR_CONDITION;
     }
     controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    if (err == PYR_OK && !is_same) {
+    if (!is_same) {
         record.as.node.is_decommissioning = !cancel;
-        err = controller_result_add(&result, &record, reterr);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "node %" PRId32 " cannot be decommissioned", node.value);
-        return err;
+        TRY(controller_result_add(&result, &record, reterr));
     }
     controller_result_finish(&result);
     *ret_result = result;

@@ -187,6 +187,21 @@ static enum pyr_err expire_requests(struct metadata_image *meta, struct pyr_erro
     return PYR_OK;
 }
 
+static enum pyr_err apply_record(struct metadata_image *meta,
+                                 struct bytes key,
+                                 struct bytes value,
+                                 int64_t offset,
+                                 struct pyr_error *reterr)
+{
+    struct metadata_record record;
+    TRY(metadata_record_decode(key, value, &record, reterr));
+    if (record.kind != METADATA_RECORD_UNKNOWN) {
+        meta->offset_end = offset;
+        TRY(replace(meta, &record, key, value, reterr));
+    }
+    return expire_requests(meta, reterr);
+}
+
 enum pyr_err metadata_image_apply(struct metadata_image *meta,
                                   struct bytes key,
                                   struct bytes value,
@@ -202,15 +217,7 @@ enum pyr_err metadata_image_apply(struct metadata_image *meta,
     if (offset < meta->offset_end) {
         return PYR_OK;
     }
-    struct metadata_record record;
-    enum pyr_err err = metadata_record_decode(key, value, &record, reterr);
-    if (err == PYR_OK && record.kind != METADATA_RECORD_UNKNOWN) {
-        meta->offset_end = offset;
-        err = replace(meta, &record, key, value, reterr);
-    }
-    if (err == PYR_OK) {
-        err = expire_requests(meta, reterr);
-    }
+    enum pyr_err err = apply_record(meta, key, value, offset, reterr);
     if (err != PYR_OK) {
         meta->has_failed = true;
         err_wrap(reterr, "metadata at offset %" PRId64, offset);

@@ -158,11 +158,11 @@ static enum pyr_err put_partition(struct kv_map *index,
                                   const struct cluster_partition *partition,
                                   struct pyr_error *reterr)
 {
-    enum pyr_err err = count_copyset(index, partition, 1, reterr);
-    for (int32_t position = 0; position < host_count(partition) && err == PYR_OK; position++) {
-        err = put_row(index, hosted_key(partition, position), reterr);
+    TRY(count_copyset(index, partition, 1, reterr));
+    for (int32_t position = 0; position < host_count(partition); position++) {
+        TRY(put_row(index, hosted_key(partition, position), reterr));
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err index_put(struct kv_map *index,

@@ -92,22 +92,19 @@ static enum pyr_err reassign_to_new_disk(const struct controller_ctx *ctx,
                                          struct pyr_error *reterr)
 {
     struct cluster_partition hosted = {0};
-    enum pyr_err err = PYR_OK;
     int32_t count = 0;
 
     controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
-    while (err == PYR_OK && count < DISK_REASSIGNMENTS_MAX &&
+    while (count < DISK_REASSIGNMENTS_MAX &&
            metadata_image_next_hosted(ctx->meta, node->id, &hosted)) {
         struct metadata_record record = {.kind = METADATA_RECORD_PARTITION, .as.partition = hosted};
         if (update_replica_storage(&record.as.partition, node, old_disk)) {
-            err = controller_result_add(ret_result, &record, reterr);
+            TRY(controller_result_add(ret_result, &record, reterr));
             count++;
         }
     }
-    if (err == PYR_OK) {
-        controller_result_finish(ret_result);
-    }
-    return err;
+    controller_result_finish(ret_result);
+    return PYR_OK;
 }
 
 static bool node_equal(const struct cluster_node *left, const struct cluster_node *right)

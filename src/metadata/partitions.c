@@ -172,23 +172,22 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
         most = count;
     }
     if (assignment->partition_count > 0) {
-        err = check_assignment(ctx, topic, topic->partition_count - first, assignment, reterr);
+        TRY(check_assignment(ctx, topic, topic->partition_count - first, assignment, reterr));
     }
-    if (err == PYR_OK) {
-        err = make_placement(ctx, most, &placement, reterr);
-    }
+    TRY(make_placement(ctx, most, &placement, reterr));
     for (int32_t number = first; number < topic->partition_count && err == PYR_OK; number++) {
         struct metadata_record record = {
             .kind = METADATA_RECORD_PARTITION,
             .as.partition = {.topic = topic->id, .number = number, .replica_count = most}};
         err = choose_replicas(ctx, placement, assignment, (uint32_t)(number - first),
                               &record.as.partition, reterr);
+        if (err != PYR_OK) {
+            break;
+        }
         if (first_count > 0 && first_count != count && assignment->partition_count == 0) {
             put_live_replicas_first(ctx, &record.as.partition);
         }
-        if (err == PYR_OK) {
-            err = apply_initial_replication_factor(ctx, topic, &record.as.partition, reterr);
-        }
+        err = apply_initial_replication_factor(ctx, topic, &record.as.partition, reterr);
         if (err == PYR_OK) {
             err = controller_result_add(result, &record, reterr);
         }

@@ -16,18 +16,16 @@ enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx,
     uint32_t count = metadata_image_counts(ctx->meta).requests;
     uint32_t count_max = ctx->requests_max > 0 ? ctx->requests_max : CLUSTER_REQUESTS_MAX;
     struct cluster_request request = {0};
-    enum pyr_err err = PYR_OK;
-    for (int expired = 0; err == PYR_OK && expired < EXPIRED_PER_BATCH_MAX && count >= count_max;
-         expired++) {
+    for (int expired = 0; expired < EXPIRED_PER_BATCH_MAX && count >= count_max; expired++) {
         bool is_found = metadata_image_next_request(ctx->meta, &request);
         ASSERT(is_found);
         struct metadata_record record = {.kind = METADATA_RECORD_REQUEST,
                                          .is_tombstone = true,
                                          .as.request = request};
-        err = controller_result_add(result, &record, reterr);
+        TRY(controller_result_add(result, &record, reterr));
         count--;
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Finish deleting result->topic: add metadata records to @result that delete the topic's partitions

@@ -284,8 +284,8 @@ static uint64_t total_replicas(const struct placement *placement, const struct c
     return sum;
 }
 
-/* Of the copysets (sets of nodes that share a partition) that include node @first, store the least
- * loaded one in @ret_choice. Returns false if the node is in no copyset. */
+/* Store in @ret_choice the least loaded copyset (set of nodes that share a partition) that includes
+ * node @first. Returns false if the node is in no copyset. */
 static bool find_copyset(const struct placement *placement,
                          int32_t first,
                          struct choice *ret_choice)
@@ -345,8 +345,7 @@ static int32_t least_loaded(const struct placement *placement, struct prng *prng
     int32_t first = (int32_t)prng_below(prng, (uint64_t)placement->node_count);
     int32_t best = first;
     for (int32_t step = 1; step < placement->node_count; step++) {
-        int32_t index = first + step;
-        index -= index >= placement->node_count ? placement->node_count : 0;
+        int32_t index = (first + step) % placement->node_count;
         if (placement->nodes[index].load.replicas < placement->nodes[best].load.replicas) {
             best = index;
         }
@@ -392,10 +391,10 @@ enum pyr_err placement_choose(struct placement *placement,
     int32_t first = least_loaded(placement, prng);
     struct choice choice = choose_copyset(placement, prng, first);
     order_replicas(placement, prng, &choice);
+    placement->nodes[choice.nodes[0]].load.preferred++;
     for (int32_t position = 0; position < choice.count; position++) {
         struct placed_node *node = &placement->nodes[choice.nodes[position]];
         node->load.replicas++;
-        node->load.preferred += position == 0;
         ret_nodes[position] = node->id;
     }
     return PYR_OK;

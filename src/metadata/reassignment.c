@@ -211,6 +211,29 @@ static bool is_already_assigned(const struct cluster_partition *partition,
     return is_already_assigned;
 }
 
+static enum pyr_err check_request(const struct cluster_topic *topic,
+                                  const struct cluster_partition *partition,
+                                  const struct cluster_reassignment *move,
+                                  uint32_t moves,
+                                  struct pyr_error *reterr)
+{
+    if (move->node_count != topic->rules.voter_count) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s given for %s",
+                       plural((uint64_t)move->node_count, "node").text,
+                       plural((uint64_t)topic->rules.voter_count, "replica").text);
+    }
+    if (moves != partition->reassignments && !is_already_assigned(partition, move)) {
+        return err_set(reterr, PYR_ERR_CONDITION, "the partition was reassigned concurrently");
+    }
+    for (int32_t index = 0; index < move->node_count; index++) {
+        if (move->nodes[index].value < 1 || move->nodes[index].value >= EPOCH_NODES) {
+            return err_set(reterr, PYR_ERR_INVALID, "invalid node id %" PRId32,
+                           move->nodes[index].value);
+        }
+    }
+    return PYR_OK;
+}
+
 enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
                                         const struct cluster_reassignment *move,
                                         uint32_t moves,
@@ -225,20 +248,7 @@ enum pyr_err cluster_partition_reassign(const struct controller_ctx *ctx,
         topic.state != CLUSTER_TOPIC_ACTIVE) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "no such partition");
     }
-    enum pyr_err err = PYR_OK;
-    if (move->node_count != topic.rules.voter_count) {
-        err = err_set(reterr, PYR_ERR_INVALID, "%s given for %s",
-                      plural((uint64_t)move->node_count, "node").text,
-                      plural((uint64_t)topic.rules.voter_count, "replica").text);
-    } else if (moves != partition.reassignments && !is_already_assigned(&partition, move)) {
-        err = err_set(reterr, PYR_ERR_CONDITION, "the partition was reassigned concurrently");
-    }
-    for (int32_t index = 0; index < move->node_count && err == PYR_OK; index++) {
-        if (move->nodes[index].value < 1 || move->nodes[index].value >= EPOCH_NODES) {
-            err = err_set(reterr, PYR_ERR_INVALID, "invalid node id %" PRId32,
-                          move->nodes[index].value);
-        }
-    }
+    enum pyr_err err = check_request(&topic, &partition, move, moves, reterr);
     if (err == PYR_OK) {
         err = plan_reassignment(ctx, &topic, &partition, move, ret_result, reterr);
     }

@@ -34,7 +34,8 @@ ASSERT_STATIC(PARTITION_POLICY_ALWAYS == 0 && PARTITION_POLICY_BATCH == 1 &&
 
 /*
  * Each code_* function describes a layout once, for both directions. When encoding, it appends the
- * fields to `out`; when decoding, it fills the zeroed record from `rest`. Reading past the end yields zeros.
+ * fields to `out`; when decoding, it fills the zeroed record from `rest`. Reading past the end
+ * yields zeros.
  */
 struct codec {
     uint8_t *out; /* NULL when decoding. The buffer is large enough for any record. */

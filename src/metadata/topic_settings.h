@@ -4,7 +4,8 @@
  *
  * A topic's "overrides" are the settings that were set explicitly. They are kept as text, so that a
  * client reads back what it wrote, even if Pyralog ignores or rounds the value. Every change is a
- * change of overrides. The other settings keep the defaults that applied when the topic was created.
+ * change of overrides. The other settings keep the defaults that applied when the topic was
+ * created.
  *
  * The topic's record also holds the numbers of the older settings (`rules` and `numbers`). They
  * preserve those defaults, and nodes of version 0.1.0 read them. A newer setting whose default is

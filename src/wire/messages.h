@@ -13,7 +13,8 @@
  * Each frame states its protocol version, and two parties use the highest that both support
  * (wire_version_common). Newer fields are omitted and decode as zero. Handshakes always use version
  * 1. Version 5 is frozen since release 0.1.0: a new field needs a new version. The decoder
- * accepts lower numbers because that release labels a frame with the lowest one that has its fields.
+ * accepts lower numbers because that release labels a frame with the lowest one that has its
+ * fields.
  *
  * Invariants:
  *   WIR-3  Decoding a message and encoding it again with the same protocol version yields the
@@ -59,15 +60,16 @@ enum { WIRE_CHANGE_PUT, WIRE_CHANGE_DELETE, WIRE_CHANGE_ADD, WIRE_CHANGE_EVENT }
 #define WIRE_HEARTBEAT_PARTS_MAX      256
 #define WIRE_HEARTBEAT_PART_BYTES_MAX 16384
 
-/* The version of handshakes, which every party can decode, and of frames that are stored in files. */
+/* The version of handshakes, which every party can decode, and of frames that are stored in
+ * files. */
 #define WIRE_VERSION_BASE 1
 
 /* The protocol versions that a handshake can agree on. Release 0.1.0 has version 5. */
 #define WIRE_VERSION_MIN 5
 #define WIRE_VERSION     6
 
-/* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE accepts
- * them. Clients of 0.1.0 send both requests in version 4. */
+/* The versions from which METADATA lists all of a topic's settings by name, and TOPIC_CREATE
+ * accepts them. Clients of 0.1.0 send both requests in version 4. */
 #define WIRE_VERSION_TOPIC_SETTINGS 5
 #define WIRE_VERSION_CREATE_CONFIGS 6
 

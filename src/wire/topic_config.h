@@ -112,7 +112,8 @@ enum topic_config topic_config_find(struct bytes name);
 /** Return whether @change gives a value to a setting that never has an effect. */
 bool topic_config_is_ignored(const struct wire_config_change *change);
 
-/** Return the change that sets @name to @value, or resets it if @value is NULL. It points to both. */
+/** Return the change that sets @name to @value, or resets it if @value is NULL. It points to
+ * both. */
 struct wire_config_change topic_config_pair(const char *name, const char *value);
 
 /** Return a copy of @text, truncated if it is longer than any valid value. */

@@ -13,7 +13,8 @@
 
 #include "wire/topic_config.h"
 
-/** Return the name of the field for @key, which JSON and backups also use, or NULL if it has none. */
+/** Return the name of the field for @key, which JSON and backups also use, or NULL if it has
+ * none. */
 const char *topic_field_name(enum topic_config key);
 
 /** Return the numeric field for @key as it is encoded. */
@@ -28,8 +29,8 @@ void topic_field_encode(struct wire_settings *fields,
                         int64_t number,
                         struct bytes text);
 
-/** Return whether the @fields of a TOPIC_CREATE (if @is_creation) or of another message give a value
- * for @key. If so, store it in @ret_value. */
+/** Return whether the @fields of a TOPIC_CREATE (if @is_creation) or of another message give a
+ * value for @key. If so, store it in @ret_value. */
 bool topic_field_decode(const struct wire_settings *fields,
                         enum topic_config key,
                         bool is_creation,

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "cli/backup/backup.h"
+#include "io/io.h"
 #include "security/access.h"
 
 static void report(const struct backup *backup,
@@ -49,12 +50,13 @@ static enum pyr_err save(struct backup *backup,
     uint8_t *frame = malloc(bytes);
     ASSERT(frame);
     enum pyr_err err = wire_encode(&message, (struct bytes_mut){frame, bytes}, &bytes, reterr);
-    err = err ? err : backup_file_write(backup, access, (struct bytes){frame, bytes}, reterr);
-    free(frame);
     if (err == PYR_OK) {
-        report(backup, "copied", list);
+        err = backup_file_write(backup, access, (struct bytes){frame, bytes}, reterr);
     }
-    return err;
+    free(frame);
+    TRY(err);
+    report(backup, "copied", list);
+    return PYR_OK;
 }
 
 const cJSON *backup_access_file(const struct backup *backup)
@@ -94,15 +96,17 @@ enum pyr_err backup_access_load(struct backup *backup,
     if (!file) {
         return PYR_OK;
     }
-    enum pyr_err err = backup_file_read(backup, file, &data, reterr);
+    if (backup_file_read(backup, file, &data, reterr) != PYR_OK) {
+        err_wrap(reterr, "users, quotas and ACLs");
+        return reterr->code;
+    }
     struct wire_arena arena = {.bytes = data.count * WIRE_ARENA_FACTOR};
     arena.data = malloc(arena.bytes + 1);
     ASSERT(arena.data);
-    err = err ? err : wire_decode((struct bytes){data.data, data.count}, &arena, &message, reterr);
+    enum pyr_err err = wire_decode((struct bytes){data.data, data.count}, &arena, &message, reterr);
     if (err == PYR_OK && message.kind != WIRE_ACCESS_LIST_RESPONSE) {
         err = err_set(reterr, PYR_ERR_CORRUPT, "the file is not a list of users and ACLs");
-    }
-    if (err == PYR_OK && restores) {
+    } else if (err == PYR_OK && restores) {
         err = client_access_alter(backup->session->client, list->rows, list->row_count, reterr);
     }
     if (err != PYR_OK) {
@@ -111,6 +115,6 @@ enum pyr_err backup_access_load(struct backup *backup,
         report(backup, restores ? "restored" : "verified", list);
     }
     free(arena.data);
-    free(data.data);
+    io_free(backup->session->io, data.data);
     return err;
 }

@@ -76,14 +76,16 @@ MUST_CHECK enum pyr_err backup_fetch(struct backup *backup,
 
 /* -- Users, quotas and ACLs -- */
 
-/** Return the manifest's entry for their data file, or NULL if the backup has none. */
+/** Return the manifest's entry for the file of users, quotas and ACLs, or NULL if the backup has
+ * none. */
 const cJSON *backup_access_file(const struct backup *backup);
 
-/** Copy them from the cluster. If the caller is not a superuser, only print a warning. */
+/** Copy the users, quotas and ACLs from the cluster. If the caller is not a superuser, only print a
+ * warning. */
 MUST_CHECK enum pyr_err backup_access_copy(struct backup *backup, struct pyr_error *reterr);
 
-/** Read and check them, unless --topic is given. If @restores, also store them in the cluster. If
- * @reports, print how many there are. */
+/** Read and check the users, quotas and ACLs, unless --topic is given. If @restores, also store
+ * them in the cluster. If @reports, print how many there are. */
 MUST_CHECK enum pyr_err backup_access_load(struct backup *backup,
                                            bool restores,
                                            bool reports,
@@ -171,7 +173,7 @@ MUST_CHECK enum pyr_err backup_file_write(struct backup *backup,
                                           struct pyr_error *reterr);
 
 /** Read the data file that the manifest's entry @file describes, and check its size and checksum.
- * The caller must free @ret_batches->data. An error names the file. */
+ * The caller must io_free() @ret_batches->data. An error names the file. */
 MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
                                          const cJSON *file,
                                          struct bytes_mut *ret_batches,

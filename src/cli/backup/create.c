@@ -28,6 +28,8 @@ enum {
 struct creation {
     struct backup *backup;
     cJSON *group_offsets; /* Maps each topic to the rows for its field "groups". */
+    cJSON *live;          /* Maps each topic of the cluster to its index in the metadata. */
+    cJSON *previous;      /* The manifest of the last complete run, or NULL. */
     uint64_t save_due_ns;
     struct bytes_mut pending; /* Fetched batches that are not in a file yet. */
     bool is_topic_gone;       /* The current topic was deleted after the run began. */
@@ -77,13 +79,12 @@ static enum pyr_err copy_flush(struct creation *creation,
     manifest_set_number(copy->entry, "epoch", copy->fetch.epoch);
     manifest_set_number(copy->entry, "cleaned_to", copy->fetch.cleaned_to);
     uint64_t start_ns = io_now_mono_ns(backup->session->io);
-    enum pyr_err err = PYR_OK;
     if (batches.count > 0 && start_ns >= creation->save_due_ns) {
-        err = manifest_save(backup, false, reterr);
+        TRY(manifest_save(backup, false, reterr));
         creation->save_due_ns =
             start_ns + (SAVE_INTERVAL_FACTOR * (io_now_mono_ns(backup->session->io) - start_ns));
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Handle a fetch that was out of range. PYR_ERR_CONDITION: the log does not continue the copy. */
@@ -177,7 +178,6 @@ static enum pyr_err copy_partition(struct creation *creation,
     struct backup *backup = creation->backup;
     size_t file_bytes = (size_t)backup->options.file_bytes;
     uint64_t deadline_ns = client_deadline_ns(backup->session->client, 0);
-    enum pyr_err err = PYR_OK;
 
     copy->target = -1;
     copy->batch_end = manifest_number(copy->entry, "end");
@@ -187,21 +187,21 @@ static enum pyr_err copy_partition(struct creation *creation,
         .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
         .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
     creation->pending.count = 0;
-    while (err == PYR_OK && (copy->target < 0 || copy->fetch.offset < copy->target)) {
+    while ((copy->target < 0 || copy->fetch.offset < copy->target)) {
         int64_t before = copy->fetch.offset;
         if (io_now_mono_ns(backup->session->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
         }
-        err = copy_step(creation, copy, reterr);
-        if (err == PYR_OK && creation->pending.count >= file_bytes) {
-            err = copy_flush(creation, copy, reterr);
+        TRY(copy_step(creation, copy, reterr));
+        if (creation->pending.count >= file_bytes) {
+            TRY(copy_flush(creation, copy, reterr));
         }
         deadline_ns = copy->fetch.offset > before ? client_deadline_ns(backup->session->client, 0)
                                                   : deadline_ns;
         backup_progress(backup, "copying", copy->topic, 0);
     }
     backup_progress(backup, "copying", copy->topic, 1);
-    return err == PYR_OK ? copy_flush(creation, copy, reterr) : err;
+    return copy_flush(creation, copy, reterr);
 }
 
 /* -- Topics -- */
@@ -299,7 +299,10 @@ static enum pyr_err update_topic(struct creation *creation,
             ? "replacing its copy"
             : "keeping its old copy; use a new directory, or --replace to discard that copy");
     backup_warn(backup, &notice, !may_replace);
-    return may_replace ? copy_topic(creation, topic_add(backup, name, row), row, reterr) : PYR_OK;
+    if (may_replace) {
+        TRY(copy_topic(creation, topic_add(backup, name, row), row, reterr));
+    }
+    return PYR_OK;
 }
 
 /* -- The run -- */
@@ -362,11 +365,12 @@ static enum pyr_err manifest_begin(struct backup *backup,
     manifest_set(backup->manifest, "cluster", hex_of(cluster));
     manifest_set_number(backup->manifest, "next_file", 0);
     manifest_set(backup->manifest, "topics", cJSON_CreateObject());
-    enum pyr_err err = manifest_save(backup, false, reterr);
-    error = err == PYR_OK ? io_sync_dir(backup->session->io, backup_path(backup, "..").text) : 0;
-    return error && error != EACCES
-               ? err_set_errno(reterr, error, "cannot sync the parent of '%s'", backup->dir)
-               : err;
+    TRY(manifest_save(backup, false, reterr));
+    error = io_sync_dir(backup->session->io, backup_path(backup, "..").text);
+    if (error != 0 && error != EACCES) {
+        return err_set_errno(reterr, error, "cannot sync the parent of '%s'", backup->dir);
+    }
+    return PYR_OK;
 }
 
 /* Load the manifest to continue from, and into *@ret_previous that of the last complete run. */
@@ -384,15 +388,16 @@ static enum pyr_err manifest_open(struct backup *backup,
     } else if (err == PYR_ERR_NOT_FOUND) {
         err = manifest_begin(backup, cluster, reterr);
     }
-    if (err == PYR_OK && !has_id(backup->manifest, "cluster", cluster)) {
+    TRY(err);
+    if (!has_id(backup->manifest, "cluster", cluster)) {
         return err_set(reterr, PYR_ERR_FOREIGN,
                        "'%s' holds a backup of another cluster; use a new directory", backup->dir);
     }
-    int error =
-        err == PYR_OK ? io_create_dir(backup->session->io, backup_path(backup, "data").text) : 0;
-    return error && error != EEXIST
-               ? err_set_errno(reterr, error, "cannot create '%s/data'", backup->dir)
-               : err;
+    int error = io_create_dir(backup->session->io, backup_path(backup, "data").text);
+    if (error != 0 && error != EEXIST) {
+        return err_set_errno(reterr, error, "cannot create '%s/data'", backup->dir);
+    }
+    return PYR_OK;
 }
 
 /* Complete the run. @live has a field for each topic of the cluster. */
@@ -444,32 +449,24 @@ static enum pyr_err list_topics(struct backup *backup,
     return PYR_OK;
 }
 
-static enum pyr_err copy_cluster(struct backup *backup,
+static enum pyr_err copy_cluster(struct creation *creation,
                                  const struct wire_metadata_response *cluster,
                                  struct pyr_error *reterr)
 {
-    struct creation creation = {.backup = backup, .group_offsets = cJSON_CreateObject()};
-    cJSON *live = cJSON_CreateObject();
-    cJSON *previous = NULL;
-    ASSERT(live && creation.group_offsets);
+    struct backup *backup = creation->backup;
 
-    enum pyr_err err = list_topics(backup, cluster, live, reterr);
-    err = err == PYR_OK ? manifest_open(backup, cluster->cluster, &previous, reterr) : err;
-    err = err == PYR_OK ? read_group_offsets(&creation, reterr) : err;
-    for (const cJSON *topic = live->child; topic && err == PYR_OK; topic = topic->next) {
+    TRY(list_topics(backup, cluster, creation->live, reterr));
+    TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
+    TRY(read_group_offsets(creation, reterr));
+    for (const cJSON *topic = creation->live->child; topic; topic = topic->next) {
         if (backup_is_selected(backup, topic->string)) {
-            err = update_topic(&creation, topic->string, &cluster->topics[topic->valueint], reterr);
+            TRY(update_topic(creation, topic->string, &cluster->topics[topic->valueint], reterr));
         }
     }
-    if (err == PYR_OK && backup->options.topics.count == 0) {
-        err = backup_access_copy(backup, reterr);
+    if (backup->options.topics.count == 0) {
+        TRY(backup_access_copy(backup, reterr));
     }
-    err = err == PYR_OK ? manifest_complete(backup, previous, live, reterr) : err;
-    free(creation.pending.data);
-    cJSON_Delete(creation.group_offsets);
-    cJSON_Delete(previous);
-    cJSON_Delete(live);
-    return err;
+    return manifest_complete(backup, creation->previous, creation->live, reterr);
 }
 
 enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
@@ -480,9 +477,9 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
     int64_t holder = 0;
 
     int error = io_create_dir(io, backup->dir);
-    error = error == 0 || error == EEXIST
-                ? io_lock(io, backup_path(backup, "lock").text, &holder, &lock)
-                : error;
+    if (error == 0 || error == EEXIST) {
+        error = io_lock(io, backup_path(backup, "lock").text, &holder, &lock);
+    }
     if (error == EWOULDBLOCK) {
         return err_set(reterr, PYR_ERR_LOCKED,
                        "process %" PRId64 " is already writing a backup to '%s'", holder,
@@ -491,8 +488,18 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
     if (error != 0) {
         return err_set_errno(reterr, error, "cannot write to '%s'", backup->dir);
     }
+    struct creation creation = {.backup = backup,
+                                .group_offsets = cJSON_CreateObject(),
+                                .live = cJSON_CreateObject()};
+    ASSERT(creation.group_offsets && creation.live);
     enum pyr_err err = connect_get_metadata(backup->session, NULL, &call, reterr);
-    err = err == PYR_OK ? copy_cluster(backup, &call.response.as.metadata_response, reterr) : err;
+    if (err == PYR_OK) {
+        err = copy_cluster(&creation, &call.response.as.metadata_response, reterr);
+    }
+    free(creation.pending.data);
+    cJSON_Delete(creation.group_offsets);
+    cJSON_Delete(creation.previous);
+    cJSON_Delete(creation.live);
     client_call_release(backup->session->client, &call);
     io_close(io, lock);
     return err;

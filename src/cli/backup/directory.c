@@ -9,7 +9,7 @@
 
 #include "base/checksum.h"
 #include "cli/backup/backup.h"
-#include "io/full_io.h"
+#include "io/by_path.h"
 #include "wire/topic_fields.h"
 
 /* The first line of a manifest holds the checksum of all other lines. */
@@ -42,41 +42,8 @@ static enum pyr_err file_read(struct io *io,
                               struct bytes_mut *ret_data,
                               struct pyr_error *reterr)
 {
-    struct io_file *file = NULL;
-    struct bytes_mut data = {0};
-    int64_t bytes = 0;
-    int error = io_open(io, path, IO_OPEN_READ, &file);
-    error = error ? error : io_bytes(io, file, &bytes);
-    if (error == 0) {
-        data = (struct bytes_mut){malloc((size_t)bytes + 1), (size_t)bytes};
-        error = data.data ? io_read_whole(io, file, data, 0, &data.count) : ENOMEM;
-    }
-    io_close(io, file);
-    if (error != 0) {
-        free(data.data);
-        return err_set_errno(reterr, error, "cannot read '%s'", path);
-    }
-    *ret_data = data;
-    return PYR_OK;
-}
-
-/* Replace the contents of the file at @path with @head and @rest, and sync the file. */
-static enum pyr_err file_write(struct io *io,
-                               const char *path,
-                               struct bytes head,
-                               struct bytes rest,
-                               struct pyr_error *reterr)
-{
-    struct io_file *file = NULL;
-    int error = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    error = error ? error : io_truncate(io, file, 0);
-    error = error ? error : io_write_whole(io, file, head, 0, false);
-    if (error == 0 && rest.count > 0) {
-        error = io_write_whole(io, file, rest, (int64_t)head.count, false);
-    }
-    error = error ? error : io_sync(io, file);
-    io_close(io, file);
-    return error ? err_set_errno(reterr, error, "cannot write '%s'", path) : PYR_OK;
+    int error = io_path_load(io, path, INT64_MAX, ret_data);
+    return err_check_errno(reterr, error, "cannot read '%s'", path);
 }
 
 /* -- The manifest -- */
@@ -109,10 +76,14 @@ const char *manifest_text(const cJSON *object, const char *name)
 
 cJSON *manifest_set(cJSON *parent, const char *name, cJSON *item)
 {
-    bool is_set = !name ? cJSON_AddItemToArray(parent, item)
-                  : manifest_get(parent, name)
-                      ? cJSON_ReplaceItemInObjectCaseSensitive(parent, name, item)
-                      : cJSON_AddItemToObject(parent, name, item);
+    bool is_set = false;
+    if (!name) {
+        is_set = cJSON_AddItemToArray(parent, item);
+    } else if (manifest_get(parent, name)) {
+        is_set = cJSON_ReplaceItemInObjectCaseSensitive(parent, name, item);
+    } else {
+        is_set = cJSON_AddItemToObject(parent, name, item);
+    }
     ASSERT(is_set);
     return item;
 }
@@ -193,7 +164,7 @@ enum pyr_err manifest_load(const struct backup *backup,
         bool is_intact = memcmp(line, data.data, CHECKSUM_LINE_BYTES) == 0;
         manifest = is_intact ? cJSON_ParseWithLength((const char *)data.data, data.count) : NULL;
     }
-    free(data.data);
+    io_free(backup->session->io, data.data);
     int64_t format = manifest_number(manifest, "format");
     if (!manifest ||
         (format == BACKUP_FORMAT && !cJSON_IsObject(manifest_get(manifest, "topics")))) {
@@ -216,28 +187,29 @@ enum pyr_err manifest_load(const struct backup *backup,
 enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct pyr_error *reterr)
 {
     struct io *io = backup->session->io;
-    const struct backup_path temporary = backup_path(backup, "manifest.tmp");
     const struct backup_path partial = backup_path(backup, BACKUP_PARTIAL);
-    char line[CHECKSUM_LINE_BYTES + 1];
-    char *text = cJSON_Print(backup->manifest);
-    ASSERT(text);
 
-    struct bytes rest = bytes_of_text(text + strlen("{\n"));
-    (void)snprintf(line, sizeof line, CHECKSUM_LINE, checksum_hash64(0, rest));
-    enum pyr_err err = file_write(io, temporary.text, bytes_of_text(line), rest, reterr);
-    cJSON_free(text);
-    if (err != PYR_OK) {
-        return err;
-    }
     /* ENOENT is expected for a new backup, whose first manifest is written before data/ exists. */
     int error = io_sync_dir(io, backup_path(backup, "data").text);
-    error = error == 0 || error == ENOENT ? io_rename(io, temporary.text, partial.text) : error;
-    if (error == 0 && is_complete) {
-        error = io_rename(io, partial.text, backup_path(backup, BACKUP_MANIFEST).text);
+    if (error != 0 && error != ENOENT) {
+        return err_set_errno(reterr, error, "cannot sync '%s/data'", backup->dir);
     }
-    error = error ? error : io_sync_dir(io, backup->dir);
-    return error ? err_set_errno(reterr, error, "cannot save the manifest in '%s'", backup->dir)
-                 : PYR_OK;
+    char *json = cJSON_Print(backup->manifest);
+    ASSERT(json);
+    const char *rest = json + strlen("{\n");
+    char *text = NULL;
+    int count = asprintf(&text, CHECKSUM_LINE "%s", checksum_hash64(0, bytes_of_text(rest)), rest);
+    ASSERT(count > 0);
+    cJSON_free(json);
+    enum pyr_err err = io_path_replace(io, partial.text, backup_path(backup, "manifest.tmp").text,
+                                       bytes_of_text(text), true, reterr);
+    free(text);
+    TRY(err);
+    if (is_complete) {
+        error = io_rename(io, partial.text, backup_path(backup, BACKUP_MANIFEST).text);
+        TRY(err_check_errno(reterr, error, "cannot save the manifest in '%s'", backup->dir));
+    }
+    return io_dir_sync(io, backup->dir, reterr);
 }
 
 /* -- Data files -- */
@@ -275,8 +247,9 @@ enum pyr_err backup_file_write(struct backup *backup,
 {
     int64_t number = manifest_number(backup->manifest, "next_file");
     char checksum[NAME_BYTES];
-    TRY(file_write(backup->session->io, data_path(backup, number).text, batches, (struct bytes){0},
-                   reterr));
+    const struct backup_path path = data_path(backup, number);
+    /* No manifest names the file yet, so it needs no temporary name. */
+    TRY(io_path_replace(backup->session->io, path.text, path.text, batches, true, reterr));
     cJSON *file = manifest_set(manifest_get(partition, "files"), NULL, cJSON_CreateObject());
     (void)snprintf(checksum, sizeof checksum, "%016" PRIx64, checksum_hash64(0, batches));
     manifest_set_number(file, "number", number);
@@ -307,7 +280,7 @@ enum pyr_err backup_file_read(const struct backup *backup,
                       path.text);
     }
     if (err != PYR_OK) {
-        free(data.data);
+        io_free(backup->session->io, data.data);
         return err;
     }
     *ret_batches = data;
@@ -352,9 +325,7 @@ enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error 
     }
     io_entries_free(io, &entries);
     free(is_used);
-    return error ? err_set_errno(reterr, error, "cannot remove unused files from '%s/data'",
-                                 backup->dir)
-                 : PYR_OK;
+    return err_check_errno(reterr, error, "cannot remove unused files from '%s/data'", backup->dir);
 }
 
 /* -- Verification -- */
@@ -385,7 +356,7 @@ static uint64_t verify_partition(struct backup *backup, const cJSON *topic, cons
             err_wrap(&error, "'%s' is damaged",
                      data_path(backup, manifest_number(file, "number")).text);
         }
-        free(data.data);
+        io_free(backup->session->io, data.data);
         if (err != PYR_OK) {
             err_wrap(&error, "%s-%" PRId64, topic->string, manifest_number(partition, "partition"));
             backup_warn(backup, &error, false);

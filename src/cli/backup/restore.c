@@ -18,13 +18,14 @@
 #include "base/time_units.h"
 #include "cli/backup/backup.h"
 #include "client/admin/groups.h"
+#include "client/admin/topics.h"
 #include "io/io.h"
 #include "record/validate.h"
 
 enum {
     WIRE_ACKS_RESTORE = 3,
     WIRE_COMPRESSION_NONE = 1,
-    CONFIGS_MAX = 64, /* More than a topic can have. */
+    CONFIGS_MAX = 2 * TOPIC_CONFIG_COUNT, /* A newer version may have more settings. */
     WINDOW_BATCHES_MAX = 128,
     WINDOW_BYTES_MAX = 4 << 20,
     RETRY_PAUSE_NS = 20000000,
@@ -107,8 +108,9 @@ static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct p
         if (err == PYR_OK && call->error.code != PYR_OK) {
             *reterr = call->error;
             err = reterr->code;
+        } else if (err == PYR_OK) {
+            ++*first;
         }
-        *first += err == PYR_OK;
         client_call_release(client, call);
     }
     return err;
@@ -121,13 +123,15 @@ static enum pyr_err window_skip_committed(struct writer *writer,
 {
     int64_t end = 0;
     uint32_t before = *first;
-    enum pyr_err err = client_find_offset(writer->backup->session->client, writer->partition,
-                                          CLIENT_POSITION_END, 0, &end, reterr);
-    while (err == PYR_OK && *first < writer->count &&
-           batch_header_of(writer->batches[*first]).base_offset < end) {
+    TRY(client_find_offset(writer->backup->session->client, writer->partition, CLIENT_POSITION_END,
+                           0, &end, reterr));
+    while (*first < writer->count && batch_header_of(writer->batches[*first]).base_offset < end) {
         ++*first;
     }
-    return *first > before ? compare_batch(writer, writer->batches[*first - 1], reterr) : err;
+    if (*first > before) {
+        TRY(compare_batch(writer, writer->batches[*first - 1], reterr));
+    }
+    return PYR_OK;
 }
 
 /* Append the batches of the window. Retry until there has been no progress for --timeout. */
@@ -160,17 +164,23 @@ static enum pyr_err writer_add(struct writer *writer, struct bytes batch, struct
     ASSERT(header.base_offset == writer->offset);
 
     writer->offset = batch_offset_end(&header);
+    if (writer->offset < writer->found) {
+        return PYR_OK;
+    }
+    if (writer->offset == writer->found) {
+        return compare_batch(writer, batch, reterr);
+    }
     if (header.base_offset < writer->found) {
-        return writer->offset < writer->found    ? PYR_OK
-               : writer->offset == writer->found ? compare_batch(writer, batch, reterr)
-                                                 : fail_foreign(writer->found, reterr);
+        return fail_foreign(writer->found, reterr);
     }
     writer->backup->records += (uint64_t)header.record_count;
     writer->backup->bytes += batch.count;
     writer->batches[writer->count++] = batch;
     writer->bytes += batch.count;
-    bool is_full = writer->count == WINDOW_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX;
-    return is_full ? window_flush(writer, reterr) : PYR_OK;
+    if (writer->count == WINDOW_BATCHES_MAX || writer->bytes >= WINDOW_BYTES_MAX) {
+        TRY(window_flush(writer, reterr));
+    }
+    return PYR_OK;
 }
 
 /* Add empty batches up to @offset. */
@@ -186,12 +196,11 @@ static enum pyr_err writer_skip_to(struct writer *writer, int64_t offset, struct
 
 /* -- Partitions -- */
 
-static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struct pyr_error *reterr)
+static enum pyr_err restore_batches(struct writer *writer,
+                                    struct bytes_mut data,
+                                    struct pyr_error *reterr)
 {
-    struct bytes_mut data = {0};
-    enum pyr_err err = backup_file_read(writer->backup, file, &data, reterr);
-
-    for (size_t at = 0; err == PYR_OK && at < data.count && !writer->has_reached_time;) {
+    for (size_t at = 0; at < data.count && !writer->has_reached_time;) {
         struct batch_header header =
             batch_header_of((struct bytes){data.data + at, data.count - at});
         struct bytes_mut batch = {data.data + at, header.bytes};
@@ -207,14 +216,19 @@ static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struc
             header.base_sequence = -1;
             header.attributes &= BATCH_ATTRIBUTE_CODEC_MASK | BATCH_ATTRIBUTE_APPEND_TIME;
             batch_seal(batch, &header);
-            err = writer_skip_to(writer, header.base_offset, reterr);
-            err = err == PYR_OK
-                      ? writer_add(writer, (struct bytes){batch.data, batch.count}, reterr)
-                      : err;
+            TRY(writer_skip_to(writer, header.base_offset, reterr));
+            TRY(writer_add(writer, (struct bytes){batch.data, batch.count}, reterr));
         }
     }
-    err = err == PYR_OK ? window_flush(writer, reterr) : err;
-    free(data.data);
+    return window_flush(writer, reterr);
+}
+
+static enum pyr_err restore_file(struct writer *writer, const cJSON *file, struct pyr_error *reterr)
+{
+    struct bytes_mut data = {0};
+    TRY(backup_file_read(writer->backup, file, &data, reterr));
+    enum pyr_err err = restore_batches(writer, data, reterr);
+    io_free(writer->backup->session->io, data.data);
     return err;
 }
 
@@ -232,29 +246,30 @@ static enum pyr_err restore_partition(struct writer *writer,
         manifest_number(partition, backup->options.includes_deleted ? "first" : "start");
     writer->offset = 0;
     writer->has_reached_time = false;
-    enum pyr_err err = client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0,
-                                          &writer->found, reterr);
-    for (const cJSON *file = manifest_first(partition, "files"); file && err == PYR_OK;
-         file = file->next) {
-        err = writer->has_reached_time ? PYR_OK : restore_file(writer, file, reterr);
+    TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_END, 0, &writer->found,
+                           reterr));
+    for (const cJSON *file = manifest_first(partition, "files"); file; file = file->next) {
+        if (!writer->has_reached_time) {
+            TRY(restore_file(writer, file, reterr));
+        }
         backup_progress(backup, "restoring", topic, 1);
     }
     int64_t end = writer->has_reached_time ? writer->start : manifest_number(partition, "end");
-    err = err == PYR_OK ? writer_skip_to(writer, end, reterr) : err;
-    err = err == PYR_OK ? window_flush(writer, reterr) : err;
-    if (err == PYR_OK && writer->found > writer->offset) {
+    TRY(writer_skip_to(writer, end, reterr));
+    TRY(window_flush(writer, reterr));
+    if (writer->found > writer->offset) {
         return fail_foreign(writer->found, reterr);
     }
-    if (err == PYR_OK && writer->start > 0) {
-        err =
-            client_find_offset(client, writer->partition, CLIENT_POSITION_START, 0, &start, reterr);
+    if (writer->start > 0) {
+        TRY(client_find_offset(client, writer->partition, CLIENT_POSITION_START, 0, &start,
+                               reterr));
     }
-    if (err == PYR_OK && start < writer->start) {
-        err = client_trim(client, writer->partition, writer->start, reterr);
+    if (start < writer->start) {
+        TRY(client_trim(client, writer->partition, writer->start, reterr));
     }
     manifest_set_number(partition, "start", writer->start);
     manifest_set_number(partition, "end", writer->offset);
-    return err;
+    return PYR_OK;
 }
 
 /* -- Topics -- */
@@ -315,24 +330,21 @@ static enum pyr_err create_plain(struct backup *backup,
                                  const struct wire_settings *final,
                                  struct pyr_error *reterr)
 {
-    struct client *client = backup->session->client;
-    struct wire_message message = {
-        .kind = WIRE_TOPIC_CREATE,
-        .as.topic_create = {.name = bytes_of_text(name),
-                            .partition_count = partition_count,
-                            .settings = {.replication_factor = final->replication_factor,
-                                         .write_quorum = final->write_quorum,
-                                         .read_quorum = final->read_quorum,
-                                         .unclean_election = final->unclean_election,
-                                         .sync = PYR_SYNC_ALWAYS,
-                                         .compression = WIRE_COMPRESSION_NONE,
-                                         .segment_bytes = final->segment_bytes,
-                                         .retention_ms = UINT64_MAX,
-                                         .retention_bytes = UINT64_MAX,
-                                         .cleanup_policy = PYR_CLEANUP_DELETE}}};
-    enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
-    err = err == PYR_ERR_EXISTS && backup->options.may_resume ? PYR_OK : err;
-    return err == PYR_OK ? client_topic_await_leaders(client, name, reterr) : err;
+    const struct wire_settings plain = {.replication_factor = final->replication_factor,
+                                        .write_quorum = final->write_quorum,
+                                        .read_quorum = final->read_quorum,
+                                        .unclean_election = final->unclean_election,
+                                        .sync = PYR_SYNC_ALWAYS,
+                                        .compression = WIRE_COMPRESSION_NONE,
+                                        .segment_bytes = final->segment_bytes,
+                                        .retention_ms = PYR_FOREVER,
+                                        .retention_bytes = PYR_FOREVER,
+                                        .cleanup_policy = PYR_CLEANUP_DELETE};
+    const struct client_topic_change change = {.name = name,
+                                               .partition_count = partition_count,
+                                               .fields = &plain,
+                                               .may_exist = backup->options.may_resume};
+    return client_topic_create(backup->session->client, &change, reterr);
 }
 
 static enum pyr_err apply_settings(struct client *client,
@@ -359,40 +371,51 @@ static enum pyr_err apply_settings(struct client *client,
     return client_run(client, NULL, &message, NULL, reterr);
 }
 
-static enum pyr_err restore_topic(struct writer *writer,
+/* Restore the records, the @settings and the group offsets of @topic into the topic @open. */
+static enum pyr_err fill_topic(struct writer *writer,
+                               const cJSON *topic,
+                               struct client_topic *open,
+                               const struct wire_settings *settings,
+                               struct pyr_error *reterr)
+{
+    struct client *client = writer->backup->session->client;
+    uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
+    cJSON *partition = manifest_first(topic, "partitions");
+
+    if (client_topic_partitions(client, open) != count) {
+        return err_set(reterr, PYR_ERR_FOREIGN, "it exists, but does not have the backup's %s",
+                       plural(count, "partition").text);
+    }
+    for (uint32_t number = 0; partition; number++, partition = partition->next) {
+        writer->partition = client_topic_partition(client, open, number);
+        if (restore_partition(writer, topic->string, partition, reterr) != PYR_OK) {
+            err_wrap(reterr, "partition %" PRIu32, number);
+            return reterr->code;
+        }
+    }
+    TRY(apply_settings(client, open, topic, settings, reterr));
+    restore_groups(writer->backup, topic, open);
+    backup_report(writer->backup, "restored", topic);
+    return PYR_OK;
+}
+
+static enum pyr_err restore_topic(struct backup *backup,
                                   const cJSON *topic,
                                   uint32_t node_count,
                                   struct pyr_error *reterr)
 {
-    struct backup *backup = writer->backup;
-    struct client *client = backup->session->client;
     struct client_topic *open = NULL;
     const struct wire_settings settings = settings_for(backup, topic, node_count);
     uint32_t count = (uint32_t)cJSON_GetArraySize(manifest_get(topic, "partitions"));
-    cJSON *partition = manifest_first(topic, "partitions");
 
-    enum pyr_err err = create_plain(backup, topic->string, count, &settings, reterr);
-    err = err == PYR_OK ? client_topic_open(client, topic->string, 0, &open, reterr) : err;
-    if (err == PYR_OK && client_topic_partitions(client, open) != count) {
-        err = err_set(reterr, PYR_ERR_FOREIGN, "it exists, but does not have the backup's %s",
-                      plural(count, "partition").text);
-    }
-    for (uint32_t number = 0; err == PYR_OK && number < count;
-         number++, partition = partition->next) {
-        writer->partition = client_topic_partition(client, open, number);
-        err = restore_partition(writer, topic->string, partition, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "partition %" PRIu32, number);
-        }
-    }
-    err = err == PYR_OK ? apply_settings(client, open, topic, &settings, reterr) : err;
-    if (err == PYR_OK) {
-        restore_groups(backup, topic, open);
-        backup_report(backup, "restored", topic);
-    } else {
-        err_wrap(reterr, "topic '%s'", topic->string);
-    }
-    client_topic_close(client, open);
+    TRY(create_plain(backup, topic->string, count, &settings, reterr));
+    TRY(client_topic_open(backup->session->client, topic->string, 0, &open, reterr));
+    struct writer *writer = calloc(1, sizeof *writer);
+    ASSERT(writer);
+    writer->backup = backup;
+    enum pyr_err err = fill_topic(writer, topic, open, &settings, reterr);
+    free(writer);
+    client_topic_close(backup->session->client, open);
     return err;
 }
 
@@ -439,18 +462,18 @@ static enum pyr_err check_cluster(struct backup *backup,
 enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)
 {
     uint32_t node_count = 0;
-    struct writer *writer = calloc(1, sizeof *writer);
-    ASSERT(writer);
 
-    writer->backup = backup;
-    enum pyr_err err = backup_verify(backup, false, reterr);
-    err = err == PYR_OK ? check_cluster(backup, &node_count, reterr) : err;
+    TRY(backup_verify(backup, false, reterr));
+    TRY(check_cluster(backup, &node_count, reterr));
     backup->progress_done = 0;
-    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic && err == PYR_OK;
+    for (const cJSON *topic = manifest_first(backup->manifest, "topics"); topic;
          topic = topic->next) {
-        err = is_wanted(backup, topic) ? restore_topic(writer, topic, node_count, reterr) : PYR_OK;
+        if (is_wanted(backup, topic) &&
+            restore_topic(backup, topic, node_count, reterr) != PYR_OK) {
+            err_wrap(reterr, "topic '%s'", topic->string);
+            return reterr->code;
+        }
     }
-    free(writer);
-    /* They come last, because they can limit or lock out the user who is restoring. */
-    return err == PYR_OK ? backup_access_load(backup, true, true, reterr) : err;
+    /* Users, quotas and ACLs come last, because they can lock out the user who is restoring. */
+    return backup_access_load(backup, true, true, reterr);
 }

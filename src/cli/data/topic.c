@@ -253,10 +253,11 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
 
 /* clang-format off */
 /* These turn a row of topic_config.def into an option row. For example, the column FLAG("sync")
- * becomes ROW_FLAG("sync")(KEY, unit, help), in which ROW_END takes the second list of arguments. */
+ * becomes ROW_FLAG("sync")(KEY, unit, help), in which ROW_END takes the second argument list. */
 #define ROW_NO_FLAG(...)
-#define ROW_FLAG(flag)             {.name = (flag), ROW_END
-#define ROW_CHOICE_FLAG(flag, ...) {.name = (flag), NAMES(((const char *const[]){__VA_ARGS__})), ROW_END
+#define ROW_FLAG(flag) {.name = (flag), ROW_END
+#define ROW_CHOICE_FLAG(flag, ...) \
+    {.name = (flag), NAMES(((const char *const[]){__VA_ARGS__})), ROW_END
 #define ROW_END(key, unit, text, ...) \
     .value = #unit, .help = (text), .kind = ARGS_TEXT, FIELD(flags[TOPIC_CONFIG_##key])},
 #define TOPIC_CONFIG(key, name, type, unit, allowed, standard, group, flag, ...) \

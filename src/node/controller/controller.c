@@ -45,9 +45,11 @@ static void update_lost_nodes(struct metadata_manager *manager)
     manager->has_down_timers = true;
     for (int32_t node = 1; node < EPOCH_NODES; node++) {
         uint64_t *silent_ns = &manager->unreachable_ns[node];
-        *silent_ns = !manager->is_unreachable[node] ? 0
-                     : *silent_ns == 0              ? broker->now_ns
-                                                    : *silent_ns;
+        if (!manager->is_unreachable[node]) {
+            *silent_ns = 0;
+        } else if (*silent_ns == 0) {
+            *silent_ns = broker->now_ns;
+        }
         manager->is_lost[node] =
             grace_ns > 0 && *silent_ns > 0 && broker->now_ns - *silent_ns >= grace_ns;
     }
@@ -325,6 +327,26 @@ static enum pyr_err purge_topics(struct metadata_manager *manager,
     return cluster_purge_expired_topics(ctx, grace_ms, &manager->change, reterr);
 }
 
+static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
+                                         const struct controller_ctx *ctx,
+                                         struct pyr_error *reterr)
+{
+    TRY(allocate_producer_ids(manager, ctx, reterr));
+    if (manager->change.batch.count == 0) {
+        TRY(complete_reassignments(manager, reterr));
+    }
+    if (manager->change.batch.count == 0) {
+        TRY(drain_nodes(manager, reterr));
+    }
+    if (manager->change.batch.count == 0) {
+        cluster_replicate_internal_topic(ctx, OFFSETS_TOPIC, &manager->change);
+    }
+    if (manager->change.batch.count == 0) {
+        TRY(purge_topics(manager, ctx, reterr));
+    }
+    return PYR_OK;
+}
+
 /* Run the controller's periodic tasks in order until one produces records for the metadata log.
  * Return false if none does. */
 static bool evaluate_periodic_tasks(struct metadata_manager *manager)
@@ -343,20 +365,7 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
     if (manager->change.batch.count == 0) {
         register_changed_node(manager, &ctx);
     }
-    err = allocate_producer_ids(manager, &ctx, &error);
-    if (err == PYR_OK && manager->change.batch.count == 0) {
-        err = complete_reassignments(manager, &error);
-    }
-    if (err == PYR_OK && manager->change.batch.count == 0) {
-        err = drain_nodes(manager, &error);
-    }
-    if (err == PYR_OK && manager->change.batch.count == 0) {
-        cluster_replicate_internal_topic(&ctx, OFFSETS_TOPIC, &manager->change);
-    }
-    if (err == PYR_OK && manager->change.batch.count == 0) {
-        err = purge_topics(manager, &ctx, &error);
-    }
-    return err == PYR_OK && manager->change.batch.count > 0;
+    return evaluate_maintenance(manager, &ctx, &error) == PYR_OK && manager->change.batch.count > 0;
 }
 
 /* -- Metadata changes -- */

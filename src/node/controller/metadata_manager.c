@@ -565,11 +565,11 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");
     }
-    enum pyr_err err = metadata_image_create(io, prng_next(&broker->prng), &manager->meta, reterr);
-    err = err == PYR_OK ? node_list_open(manager, reterr) : err;
+    TRY(metadata_image_create(io, prng_next(&broker->prng), &manager->meta, reterr));
+    TRY(node_list_open(manager, reterr));
     manager->bootstrap.awaits_peers =
         broker->node->can_grow && broker->node->identity->node_count == 1;
-    return err;
+    return PYR_OK;
 }
 
 void manager_close(struct metadata_manager *manager)

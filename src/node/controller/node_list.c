@@ -125,16 +125,14 @@ static enum pyr_err save(struct broker_shard *broker,
             err = err == PYR_OK ? one : err;
         }
     }
-    if (err == PYR_OK) {
-        err = wire_encode(message, (struct bytes_mut){broker->scratch, BROKER_SCRATCH_BYTES},
-                          &bytes, reterr);
-    }
+    TRY(err);
+    TRY(wire_encode(message, (struct bytes_mut){broker->scratch, BROKER_SCRATCH_BYTES}, &bytes,
+                    reterr));
     const struct file_write_options options = {.loop = broker->loop,
                                                .dir = broker->node->dir->path,
                                                .name = FILE_NAME};
-    return err != PYR_OK ? err
-                         : file_write_poll(&broker->manager->node_list.write, &options,
-                                           (struct bytes){broker->scratch, bytes}, reterr);
+    return file_write_poll(&broker->manager->node_list.write, &options,
+                           (struct bytes){broker->scratch, bytes}, reterr);
 }
 
 /* Return an ADDED_NODES message with the list's records. Its rows are in broker->rows. */
@@ -234,16 +232,13 @@ static enum pyr_err build_change(struct metadata_manager *manager,
 
     string_copy(address, record.as.peer.address, sizeof record.as.peer.address);
     controller_result_init(&manager->change, ctx->meta, ctx->now_ms, ctx->memory);
-    enum pyr_err err = controller_result_add(&manager->change, &record, reterr);
+    TRY(controller_result_add(&manager->change, &record, reterr));
     record = (struct metadata_record){.kind = METADATA_RECORD_NODE, .is_tombstone = true};
-    if (err == PYR_OK && address.count == 0 &&
-        metadata_image_node(ctx->meta, id, &record.as.node)) {
-        err = controller_result_add(&manager->change, &record, reterr);
+    if (address.count == 0 && metadata_image_node(ctx->meta, id, &record.as.node)) {
+        TRY(controller_result_add(&manager->change, &record, reterr));
     }
-    if (err == PYR_OK) {
-        controller_result_finish(&manager->change);
-    }
-    return err;
+    controller_result_finish(&manager->change);
+    return PYR_OK;
 }
 
 /* Check that the node of @args can have the address of @args. */

@@ -26,7 +26,7 @@ void producer_ids_on_request(struct metadata_manager *manager, struct node_id no
     }
     if (index < PRODUCER_REQUESTS_MAX && node.value >= 1 && node.value < EPOCH_NODES) {
         ids->requests[index] = (struct cluster_producer_block){.node = node, .nonce = nonce};
-        ids->request_count += index == ids->request_count;
+        ids->request_count = MAX(ids->request_count, index + 1);
         manager->periodic_ns = 0;
     }
 }

@@ -4,6 +4,8 @@
  *
  *   config_pages schema | markdown    print the JSON Schema or the Markdown key table
  *   config_pages check FILE...        print the files' errors; exit with 1 if there are any
+ *
+ * Covers config/docgen.c.
  */
 #include <stdio.h>
 #include <string.h>

@@ -2,6 +2,7 @@
 /*
  * Tests of topic configurations (metadata/topic_settings.c), through the controller's operations.
  * Also covers wire/topic_config.c, wire/topic_fields.c and record/table_indexes.c.
+ * test/cluster/test_topic_settings.py covers the front ends, with admin/topic_json.c.
  */
 #include <stdio.h>
 
