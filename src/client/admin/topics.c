@@ -315,6 +315,13 @@ static enum pyr_err request_alter(struct client *client,
         fields->replication_factor = change->replication_factor;
         fields->write_quorum = fields->read_quorum = 0;
     }
+    /* If only `configs` added `delete` to the cleanup policy, a node of 0.1.0 would also activate
+     * retention limits that the request does not name. */
+    for (uint32_t index = 0; index < change->config_count; index++) {
+        if (topic_config_find(change->configs[index].name) == TOPIC_CONFIG_CLEANUP) {
+            fields->cleanup_policy = PYR_CLEANUP_DELETE;
+        }
+    }
     TRY(client_run(client, NULL, &message, NULL, reterr));
     if (change->partition_count > topic->partition_count) {
         TRY(client_topic_await_leaders(client, change->name, reterr));
