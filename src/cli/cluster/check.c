@@ -35,10 +35,10 @@ static struct stop_check check_node(const struct diagnosis *diagnosis, struct no
         if (!view_replica(partition, node)) {
             continue;
         }
-        enum stop_impact parting = stop_impact_of(diagnosis, partition, node);
-        stop_check.first[parting] =
-            stop_check.counts[parting] == 0 ? partition : stop_check.first[parting];
-        stop_check.counts[parting]++;
+        enum stop_impact impact = stop_impact_of(diagnosis, partition, node);
+        stop_check.first[impact] =
+            stop_check.counts[impact] == 0 ? partition : stop_check.first[impact];
+        stop_check.counts[impact]++;
         stop_check.replica_count += partition != diagnosis->now->meta;
     }
     return stop_check;
@@ -54,21 +54,21 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
 /* -- Text -- */
 
 /* Print one line about the partitions on which stopping the node would have one kind of impact,
- * such as leaving them without a leader. @parting selects the kind. The line has the first
+ * such as leaving them without a leader. @impact selects the kind. The line has the first
  * partition's name, the number of others, and @what. Prints nothing if no partition is affected. */
 static void reason_print(const struct stop_check *stop_check,
-                         enum stop_impact parting,
+                         enum stop_impact impact,
                          const char *what)
 {
     char text[2 * LOG_NAME_BYTES_MAX];
-    const struct snapshot_partition *first = stop_check->first[parting];
-    if (stop_check->counts[parting] == 0) {
+    const struct snapshot_partition *first = stop_check->first[impact];
+    if (stop_check->counts[impact] == 0) {
         return;
     }
     (void)snprintf(text, sizeof text, "%s", first->name);
-    if (stop_check->counts[parting] > 1) {
+    if (stop_check->counts[impact] > 1) {
         (void)snprintf(text, sizeof text, "%s and %" PRIu32 " more", first->name,
-                       stop_check->counts[parting] - 1);
+                       stop_check->counts[impact] - 1);
     }
     (void)printf("        %s %s\n", text, what);
 }
