@@ -223,6 +223,7 @@ STATE_ALLOWED = {
     "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
     "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
     "src/transport/nng_stream.c": {"nng_once"},  # nng is initialized once per process.
+    "src/transport/http_client.c": {"curl", "curl_once"},  # libcurl is loaded once per process.
     "src/sql/extension.c": {"sqlite3_api"},  # SQLite requires this global of every extension.
 }
 

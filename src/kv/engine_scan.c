@@ -81,10 +81,10 @@ static enum pyr_err resolve_bounds(struct kv_scan *scan,
     if (!at) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while starting a scan");
     }
-    struct bytes *bounds[] = {&prefix, &scan->first, &scan->end};
-    size_t count = scan->index ? COUNT_OF(bounds) : 0;
-    for (size_t index = 0; index < count; index++) {
-        TRY(encode_bound(scan, bounds[index], bounds[index] == &prefix, &at, reterr));
+    if (scan->index) {
+        TRY(encode_bound(scan, &prefix, true, &at, reterr));
+        TRY(encode_bound(scan, &scan->first, false, &at, reterr));
+        TRY(encode_bound(scan, &scan->end, false, &at, reterr));
     }
     /* Copy the resume position: it may point into an index entry that the previous scan is about to
      * release. */

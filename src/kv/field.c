@@ -65,8 +65,8 @@ static struct bytes skip_string(struct cursor *cursor)
 static void skip_value(struct cursor *cursor)
 {
     uint64_t depth = 0;
-    do {
-        uint8_t ch = cursor->at < cursor->end ? *cursor->at : 0;
+    while (cursor->at < cursor->end) {
+        uint8_t ch = *cursor->at;
         if (ch == '"') {
             cursor->at = skip_string(cursor).data ? cursor->at : cursor->end;
             continue;
@@ -76,15 +76,11 @@ static void skip_value(struct cursor *cursor)
         }
         if (ch == '{' || ch == '[') {
             depth++;
-        }
-        if (ch == '}' || ch == ']') {
+        } else if (ch == '}' || ch == ']') {
             depth--;
         }
-        if (cursor->at < cursor->end) {
-            cursor->at++;
-        }
-    } while (cursor->at < cursor->end &&
-             (depth > 0 || (*cursor->at != ',' && *cursor->at != '}' && *cursor->at != ']')));
+        cursor->at++;
+    }
 }
 
 static uint32_t hex_of(uint8_t ch)

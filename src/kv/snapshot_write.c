@@ -180,6 +180,17 @@ static enum pyr_err fill_in_key_order(struct kv_snapshot_writer *writer, struct 
     return PYR_OK;
 }
 
+static enum pyr_err put_visible_version(struct kv_snapshot_writer *writer,
+                                        struct kv_entry *newest,
+                                        struct pyr_error *reterr)
+{
+    const struct kv_entry *entry = version_to_write(writer, newest);
+    if (entry) {
+        TRY(entry_put(writer, entry, reterr));
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err fill_in_hash_order(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
     struct kv_entry *entries[KV_ITER_STEP_MAX];
@@ -189,10 +200,7 @@ static enum pyr_err fill_in_hash_order(struct kv_snapshot_writer *writer, struct
             __builtin_prefetch(entries[index]);
         }
         for (size_t index = 0; index < count; index++) {
-            const struct kv_entry *entry = version_to_write(writer, entries[index]);
-            if (entry) {
-                TRY(entry_put(writer, entry, reterr));
-            }
+            TRY(put_visible_version(writer, entries[index], reterr));
         }
     }
     return PYR_OK;

@@ -50,7 +50,7 @@ struct adaptive {
 bool adaptive_should_try(struct adaptive *adaptive, size_t bytes);
 
 /** Return the largest compressed size worth keeping for @bytes of input. Use it as the output
- * capacity of compress_encode, which then stops early. */
+ * capacity of compress_records, which then stops early. */
 size_t adaptive_output_limit(size_t bytes);
 
 /**

@@ -178,17 +178,21 @@ static bool block_find_touched(struct arena_block *block,
     return false;
 }
 
+static struct arena_block *next_free(const struct arenas *arenas, const struct arena_block *block)
+{
+    struct list_node *node = list_next(&arenas->free_lists[block_list(block)], &block->link);
+    return node ? container_of(node, struct arena_block, link) : NULL;
+}
+
 /* Find a free range of @units times ARENA_UNIT_BYTES whose pages are already faulted in. Prefer the
  * smallest free block, and among blocks of equal size the most recently freed. */
 static struct unit_range find_touched(const struct arenas *arenas, uint32_t units)
 {
     struct unit_range unit_range = {0};
     for (uint32_t list = units_list(units); !unit_range.block && list < LIST_UNSPLITTABLE; list++) {
-        LIST_FOREACH (node, &arenas->free_lists[list]) {
-            struct arena_block *block = container_of(node, struct arena_block, link);
-            if (block_find_touched(block, units, &unit_range)) {
-                break;
-            }
+        struct arena_block *block = LIST_FRONT(&arenas->free_lists[list], struct arena_block, link);
+        while (block && !block_find_touched(block, units, &unit_range)) {
+            block = next_free(arenas, block);
         }
     }
     return unit_range;
@@ -346,11 +350,12 @@ void arena_deinit(struct arenas *arenas)
 static struct arena_block *cold_find(const struct arenas *arenas)
 {
     for (uint32_t list = LIST_UNSPLITTABLE; list-- > 0;) {
-        LIST_FOREACH (node, &arenas->free_lists[list]) {
-            struct arena_block *block = container_of(node, struct arena_block, link);
-            if (block_cold_bytes(block) > 0) {
-                return block;
-            }
+        struct arena_block *block = LIST_FRONT(&arenas->free_lists[list], struct arena_block, link);
+        while (block && block_cold_bytes(block) == 0) {
+            block = next_free(arenas, block);
+        }
+        if (block) {
+            return block;
         }
     }
     return NULL;
