@@ -60,8 +60,8 @@ MUST_CHECK enum pyr_err api_topic_open(struct pyr_client *client,
                                        struct client_topic **ret_topic,
                                        struct pyr_error *reterr);
 
-/** Like api_topic_open, and also find partition @number. The caller must close *@ret_topic if it was
- * set, even after an error. PYR_ERR_INVALID: the topic has no such partition. */
+/** Like api_topic_open, and also find partition @number. The caller must close *@ret_topic if it
+ * was set, even after an error. PYR_ERR_INVALID: the topic has no such partition. */
 MUST_CHECK enum pyr_err api_partition_open(struct pyr_client *client,
                                            const char *name,
                                            uint32_t number,

@@ -118,8 +118,9 @@ MUST_CHECK enum pyr_err client_topic_open(struct client *client,
                                           struct client_topic **ret_topic,
                                           struct pyr_error *reterr);
 
-/** Like client_topic_open, but fetch the metadata at once instead of waiting for a refresh, which is
- * rate-limited. The caller must release @ret_call, which has that metadata, even after an error. */
+/** Like client_topic_open, but fetch the metadata at once instead of waiting for a refresh, which
+ * is rate-limited. The caller must release @ret_call, which has that metadata, even after an
+ * error. */
 MUST_CHECK enum pyr_err client_topic_open_fresh(struct client *client,
                                                 const char *name,
                                                 struct client_call *ret_call,
@@ -195,7 +196,8 @@ struct client_call {
     enum client_target target;
     struct client_partition *partition; /* For CLIENT_LEADER. */
     struct node_id node;                /* For CLIENT_NODE; with CLIENT_ANY, a node to prefer. */
-    /* For METADATA: wait for the controller. Otherwise another node answers if it is unreachable. */
+    /* For METADATA: wait for the controller. Otherwise another node answers if it is
+     * unreachable. */
     bool needs_controller;
     /* Calls that share a stream are sent in order. NULL if order does not matter. */
     struct client_stream *stream;
@@ -304,8 +306,9 @@ struct client_route {
 };
 
 /**
- * Send @message to the target that its row in wire/ops.def names, and wait for the result. This sets
- * the fields `request`, `log` and, if it is 0, `timeout_ms`. The operation must be safe to repeat.
+ * Send @message to the target that its row in wire/ops.def names, and wait for the result. This
+ * sets the fields `request`, `log` and, if it is 0, `timeout_ms`. The operation must be safe to
+ * repeat.
  *
  * @route may be NULL. Pass NULL as @ret_call to discard the response; otherwise the caller must
  * release @ret_call, even after an error.
@@ -316,8 +319,9 @@ MUST_CHECK enum pyr_err client_run(struct client *client,
                                    struct client_call *ret_call,
                                    struct pyr_error *reterr);
 
-/** Fetch the nodes and the topic @name, or all topics if it is NULL, with @call. The caller sets its
- * target and must release it, even after an error. PYR_ERR_NOT_FOUND: there is no such topic. */
+/** Fetch the nodes and the topic @name, or all topics if it is NULL, with @call. The caller sets
+ * its target and must release it, even after an error. PYR_ERR_NOT_FOUND: there is no such
+ * topic. */
 MUST_CHECK enum pyr_err client_get_metadata(struct client *client,
                                             const char *name,
                                             struct client_call *call,

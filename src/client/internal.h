@@ -313,9 +313,9 @@ void calls_on_closed(struct client *client, struct connection_id connection, con
  * must hold the lock. Return whether the lock was released meanwhile. */
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns);
 
-/** Return whether @call must be repeated because its @response is from a node that may lag behind the
- * controller. Only the controller can confirm that a topic does not exist. For other answers, another
- * node will do if the controller is unreachable. The caller must hold the lock. */
+/** Return whether @call must be repeated because its @response is from a node that may lag behind
+ * the controller. Only the controller can confirm that a topic does not exist. For other answers,
+ * another node will do if the controller is unreachable. The caller must hold the lock. */
 bool metadata_is_inconclusive(struct client *client,
                               struct client_call *call,
                               const struct wire_metadata_response *response);

@@ -232,7 +232,8 @@ static bool is_copied(uint32_t kind)
     return has_rows(kind) && kind != WIRE_TABLE_READ_RESPONSE && kind != WIRE_TABLE_SCAN_RESPONSE;
 }
 
-/* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays, even after an error. */
+/* Decode @frame into @response. The caller must free *@ret_rows, which holds its arrays, even after
+ * an error. */
 static enum pyr_err response_decode(struct client *client,
                                     const struct transport_buffer *frame,
                                     struct wire_message *response,

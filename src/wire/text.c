@@ -169,10 +169,11 @@ void wire_put_json(struct wire_message *response, struct json *json)
         struct wire_variable array = wire_variable_get(field, value);
         bool is_outcome = walk.depth == 0 && field->at < sizeof(struct wire_outcome);
         follow_walk(json, &open, &walk);
+        if (is_outcome || value == hint) {
+            continue;
+        }
         if (field->type != WIRE_TYPE_ROWS) {
-            if (!is_outcome && value != hint) {
-                value_put_json(field, value, json);
-            }
+            value_put_json(field, value, json);
         } else if (array.count == 0) {
             json_put_raw(json, field->name, "[]");
         } else {
@@ -246,16 +247,28 @@ static enum pyr_err value_parse(const struct wire_field *field,
     return PYR_OK;
 }
 
-/* Return how many consecutive elements of the array @path the @arguments mention. */
-static uint32_t count_elements(struct wire_arguments *arguments, const char *path)
+/* Give the array @field, called @path, the consecutive elements that @arguments mention. */
+static enum pyr_err rows_parse(struct wire_arguments *arguments,
+                               struct wire_arena *arena,
+                               const char *path,
+                               const struct wire_field *field,
+                               void *value,
+                               struct pyr_error *reterr)
 {
     char prefix[2 * FIELD_PATH_BYTES];
-    for (uint32_t count = 0;; count++) {
+    uint32_t count = 0;
+    for (;; count++) {
         (void)snprintf(prefix, sizeof prefix, "%s[%" PRIu32 "].", path, count);
         if (!find_argument(arguments, prefix)) {
-            return count;
+            break;
         }
     }
+    void *rows = wire_rows_alloc(arena, field->body, count);
+    if (!rows || count > field->limit) {
+        return err_set(reterr, PYR_ERR_INVALID, "array '%s' has too many elements", path);
+    }
+    wire_rows_set(field, value, rows, count);
+    return PYR_OK;
 }
 
 enum pyr_err wire_parse(struct wire_arguments *arguments,
@@ -275,13 +288,9 @@ enum pyr_err wire_parse(struct wire_arguments *arguments,
         struct strbuf path = strbuf_of(data, sizeof data);
         path_put(&walk, field, &path);
         if (field->type == WIRE_TYPE_ROWS) {
-            uint32_t count = count_elements(arguments, data);
-            void *rows = wire_rows_alloc(arena, field->body, count);
-            if (!rows || count > field->limit) {
-                return err_set(reterr, PYR_ERR_INVALID, "array '%s' has too many elements", data);
-            }
-            wire_rows_set(field, bytes_unconst(value), rows, count);
-            wire_walk_enter(&walk, field, rows, count);
+            TRY(rows_parse(arguments, arena, data, field, bytes_unconst(value), reterr));
+            struct wire_variable array = wire_variable_get(field, value);
+            wire_walk_enter(&walk, field, array.rows, (uint32_t)array.count);
             continue;
         }
         strbuf_put(&path, "=");

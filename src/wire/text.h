@@ -29,7 +29,8 @@ struct wire_arguments {
     const char *texts[WIRE_ARGUMENTS_MAX];
 };
 
-/** Take the argument that starts with @prefix, and return the rest of it. Return NULL if there is none. */
+/** Take the argument that starts with @prefix, and return the rest of it. Return NULL if there is
+ * none. */
 const char *wire_take_argument(struct wire_arguments *arguments, const char *prefix);
 
 /** Set the fields of @message, which has a kind and a zeroed body, from the untrusted @arguments.

@@ -2,7 +2,7 @@
 """Tests the HTTP API of a real cluster, with curl and with hostile requests.
 
 Every JSON response is checked against openapi.json. Covers protocol/http/api.c, protocol/http/records.c,
-protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c and server/http.c.
+protocol/http/tables.c, protocol/http/body.c, protocol/http/route.c, client/admin/call.c, cli/cluster/admin.c and server/http.c.
 """
 import base64
 import contextlib
@@ -149,7 +149,7 @@ class HttpApi(unittest.TestCase):
         self.api("POST", "/admin/list_offsets", {"log": "x" * 5000}, 413)
         self.api("POST", "/admin/access_list", {}, 404)
         self.api("POST", "/admin/topic_delete", {"topic": topics[0]["topic"]})
-        self.api("GET", "/topics/by-name", status=404, node=2)
+        self.api("POST", "/admin/topic_delete", {"name": "by-name"}, 404)
         self.assertIn("  nodes[N].node: ", self.cluster.type("admin").stdout)
 
     def test_topics(self):

@@ -130,12 +130,12 @@ static enum pyr_err node_add(struct cli_session *session,
                              const struct add_options *options,
                              struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_CONTROLLER, .is_idempotent = true};
+    struct client_call call;
     struct wire_message message = {.kind = WIRE_NODE_ADD,
                                    .as.node_add = {.node = options->node,
                                                    .address = bytes_of_text(options->address.text),
                                                    .timeout_ms = session->timeout_ms}};
-    enum pyr_err err = client_call_sync(session->client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_run(session->client, NULL, &message, &call, reterr);
     if (err != PYR_OK) {
         client_call_release(session->client, &call);
         return err;

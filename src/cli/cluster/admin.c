@@ -29,6 +29,9 @@ static void print_operation(const struct wire_op *op)
 {
     const struct wire_kind_row *request = wire_kind_row(op->request);
 
+    if (!op->is_called_by_name) {
+        return;
+    }
     (void)printf("%s: %s\n", op->name, request->help);
     for (uint32_t index = 0; index < request->body->field_count; index++) {
         const struct wire_field *field = &request->body->fields[index];
@@ -46,9 +49,7 @@ static enum pyr_err admin_run(struct cli_session *session, struct pyr_error *ret
 
     if (args->operand_count == 0) {
         for (size_t index = 0; index < OP_KIND_COUNT; index++) {
-            if (wire_ops[index].is_called_by_name) {
-                print_operation(&wire_ops[index]);
-            }
+            print_operation(&wire_ops[index]);
         }
         return PYR_OK;
     }

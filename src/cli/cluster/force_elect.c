@@ -72,7 +72,8 @@ static bool send_force_request(struct cli_session *session,
                                const struct snapshot_partition *partition,
                                struct node_id node)
 {
-    struct client_call call = {.target = CLIENT_NODE, .node = node};
+    const struct client_route route = {.node = node};
+    struct client_call call;
     struct wire_message message = {.kind = WIRE_FORCE_RECONFIGURE,
                                    .shard = dir_shard_key(partition->name)};
     struct pyr_error error = {0};
@@ -80,7 +81,7 @@ static bool send_force_request(struct cli_session *session,
         (struct wire_force_reconfigure){.log = partition->row->log,
                                         .nodes = options->nodes,
                                         .node_count = options->node_count};
-    bool is_done = client_call_sync(session->client, &call, &message, NULL, &error) == PYR_OK;
+    bool is_done = client_run(session->client, &route, &message, &call, &error) == PYR_OK;
     struct bytes reason =
         is_done ? call.response.as.log_response.message : bytes_of_text(error.message);
     char text[sizeof error.message];

@@ -113,12 +113,11 @@ enum pyr_err client_producer_id_request(struct client *client,
                                         struct client_producer_id *ret_number,
                                         struct pyr_error *reterr)
 {
-    struct client_call call = {.target = CLIENT_ANY,
-                               .is_idempotent = true,
-                               .deadline_ns = client_deadline_ns(client, timeout_ms)};
+    const struct client_route route = {.timeout_ms = timeout_ms};
+    struct client_call call;
     struct wire_message message = {.kind = WIRE_PRODUCER_ID,
                                    .as.producer_id = {.producer = -1, .epoch = -1}};
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
+    enum pyr_err err = client_run(client, &route, &message, &call, reterr);
     if (err == PYR_OK) {
         const struct wire_producer_id_response *response = &call.response.as.producer_id_response;
         *ret_number = (struct client_producer_id){response->producer, (int16_t)response->epoch};

@@ -13,7 +13,8 @@
  * treats its own operations the same way, except that the messages are function calls.
  *
  * Native clients find the controller themselves (`is_direct`). Their requests cannot be forwarded
- * while the controller may run release 0.1.0, whose ADMIN has no restore, topic version or quorum sizes.
+ * while the controller may run release 0.1.0, whose ADMIN has no restore, topic version or quorum
+ * sizes.
  *
  * Invariants:
  *   FWD-1  when a forwarded operation reports the controller's answer, this node's copy of the

@@ -20,7 +20,8 @@ struct group_op {
     union wire_any args; /* As in struct message_op. OP_OFFSETS_DELETE uses `offsets`. */
     union wire_any result;
 
-    /* The arguments that all requests share. Handlers ignore the fields of `args` with these names. */
+    /* The arguments that all requests share. Handlers ignore the fields of `args` with these
+     * names. */
     struct bytes group;
     struct bytes member;
     struct bytes instance;

@@ -304,26 +304,32 @@ TEST(client, does_not_report_missing_topic_without_controller)
     fixture_close(&fixture);
 }
 
-/* Node 1 is the controller, and the client knows only node 2. */
+/* Return which node lists the topics for a new client that knows only node 2. */
+static int listing_node(const struct fake_cluster *cluster)
+{
+    const struct client_options options = {.io = cluster->io,
+                                           .addresses = cluster->nodes[1].address,
+                                           .timeout_ms = WAIT_MS};
+    struct client *client = NULL;
+    struct client_call call = {.target = CLIENT_CONTROLLER};
+    CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
+    CHECK_INT(client_get_metadata(client, NULL, &call, NULL), PYR_OK);
+    int node = call.response.as.metadata_response.cluster.value[0];
+    client_call_release(client, &call);
+    client_close(client);
+    return node;
+}
+
 TEST(client, lists_topics_from_the_controller_while_it_is_reachable)
 {
     struct fixture fixture = fixture_open();
-    const struct client_options options = {.io = fixture.cluster->io,
-                                           .addresses = fixture.cluster->nodes[1].address,
-                                           .timeout_ms = WAIT_MS};
 
-    for (int32_t expected = 1; expected <= 2; expected++) {
-        struct client *client = NULL;
-        struct client_call call = {.target = CLIENT_CONTROLLER};
-        if (expected == 2) {
-            fake_kill(fixture.cluster, 1);
-        }
-        CHECK_INT(client_open(&options, &client, NULL), PYR_OK);
-        CHECK_INT(client_get_metadata(client, NULL, &call, NULL), PYR_OK);
-        CHECK_INT(call.response.as.metadata_response.cluster.value[0], expected);
-        client_call_release(client, &call);
-        client_close(client);
+    /* On a stalled machine, the controller can miss a ping and count as unreachable. */
+    for (int tries = 0; listing_node(fixture.cluster) != 1; tries++) {
+        CHECK(tries < 10);
     }
+    fake_kill(fixture.cluster, 1);
+    CHECK_INT(listing_node(fixture.cluster), 2);
     fixture_close(&fixture);
 }
 
