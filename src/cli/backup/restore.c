@@ -99,6 +99,7 @@ static enum pyr_err window_send(struct writer *writer, uint32_t *first, struct p
                         .payload = batch,
                         .as.produce = {.log = client_partition_log(client, writer->partition),
                                        .acks = WIRE_ACKS_RESTORE,
+                                       .timeout_ms = client_request_timeout_ms(client),
                                        .token = -1,
                                        .expected_end = batch_header_of(batch).base_offset}}};
     }
