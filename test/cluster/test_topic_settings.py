@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Sets, reads and resets every row of wire/topic_config.def through each front end. Covers admin/topic_json.c.
+"""Sets, reads and resets every row of wire/topic_config.def through each front end.
 
 The C and Python APIs get the same rows in bindings/python/tests/test_client.py, and the console in test_console.py.
 """

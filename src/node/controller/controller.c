@@ -471,8 +471,9 @@ static bool process_next_request(struct metadata_manager *manager)
     bool is_early = false;
     if (err != PYR_OK && !image_is_current(manager, op)) {
         is_early = true;
-        if (as_topic_op(op)) {
-            as_topic_op(op)->rejected = REQUEST_PART_NONE;
+        struct topic_op *topic = as_topic_op(op);
+        if (topic) {
+            topic->rejected = REQUEST_PART_NONE;
         }
         err = err_set(&error, PYR_ERR_BUSY,
                       "timed out waiting for a quorum to confirm that this node is the controller");
@@ -573,7 +574,8 @@ void controller_step(struct metadata_manager *manager)
 void controller_enqueue(struct broker_shard *broker, struct op *op)
 {
     struct metadata_manager *manager = broker->manager;
-    struct bytes name = as_topic_op(op) ? as_topic_op(op)->args.name : (struct bytes){0};
+    const struct topic_op *topic = as_topic_op(op);
+    struct bytes name = topic ? topic->args.name : (struct bytes){0};
 
     /* A name that is too long or contains a NUL would be truncated, and could match another
      * topic. */
