@@ -31,7 +31,7 @@ static const struct {
     {"backup", "back up topics to a directory, and restore them"},
     {"user", "manage users, passwords, tokens and quotas"},
     {"acl", "manage what users may do"},
-    {"config", "validate and print a node's configuration"},
+    {"config", "change settings, and check configuration files"},
     {"log", "inspect and repair a data directory offline"},
 };
 

@@ -58,6 +58,7 @@ const char *complete_operands(const struct args_command *command)
                                            {"HOST", ""},
                                            {"KIND", ""},
                                            {"OPERATION", ""},
+                                           {"SETTING", ""},
                                            {"STATEMENTS", ""},
                                            {"USER", ""},
                                            {"ACTION USER NAME", ""}};

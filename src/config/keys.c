@@ -87,10 +87,9 @@ size_t config_index(const char *path)
     return index;
 }
 
-int64_t config_number(const struct config *config, const char *path)
+int64_t config_number(const struct config_key *key, const void *values)
 {
-    const struct config_key *key = &config_table()->keys[config_index(path)];
-    const void *field = (const char *)config + key->offset;
+    const void *field = (const char *)values + key->offset;
     if (key->type == CONFIG_TYPE_FLAG) {
         return *(const bool *)field;
     }

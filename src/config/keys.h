@@ -204,8 +204,8 @@ bool config_find(const struct config_table *table, struct bytes path, size_t *re
 /** Return the index of the key @path, which must exist, in config_table(). */
 size_t config_index(const char *path);
 
-/** Return the value of the key @path, which must be a number, a flag or a choice. */
-int64_t config_number(const struct config *config, const char *path);
+/** Return the value of @key in @values. The key must be a scalar: a number, a flag or a choice. */
+int64_t config_number(const struct config_key *key, const void *values);
 
 /** Return whether @path names a section, such as "storage.wal". */
 bool config_is_section(const struct config_table *table, struct bytes path);

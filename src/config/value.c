@@ -328,3 +328,53 @@ void config_put_allowed_cli(const struct config_key *key, struct strbuf *text)
     }
     config_put_allowed(key, text);
 }
+
+/* -- Scalars outside a struct config -- */
+
+enum pyr_err config_parse_scalar(const struct config_key *key,
+                                 const char *text,
+                                 int64_t *ret_number,
+                                 struct pyr_error *reterr)
+{
+    struct config_key alone = *key;
+
+    union {
+        int64_t number;
+        uint32_t choice;
+        bool flag;
+    } field = {0};
+
+    alone.offset = 0;
+    if (!config_parse_value(&alone, &field, text)) {
+        char buffer[PYR_ERROR_MESSAGE_MAX];
+        struct strbuf allowed = strbuf_of(buffer, sizeof buffer);
+        config_put_allowed_cli(key, &allowed);
+        return err_set(reterr, PYR_ERR_INVALID, "found '%s'; allowed: %s", text, buffer);
+    }
+    *ret_number = config_number(&alone, &field);
+    return PYR_OK;
+}
+
+bool config_put_scalar(const struct config_key *key,
+                       int64_t number,
+                       bool with_unit,
+                       struct strbuf *text)
+{
+    if (key->type == CONFIG_TYPE_CHOICE || key->type == CONFIG_TYPE_FLAG) {
+        struct bytes rest = bytes_of_text(key->choices ? key->choices : "false|true");
+        struct bytes word;
+        for (int64_t index = 0; config_next_choice(&rest, &word); index++) {
+            if (index == number) {
+                strbuf_put_bytes(text, word);
+                return true;
+            }
+        }
+        return false;
+    }
+    if (with_unit && number > 0) {
+        put_amount(key, number, text);
+    } else {
+        strbuf_format(text, "%" PRId64, number);
+    }
+    return true;
+}

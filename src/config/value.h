@@ -8,6 +8,7 @@
 #ifndef CONFIG_VALUE_H
 #define CONFIG_VALUE_H
 
+#include "base/err.h"
 #include "config/keys.h"
 
 /** Set the field of @key in @values to its default. */
@@ -42,5 +43,18 @@ void config_put_allowed_cli(const struct config_key *key, struct strbuf *text);
 
 /** Pop the next word from @rest, a '|'-separated list. Return false at the end. */
 bool config_next_choice(struct bytes *rest, struct bytes *ret_word);
+
+/** Parse @text, in command-line syntax, as the number of the scalar @key. Fails with
+ * PYR_ERR_INVALID. */
+MUST_CHECK enum pyr_err config_parse_scalar(const struct config_key *key,
+                                            const char *text,
+                                            int64_t *ret_number,
+                                            struct pyr_error *reterr);
+
+/** The inverse of config_parse_scalar. Return false if @key has no choice with that @number. */
+bool config_put_scalar(const struct config_key *key,
+                       int64_t number,
+                       bool with_unit,
+                       struct strbuf *text);
 
 #endif /* CONFIG_VALUE_H */

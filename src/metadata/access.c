@@ -7,25 +7,18 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                   struct controller_result *ret_result,
                                   struct pyr_error *reterr)
 {
-    struct metadata_record record = {.kind = METADATA_RECORD_REQUEST};
-    bool has_id = memcmp(id, &(struct request_id){0}, sizeof *id) != 0;
     uint32_t count = metadata_image_counts(ctx->meta).access_entries;
+    bool is_retry = false;
 
-    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
-    if (has_id && metadata_image_request(ctx->meta, id, &record.as.request)) {
+    TRY(cluster_begin_alteration(ctx, id, &is_retry, ret_result, reterr));
+    if (is_retry) {
         return PYR_OK;
-    }
-    if (has_id) {
-        record.as.request = (struct cluster_request){.id = *id,
-                                                     .action = CLUSTER_ACTION_ALTER,
-                                                     .time_ms = ret_result->time_ms};
-        TRY(controller_result_add(ret_result, &record, reterr));
     }
     for (uint32_t index = 0; index < changes.count; index++) {
         const struct wire_access *entry = &changes.entries[index];
-        record = (struct metadata_record){.kind = METADATA_RECORD_ACCESS,
-                                          .is_tombstone = entry->is_deletion,
-                                          .as.access = *entry};
+        const struct metadata_record record = {.kind = METADATA_RECORD_ACCESS,
+                                               .is_tombstone = entry->is_deletion,
+                                               .as.access = *entry};
         TRY(access_check(entry, reterr));
         if (!entry->is_deletion && !metadata_image_has_access(ctx->meta, entry) &&
             ++count > WIRE_ACCESS_ENTRIES_MAX) {

@@ -105,6 +105,7 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
             meta->producer_ids_end = record->as.block.end;
         }
         break;
+    case METADATA_RECORD_SETTING:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
         break;

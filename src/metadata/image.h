@@ -164,6 +164,9 @@ bool metadata_image_next_request(const struct metadata_image *meta,
 /** Return whether @meta has a credential, quota or ACL that @entry would replace. */
 bool metadata_image_has_access(const struct metadata_image *meta, const struct wire_access *entry);
 
+/** Fill in the value of @setting, whose name is set. Return false if it has none. */
+bool metadata_image_setting(const struct metadata_image *meta, struct cluster_setting *setting);
+
 /** Advance @entry to the next credential, quota or ACL, sorted by user. Start with a zeroed struct.
  * The entry points into @meta, and is valid until the next record is applied. */
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry);
@@ -201,7 +204,7 @@ bool metadata_image_next_hosted(const struct metadata_image *meta,
 
 /* Identifies the node, topic, partition or cluster record that was added, updated or removed. */
 struct cluster_change {
-    enum metadata_record_kind kind; /* CLUSTER, NODE, PEER, TOPIC, PARTITION or ACCESS. */
+    enum metadata_record_kind kind; /* Never REQUEST or PRODUCER_BLOCK. */
     struct node_id node;            /* For NODE. */
     struct topic_id topic;          /* For TOPIC and PARTITION. */
     int32_t partition;              /* For PARTITION. */

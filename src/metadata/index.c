@@ -179,6 +179,7 @@ enum pyr_err index_put(struct kv_map *index,
         return put_row(index, request_key(&record->as.request), reterr);
     case METADATA_RECORD_PRODUCER_BLOCK:
     case METADATA_RECORD_ACCESS:
+    case METADATA_RECORD_SETTING:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:
@@ -227,6 +228,7 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
         break;
     case METADATA_RECORD_PRODUCER_BLOCK:
     case METADATA_RECORD_ACCESS:
+    case METADATA_RECORD_SETTING:
     case METADATA_RECORD_UNKNOWN:
     case METADATA_RECORD_CLUSTER:
     case METADATA_RECORD_NODE:

@@ -211,6 +211,16 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
     return next.kind == METADATA_RECORD_NODE;
 }
 
+bool metadata_image_setting(const struct metadata_image *meta, struct cluster_setting *setting)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_SETTING, .as.setting = *setting};
+    if (!find(meta, record, &record)) {
+        return false;
+    }
+    *setting = record.as.setting;
+    return true;
+}
+
 bool metadata_image_has_access(const struct metadata_image *meta, const struct wire_access *entry)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_ACCESS, .as.access = *entry};

@@ -294,6 +294,10 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
     case METADATA_RECORD_PRODUCER_BLOCK:
         code_block(codec, &record->as.block);
         break;
+    case METADATA_RECORD_SETTING:
+        record->as.setting.has_kafka_syntax = code_flag(codec, record->as.setting.has_kafka_syntax);
+        code_text(codec, record->as.setting.value, CLUSTER_SETTING_BYTES_MAX);
+        break;
     case METADATA_RECORD_ACCESS:
         code_access(codec, &record->as.access);
         break;
@@ -399,6 +403,9 @@ static void code_key(struct codec *codec, struct metadata_record *record)
         break;
     case METADATA_RECORD_REQUEST:
         code_bytes(codec, record->as.request.id.value, REQUEST_ID_BYTES);
+        break;
+    case METADATA_RECORD_SETTING:
+        code_text(codec, record->as.setting.name, CLUSTER_SETTING_BYTES_MAX);
         break;
     case METADATA_RECORD_ACCESS:
         code_access_key(codec, &record->as.access);

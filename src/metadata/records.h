@@ -15,6 +15,7 @@
  *     6     node id (2)                    the node's latest block of producer ids
  *     7     user, and which entry          a credential, a quota or an ACL (security/access.h)
  *     9     node id (2)                    the peer address of a node that was added at run time
+ *     10    the setting's name             a cluster setting (metadata/cluster_config.h)
  *
  * Values start with a version and are little-endian; see docs/reference/formats/metadata.md. A
  * newer version than the reader knows is rejected rather than half understood. Unknown kinds are
@@ -72,6 +73,7 @@ enum metadata_record_kind {
     METADATA_RECORD_PRODUCER_BLOCK = 6,
     METADATA_RECORD_ACCESS = 7,
     METADATA_RECORD_PEER = 9,
+    METADATA_RECORD_SETTING = 10,
 };
 
 /* The cluster's identity. */
@@ -185,6 +187,15 @@ struct cluster_producer_block {
     int64_t end;
 };
 
+enum { CLUSTER_SETTING_BYTES_MAX = 63 };
+
+/* The value of a cluster setting, as it was given. */
+struct cluster_setting {
+    char name[CLUSTER_SETTING_BYTES_MAX + 1]; /* A topic default has the topic setting's name. */
+    char value[CLUSTER_SETTING_BYTES_MAX + 1];
+    bool has_kafka_syntax;
+};
+
 /* A decoded record. */
 struct metadata_record {
     enum metadata_record_kind kind;
@@ -198,6 +209,7 @@ struct metadata_record {
         struct cluster_partition partition;
         struct cluster_request request;
         struct cluster_producer_block block;
+        struct cluster_setting setting;
         struct wire_access access; /* Its strings point into the encoded record. */
     } as;
 };

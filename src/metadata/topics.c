@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "config/config_limits.h"
+#include "metadata/cluster_config.h"
 #include "metadata/decommission.h"
 #include "metadata/partitions.h"
 
@@ -149,8 +150,7 @@ static enum pyr_err configure(const struct controller_ctx *ctx,
                               struct topic_edit edit,
                               struct pyr_error *reterr)
 {
-    struct cluster_topic defaults =
-        topic_from_defaults(&ctx->defaults, cluster_active_node_count(ctx->meta));
+    struct cluster_topic defaults = cluster_default_topic(ctx);
     if (defaults.rules.voter_count != topic->rules.voter_count) {
         topic_set_replication_factor(&defaults, topic->rules.voter_count);
     }
@@ -248,8 +248,8 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
                                     .configs = creation->configs,
                                     .is_creation = true};
     uint32_t node_count = cluster_active_node_count(ctx->meta);
-    struct cluster_topic topic =
-        topic_from_defaults(creation->is_internal ? &built_in : &ctx->defaults, node_count);
+    struct cluster_topic topic = creation->is_internal ? topic_from_defaults(&built_in, node_count)
+                                                       : cluster_default_topic(ctx);
 
     /* The configured quorums were chosen together, so they apply either all or not at all. */
     if (creation->replication_factor != 0 ||
@@ -543,4 +543,24 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
     topic.state = CLUSTER_TOPIC_ACTIVE;
     return change_state(ctx, &topic, &selector->request, CLUSTER_ACTION_RESTORE, ret_result,
                         reterr);
+}
+
+enum pyr_err cluster_begin_alteration(const struct controller_ctx *ctx,
+                                      const struct request_id *id,
+                                      bool *ret_is_retry,
+                                      struct controller_result *ret_result,
+                                      struct pyr_error *reterr)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_REQUEST};
+    bool has_id = memcmp(id, &(struct request_id){0}, sizeof *id) != 0;
+
+    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
+    *ret_is_retry = has_id && metadata_image_request(ctx->meta, id, &record.as.request);
+    if (!has_id || *ret_is_retry) {
+        return PYR_OK;
+    }
+    record.as.request = (struct cluster_request){.id = *id,
+                                                 .action = CLUSTER_ACTION_ALTER,
+                                                 .time_ms = ret_result->time_ms};
+    return controller_result_add(ret_result, &record, reterr);
 }

@@ -182,4 +182,12 @@ MUST_CHECK enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx
                                                 struct controller_result *result,
                                                 struct pyr_error *reterr);
 
+/** Start @ret_result for a change that concerns no topic. It records the request @id, unless that
+ * request has already been applied. */
+MUST_CHECK enum pyr_err cluster_begin_alteration(const struct controller_ctx *ctx,
+                                                 const struct request_id *id,
+                                                 bool *ret_is_retry,
+                                                 struct controller_result *ret_result,
+                                                 struct pyr_error *reterr);
+
 #endif /* METADATA_TOPICS_H */

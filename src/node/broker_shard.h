@@ -34,6 +34,7 @@
 #ifndef NODE_BROKER_SHARD_H
 #define NODE_BROKER_SHARD_H
 
+#include "metadata/cluster_config.h"
 #include "metadata/topic_settings.h"
 #include "node/identity.h"
 #include "partition/lifecycle.h"
@@ -128,10 +129,7 @@ struct broker_node {
     uint64_t timeout_ns;                 /* Minimum election timeout. */
     uint64_t silence_grace_ns;           /* The silence timeout minus the election timeout. */
     uint64_t heartbeat_ns;               /* Heartbeat interval. */
-    uint64_t delete_grace_ns;            /* How long a deleted topic can be restored. */
-    /* Downtime after which a node's replicas are reassigned; 0 means never. */
-    uint64_t replace_after_ns;
-    uint64_t (*anonymous_bytes)(void); /* Measures the process's memory; may be NULL. */
+    uint64_t (*anonymous_bytes)(void);   /* Measures the process's memory; may be NULL. */
 
     /* Advertised to peers. */
     const char *cluster_name;
@@ -146,10 +144,9 @@ struct broker_node {
     bool prefers_seeds; /* The setting node.prefer_configured_addresses. */
 
     struct topic_defaults topic_defaults;
-    uint32_t topic_partitions; /* For a Kafka client that does not give a partition count. */
-    bool auto_create_topics;   /* Create a missing topic when a Kafka client asks for it. */
-    bool use_mmap;             /* Read the segments of all topics through memory mappings. */
-    struct table_pool *tables; /* The memory for served tables. */
+    struct cluster_config config; /* The node's own values; read them with service_setting(). */
+    bool use_mmap;                /* Read the segments of all topics through memory mappings. */
+    struct table_pool *tables;    /* The memory for served tables. */
 
     /* Metadata log limits. Zeros select those of node_limits.h; tests use small values to trigger
      * trimming early. */

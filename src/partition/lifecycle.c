@@ -238,3 +238,17 @@ void shard_close(struct shard *shard)
     io_timer_stop(shard->loop, &shard->flush.timer);
     shard_free(shard);
 }
+
+void shard_set_rates(struct shard *shard,
+                     uint64_t compaction_bytes_per_s,
+                     uint64_t scrub_bytes_per_s)
+{
+    if (compaction_bytes_per_s != shard->options.compaction_bytes_per_s) {
+        shard->options.compaction_bytes_per_s = compaction_bytes_per_s;
+        compaction_on_rate_change(shard);
+    }
+    if (scrub_bytes_per_s != shard->options.scrub_bytes_per_s) {
+        shard->options.scrub_bytes_per_s = scrub_bytes_per_s;
+        scrub_on_rate_change(shard);
+    }
+}

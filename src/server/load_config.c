@@ -9,6 +9,7 @@
 #include "config/override.h"
 #include "config/read.h"
 #include "config/validate.h"
+#include "metadata/cluster_config.h"
 
 /* Scratch memory for reading the file. */
 struct reading {
@@ -102,15 +103,8 @@ struct topic_defaults settings_topic_defaults(const struct config *config)
     if (config->has_growing_quorums) {
         defaults.rules.voter_count = 0;
     }
-    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-        const char *path = topic_config_info(key)->node_key;
-        if (path) {
-            defaults.is_set[key] = true;
-            defaults.numbers[key] = config_number(config, path);
-        }
-    }
-    defaults.numbers[TOPIC_CONFIG_CLEANUP] += PYR_CLEANUP_DELETE; /* The key counts from 0. */
-    return defaults;
+    const struct cluster_config values = cluster_config_of_node(config);
+    return cluster_config_topic_defaults(&values, defaults);
 }
 
 void settings_describe(const struct config *config, struct settings_notes *ret_notes)

@@ -63,6 +63,7 @@ struct logger {
     int64_t node;
     uint32_t lines_per_second;
     _Atomic int level;
+    _Atomic int level_override; /* Replaces `level`, unless it is negative. */
     struct logger_line *lines;
     _Atomic(struct logger_line *) newest; /* The queue, in reverse order. */
     _Atomic uint32_t taken_count;
@@ -258,12 +259,18 @@ static void line_queue(struct logger *logger,
     }
 }
 
+static int level_min(const struct logger *logger)
+{
+    int level = logger->level_override;
+    return level >= 0 ? level : logger->level;
+}
+
 void logger_write(struct logger *logger,
                   enum logger_level level,
                   const char *event,
                   const struct logger_field *fields)
 {
-    if (!logger || (int)level < atomic_load(&logger->level)) {
+    if (!logger || (int)level < level_min(logger)) {
         return;
     }
     struct logger_event *row = event_of(logger, event);
@@ -282,7 +289,7 @@ void logger_write_unlimited(struct logger *logger,
                             const char *event,
                             const struct logger_field *fields)
 {
-    if (!logger || (int)level < atomic_load(&logger->level)) {
+    if (!logger || (int)level < level_min(logger)) {
         return;
     }
     struct logger_line *line = io_alloc(logger->io, sizeof *line, alignof(struct logger_line));
@@ -300,6 +307,13 @@ void logger_reopen(struct logger *logger)
 {
     atomic_store(&logger->wants_reopen, true);
     wake(logger);
+}
+
+void logger_override_level(struct logger *logger, int level)
+{
+    if (logger) {
+        logger->level_override = level;
+    }
 }
 
 void logger_set_level(struct logger *logger, enum logger_level level)
@@ -505,6 +519,7 @@ enum pyr_err logger_open(struct io *io,
     logger->lines_per_second =
         options->lines_per_second > 0 ? options->lines_per_second : LOGGER_LINES_PER_SECOND;
     logger->sink = options->sink > 0 ? options->sink : STDERR_FILENO;
+    atomic_init(&logger->level_override, -1);
     atomic_init(&logger->level, (int)options->level);
     logger->lines =
         io_alloc(io, LOGGER_LINES_MAX * sizeof *logger->lines, alignof(struct logger_line));

@@ -110,6 +110,9 @@ uint32_t logger_backlog(const struct logger *logger);
 /** Ask the logger thread to reopen the file after log rotation. Async-signal-safe. */
 void logger_reopen(struct logger *logger);
 
+/** Use @level instead of the configured level, or stop doing so if it is -1. Thread-safe. */
+void logger_override_level(struct logger *logger, int level);
+
 /** Set the minimum level. Thread-safe. */
 void logger_set_level(struct logger *logger, enum logger_level level);
 

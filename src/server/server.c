@@ -17,7 +17,9 @@
 #include "node/disk_space.h"
 #include "node/health.h"
 #include "node/peer/node_heartbeat.h"
+#include "node/service/metadata_view.h"
 #include "node/service/service.h"
+#include "node/service/settings.h"
 #include "node/service/table_memory.h"
 #include "node/service/view_publisher.h"
 #include "partition/reshard.h"
@@ -74,6 +76,7 @@ struct server {
     struct stats_peer peer_stats[CONFIG_NODES_MAX];
     struct transport_peer_counters peer_counters[CONFIG_NODES_MAX];
     struct broker_node node;
+    struct cluster_config applied; /* The cluster settings that shard 0 has applied. */
     struct stats *stats;
     struct tracer *tracer;
     struct profiler profiler;
@@ -338,8 +341,6 @@ static void node_fill(struct server *server)
         .timeout_ns = (uint64_t)config->election_timeout_ms * NS_PER_MS,
         .silence_grace_ns = grace_ms > 0 ? (uint64_t)grace_ms * NS_PER_MS : 0,
         .heartbeat_ns = (uint64_t)config->heartbeat_ms * NS_PER_MS,
-        .delete_grace_ns = (uint64_t)config->delete_grace_ms * NS_PER_MS,
-        .replace_after_ns = (uint64_t)config->replace_after_ms * NS_PER_MS,
         .anonymous_bytes = host_anonymous_bytes,
         .cluster_name = config->cluster_name,
         .client_address = config->advertised_address[0] ? config->advertised_address
@@ -350,8 +351,7 @@ static void node_fill(struct server *server)
         .http_address = server->http_advertised,
         .peer_address = config->peer_address,
         .rack = config->rack,
-        .topic_partitions = (uint32_t)config->topic_partitions,
-        .auto_create_topics = config->auto_create_topics,
+        .config = cluster_config_of_node(server->options.config),
         .seeds = server->seeds,
         .can_grow = server->options.config->has_node_list,
         .prefers_seeds = config->prefer_configured_addresses,
@@ -373,14 +373,18 @@ static void node_fill(struct server *server)
 
 /* Return the limit on client connections. It is lowered, with a warning, if clients could otherwise
  * take the file descriptors that the logs need. */
-static uint32_t connections_max(const struct server *server)
+static uint32_t connections_max(const struct server *server, uint64_t wanted)
 {
-    uint64_t wanted = (uint64_t)server->options.config->node.connections_max;
+    uint64_t configured = (uint64_t)server->options.config->node.connections_max;
     uint64_t files = server->options.host.files_max;
     uint64_t reserved = SERVER_FILES_RESERVED +
                         (uint64_t)server->dir.shards * SHARD_FILES_RESERVED +
                         peer_files(server, server->dir.shards);
     uint64_t allowed = files > 2 * reserved ? files - reserved : files / 2;
+    if (wanted > configured && allowed > configured) {
+        /* At startup, the segments were promised up to three quarters of the spare descriptors. */
+        allowed = configured + (allowed - configured) / 4;
+    }
     if (files == 0 || allowed >= wanted) {
         return (uint32_t)wanted;
     }
@@ -464,7 +468,8 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
         .pacer = &server->access.control.pacer,
         .node = &server->node,
         .network_bytes = (uint64_t)server->options.config->node.network_bytes_max,
-        .connections_max = connections_max(server),
+        .connections_max =
+            connections_max(server, (uint64_t)server->options.config->node.connections_max),
         .host_connections_max = (uint32_t)server->options.config->node.host_connections_max,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
@@ -521,10 +526,46 @@ static bool workers_set_state(struct server *server, enum worker_state state, ui
     return workers_await(server, deadline_ns);
 }
 
+/* Apply the cluster settings that concern the whole process, and log those that have changed. */
+static void apply_settings(struct server *server, struct broker_shard *broker)
+{
+    const struct cluster_config *config = &service_metadata(broker)->config;
+
+    logger_override_level(server->options.logger,
+                          (int)cluster_config_or(config, CLUSTER_CONFIG_LOG_LEVEL, -1));
+    tracer_set_slow_ms(server->tracer, service_setting(broker, CLUSTER_CONFIG_SLOW_REQUEST_MS));
+    socket_server_set_limits(
+        server->clients,
+        connections_max(server, (uint64_t)service_setting(broker, CLUSTER_CONFIG_CONNECTIONS)),
+        (uint32_t)service_setting(broker, CLUSTER_CONFIG_HOST_CONNECTIONS));
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (cluster_config_or(config, key, INT64_MIN) !=
+            cluster_config_or(&server->applied, key, INT64_MIN)) {
+            const struct topic_config_value value =
+                cluster_config_format(key, service_setting(broker, key), false);
+            LOG(server->options.logger, LOGGER_INFO, "setting_changed",
+                LOGGER_STRING("name", cluster_config_name(key, false)),
+                LOGGER_STRING("value", value.text),
+                LOGGER_STRING("source", config->is_set[key] ? "cluster" : "node"));
+        }
+    }
+    server->applied = *config;
+}
+
 static void on_loop_iteration(void *ctx, uint32_t index)
 {
     struct server *server = ctx;
+    struct worker *worker = &server->workers[index];
+    uint32_t config_version = service_metadata(worker->broker)->config_version;
+
     network_flush(&server->network, index);
+    if (worker->config_version != config_version) {
+        worker->config_version = config_version;
+        service_apply_settings(worker->broker);
+        if (index == 0) {
+            apply_settings(server, worker->broker);
+        }
+    }
     if (index == 0 && server->http_refusal) {
         health_on_refusal(server->workers[0].broker, "HTTP",
                           atomic_exchange(&server->http_refusal, NULL));

@@ -70,7 +70,8 @@ struct worker_options {
 struct worker {
     struct worker_options options;
     pthread_t thread;
-    sem_t reached; /* Semaphore posted on each state change. */
+    uint32_t config_version; /* The version of the cluster settings that the shard has applied. */
+    sem_t reached;           /* Semaphore posted on each state change. */
     _Atomic int wanted;
     _Atomic int state;
     _Atomic bool has_failed;

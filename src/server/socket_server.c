@@ -566,3 +566,11 @@ struct socket_server_counters socket_server_read_counters(const struct socket_se
     }
     return counters;
 }
+
+void socket_server_set_limits(struct socket_server *server,
+                              uint32_t connections_max,
+                              uint32_t host_connections_max)
+{
+    server->options.connections_max = connections_max;
+    server->options.host_connections_max = host_connections_max;
+}

@@ -45,8 +45,8 @@ struct socket_server_options {
     bool accepts_cert;
     struct pacer *pacer; /* NULL: new connections are not paced. */
     uint64_t network_bytes;
-    uint32_t connections_max;
-    uint32_t host_connections_max; /* The limit per IP address; 0 means no limit. */
+    _Atomic uint32_t connections_max;
+    _Atomic uint32_t host_connections_max; /* The limit per IP address; 0 means no limit. */
     uint32_t shard_count;
     /** Return whether the shard @broker can take no more requests for now. */
     bool (*is_overloaded)(const struct broker_shard *broker);
@@ -117,5 +117,10 @@ void processor_stop(struct processor *processor);
 
 /** Return whether @processor has neither a socket nor a session. */
 bool processor_is_empty(const struct processor *processor);
+
+/** Change the limits for new connections. Any thread may call this. */
+void socket_server_set_limits(struct socket_server *server,
+                              uint32_t connections_max,
+                              uint32_t host_connections_max);
 
 #endif /* SERVER_SOCKET_SERVER_H */

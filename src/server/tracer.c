@@ -192,6 +192,11 @@ void tracer_close(struct tracer *tracer)
     io_free(tracer->io, tracer);
 }
 
+void tracer_set_slow_ms(struct tracer *tracer, int64_t slow_ms)
+{
+    slow_log_set_threshold(tracer->slow_log, (uint64_t)slow_ms * NS_PER_MS);
+}
+
 struct broker_tracing tracer_shard_options(struct tracer *tracer, uint32_t shard_count)
 {
     const struct config_node *config = tracer->config;

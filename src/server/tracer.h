@@ -30,4 +30,7 @@ struct broker_tracing tracer_shard_options(struct tracer *tracer, uint32_t shard
 /* The routes, whose context is the tracer. */
 extern const struct http_route tracer_routes[];
 
+/** Change the threshold of the slow log. Any thread may call this. */
+void tracer_set_slow_ms(struct tracer *tracer, int64_t slow_ms);
+
 #endif /* SERVER_TRACER_H */

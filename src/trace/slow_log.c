@@ -31,7 +31,7 @@ struct slow_entries {
 struct slow_log {
     struct io *io;
     uint32_t node;
-    uint64_t threshold_ns;
+    _Atomic uint64_t threshold_ns;
     pthread_mutex_t lock;
     struct slow_entries entries;
 };
@@ -47,6 +47,11 @@ struct slow_log *slow_log_create(struct io *io, uint32_t node, uint64_t threshol
         (void)pthread_mutex_init(&log->lock, NULL);
     }
     return log;
+}
+
+void slow_log_set_threshold(struct slow_log *log, uint64_t threshold_ns)
+{
+    log->threshold_ns = threshold_ns;
 }
 
 void slow_log_destroy(struct slow_log *log)

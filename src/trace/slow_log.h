@@ -16,6 +16,9 @@ struct slow_log;
  * memory runs out. The caller must free it with slow_log_destroy. */
 struct slow_log *slow_log_create(struct io *io, uint32_t node, uint64_t threshold_ns);
 
+/** Change the threshold of @log. Any thread may call this. */
+void slow_log_set_threshold(struct slow_log *log, uint64_t threshold_ns);
+
 /** Free @log, which may be NULL. */
 void slow_log_destroy(struct slow_log *log);
 

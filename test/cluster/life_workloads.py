@@ -159,6 +159,16 @@ class TopicChurn(Workload):
         command(self.cluster, f"topic delete {topic}")
 
 
+class Settings(Workload):
+    """Changes cluster settings back and forth."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "settings", 7)
+
+    def step(self):
+        command(self.cluster, f"config set storage.scrub.bytes_per_s={self.steps % 3}MiB limits.connections={500 + self.steps}")
+
+
 class Backup(Workload):
     """Backs up the whole cluster, while retention, compaction and topic deletion change it."""
 

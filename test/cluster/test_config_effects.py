@@ -2,7 +2,8 @@
 """Tests that every configuration key changes the behavior of real nodes.
 
 Each key has a test value and a probe. The probe sets up the cluster and returns a predicate. The predicate must
-become true with the value set, and must stay false for the same length of time without it.
+become true with the value set, and must stay false for the same length of time without it. A key that can change at run time
+must have the same effect when `pyralog config set` sets it.
 """
 import collections
 import gzip
@@ -33,6 +34,7 @@ UNHURRIED = {"storage.cache_config.max_buffer_time_ms": 600000}
 SECONDS_MAX = 60
 AT_ONCE = 5
 PROBES = {}
+CHANGEABLE = re.findall(r'(?m)^CLUSTER_CONFIG\(\w+, "([^"]*)"', (harness.ROOT / "src/metadata/cluster_config.def").read_text())
 
 
 def key(name, value, nodes=1, beside=None):
@@ -277,12 +279,12 @@ def has_no_nng(cluster):
     return lambda: not any("nng" in path.read_text() for path in tasks.glob("*/comm"))
 
 
-@key("limits.connections", 2)
-@key("limits.connections_per_address", 2)
+@key("limits.connections", 16)
+@key("limits.connections_per_address", 16)
 def rejects_connections(cluster):
     def is_refused():
         with contextlib.suppress(OSError, wire.WireError), contextlib.ExitStack() as held:
-            for _ in range(3):
+            for _ in range(17):
                 held.enter_context(cluster.connect(1)).ask("PING")
             return False
         return True
@@ -523,11 +525,25 @@ def seconds_until(probe, nodes, settings, seconds_max):
         return time.monotonic() - begun
 
 
+def after_config_set(probe, name, value):
+    """Return a probe like @probe, which sets @name on the running cluster after it has started."""
+    def wrapped(cluster):
+        def start():
+            harness.Cluster.start(cluster)
+            typed(cluster, "config", "set", f"{name}={str(value).lower() if isinstance(value, bool) else value}")
+            harness.wait_for("the setting is applied", lambda: "setting_changed" in cluster.nodes[1].log.read_text())
+        cluster.start = start
+        return probe(cluster)
+    return wrapped
+
+
 def fault_of(name):
     value, nodes, beside, probe = PROBES[name]
     seconds = seconds_until(probe, nodes, {**beside, name: value}, SECONDS_MAX)
     if seconds is None:
         return "the setting had no effect"
+    if name in CHANGEABLE and seconds_until(after_config_set(probe, name, value), nodes, beside, SECONDS_MAX) is None:
+        return "pyralog config set had no effect"
     return "" if seconds_until(probe, nodes, beside, seconds) is None else "the probe also passes without the setting"
 
 

@@ -11,7 +11,7 @@ import rdkafka
 from rdkafka import Pointer, call
 
 TOPIC, BROKER = 2, 4  # Resource types.
-OVERRIDE, NODE_DEFAULT, BUILT_IN = 1, 4, 5  # Sources of a configuration.
+OVERRIDE, CLUSTER_DEFAULT, NODE_DEFAULT, BUILT_IN = 1, 3, 4, 5  # Sources of a configuration.
 
 
 def items_of(function, handle):
@@ -106,6 +106,36 @@ class KafkaAdmin(unittest.TestCase):
     def replicas(self, topic):
         rows = json.loads(rdkafka.kcat(self.bootstrap, "-L", "-J", "-t", topic))["topics"][0]["partitions"]
         return [[replica["id"] for replica in row["replicas"]] for row in rows]
+
+    def test_cluster_settings(self):
+        """cluster settings: changes are checked as a whole, reach every node and new topics, survive a restart, and can be undone"""
+        self.cluster = self.enterContext(harness.Cluster(3, {"kafka.default_partitions": 2}, with_proxy=False))
+        self.cluster.start()
+
+        def changed():
+            rows = json.loads(self.native("config", "list", "--json"))["settings"]
+            return {row["name"]: row["value"] for row in rows if row["source"] == "cluster"}
+
+        for wrong, message in {"log.level=loud": "allowed: .*debug", "storage.shards=2": "restart the node", "lag=1": "config list",
+                               "max.connections=1": "at least 16", "log.level": "log.level=VALUE",
+                               "log.cleaner.min.compaction.lag.ms=9 log.cleaner.max.compaction.lag.ms=8": "compaction.lag"}.items():
+            self.assertRegex(self.cluster.type("config", "set", "num.partitions=9", *wrong.split()).stderr, message)
+        self.assertEqual(changed(), {})
+        self.native("config", "set", "num.partitions=5", "topics.defaults.retention_ms=2h", "message.max.bytes=5000",
+                    "compression.type=uncompressed", "min.insync.replicas=3")
+        self.cluster.stop()
+        self.cluster.start()
+        self.assertEqual(changed()["topics.defaults.retention_ms"], "2h")
+        harness.wait_for("every node lists all brokers", lambda: all(
+            len(json.loads(rdkafka.kcat(node.kafka_address, "-L", "-J"))["brokers"]) == 3 for node in self.cluster.nodes.values()))
+        with Admin(self.cluster.kafka_bootstrap) as admin:
+            admin.create("new")
+            for node in "123":
+                harness.wait_for("the node has the setting", lambda: admin.describe(node, BROKER)["num.partitions"] == ("5", CLUSTER_DEFAULT))
+            topic = admin.describe("new")
+            self.assertEqual([topic[name][0] for name in ("retention.ms", "max.message.bytes", "min.insync.replicas")], ["7200000", "5000", "3"])
+        self.assertRegex(self.native("config", "unset", *changed()), "kafka.default_partitions +2 +node")
+        self.assertEqual(changed(), {})
 
     def test_topics(self):
         """kafka admin: topics are created, grown and deleted, and invalid requests get Kafka's error codes"""

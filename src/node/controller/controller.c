@@ -18,6 +18,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
 #include "node/reassignment.h"
+#include "node/service/settings.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)
 
@@ -40,7 +41,8 @@ static void update_unreachable_nodes(struct metadata_manager *manager)
 static void update_lost_nodes(struct metadata_manager *manager)
 {
     const struct broker_shard *broker = manager->broker;
-    uint64_t grace_ns = broker->node->replace_after_ns;
+    uint64_t grace_ns =
+        (uint64_t)service_setting(manager->broker, CLUSTER_CONFIG_REPLACE_AFTER_MS) * NS_PER_MS;
 
     manager->has_down_timers = true;
     for (int32_t node = 1; node < EPOCH_NODES; node++) {
@@ -192,6 +194,22 @@ enum pyr_err controller_change_access(struct metadata_manager *manager,
     return cluster_access_alter(ctx, &request, changes, &manager->change, reterr);
 }
 
+enum pyr_err controller_change_config(struct metadata_manager *manager,
+                                      const struct controller_ctx *ctx,
+                                      struct op *op,
+                                      struct pyr_error *reterr)
+{
+    const struct wire_admin *args = &((struct topic_op *)op)->args;
+    const struct request_id request = request_of(args);
+    const struct topic_config_changes changes = {args->configs, args->config_count,
+                                                 args->replaces_configs};
+    enum pyr_err err = cluster_config_alter(ctx, &request, changes, &manager->change, reterr);
+    if (err == PYR_ERR_INVALID) {
+        *ctx->ret_rejected = REQUEST_PART_CONFIG;
+    }
+    return err;
+}
+
 /* Return @op as a struct topic_op, or NULL if it is of another kind. */
 static struct topic_op *as_topic_op(struct op *op)
 {
@@ -314,7 +332,7 @@ static enum pyr_err purge_topics(struct metadata_manager *manager,
 {
     struct broker_shard *broker = manager->broker;
     struct node_id low = disk_space_find_low_node(broker);
-    int64_t grace_ms = (int64_t)(broker->node->delete_grace_ns / NS_PER_MS);
+    int64_t grace_ms = service_setting(broker, CLUSTER_CONFIG_DELETE_GRACE_MS);
     struct cluster_topic topic;
     if (low.value != 0 && metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_DELETED, &topic) &&
         topic.since_ms <= ctx->now_ms) {

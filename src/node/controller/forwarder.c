@@ -16,8 +16,8 @@ enum {
 #define SWEEP_NS  (100 * NS_PER_MS)
 
 /* The operations that can be forwarded, indexed by the field `action` of an ADMIN message. */
-static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER, OP_TOPIC_DELETE,
-                                       OP_REASSIGN, OP_ACCESS_ALTER};
+static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER,  OP_TOPIC_DELETE,
+                                       OP_REASSIGN,     OP_ACCESS_ALTER, OP_CONFIG_ALTER};
 
 #define ACTION_COUNT COUNT_OF(actions)
 

@@ -94,7 +94,7 @@ struct metadata_manager {
     struct replica_response append_result; /* Result of appending the change. */
     uint8_t *memory;                       /* Batch buffer of CLUSTER_DECISION_BYTES_MAX. */
     bool is_unreachable[EPOCH_NODES];      /* Nodes that were unreachable at the last check. */
-    bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ns. */
+    bool is_lost[EPOCH_NODES];             /* Nodes unreachable for longer than replace_after_ms. */
     uint64_t unreachable_ns[EPOCH_NODES];  /* When each node became unreachable. */
     /* True if this node, as controller, is timing how long other nodes have been unreachable. The
      * timers (`unreachable_ns`) must be cleared when it stops being controller. */
@@ -176,6 +176,7 @@ controller_op_fn controller_reassign;
 
 /** Store or delete credentials, quotas and ACLs. */
 controller_op_fn controller_change_access;
+controller_op_fn controller_change_config;
 
 /** Give @op a copy of @topic as its result. */
 void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic);

@@ -374,6 +374,18 @@ void access_list_start(struct broker_shard *broker, struct op *op)
 
 /* -- The audit of changes -- */
 
+static void put_setting_changes(const struct wire_admin *args, struct strbuf *text)
+{
+    strbuf_put(text, args->replaces_configs ? " (unsets all other settings)" : "");
+    for (uint32_t index = 0; index < args->config_count; index++) {
+        const struct wire_config_change *change = &args->configs[index];
+        strbuf_format(text, " %s=", topic_config_text(change->name).text);
+        strbuf_put_bytes(text, change->action == TOPIC_CONFIG_ACTION_DELETE
+                                   ? bytes_of_text("(unset)")
+                                   : change->value);
+    }
+}
+
 static void put_subject(const struct op *op, struct strbuf *text)
 {
     const struct topic_op *admin = is_topic_op(op) ? (const struct topic_op *)op : NULL;
@@ -383,6 +395,10 @@ static void put_subject(const struct op *op, struct strbuf *text)
     if (op->kind == OP_DECOMMISSION) {
         strbuf_format(text, " node %" PRId32 "%s", args->node_leave.node.value,
                       args->node_leave.is_back ? " (undo)" : "");
+        return;
+    }
+    if (op->kind == OP_CONFIG_ALTER) {
+        put_setting_changes(&((const struct topic_op *)op)->args, text);
         return;
     }
     if (op->kind == OP_NODE_ADD) {
@@ -444,7 +460,8 @@ void op_audit(const struct op *op)
     char data[2 * PYR_ERROR_MESSAGE_MAX];
     struct strbuf text = strbuf_of(data, sizeof data);
 
-    if ((op->status != STATUS_OK && !is_unsure) || (is_topic_op(op) && admin->args.is_dry_run)) {
+    if ((op->status != STATUS_OK && !is_unsure) ||
+        (op_rules_of(op)->is_forwardable && admin->args.is_dry_run)) {
         return;
     }
     /* Any user may create `__offsets`, and could fill the log by repeating that request. */

@@ -461,6 +461,12 @@ static void access_rebuild(struct draft *draft)
     }
 }
 
+static void config_rebuild(struct draft *draft)
+{
+    draft->next->view.config = cluster_config_load(draft->meta);
+    draft->next->view.config_version++;
+}
+
 /* Update @draft, the next version of the published cluster metadata. It starts as a copy of the
  * version @old, and receives the metadata changes made since then. */
 static void records_update(struct draft *draft, const struct view_version *old)
@@ -498,9 +504,11 @@ static void records_update(struct draft *draft, const struct view_version *old)
     if (is_far_behind) {
         topics_rebuild(draft);
         access_rebuild(draft);
+        config_rebuild(draft);
         return;
     }
     bool has_access_changes = false;
+    bool has_config_changes = false;
     for (uint64_t number = old->changes_end; number < next->changes_end; number++) {
         const struct cluster_change change = metadata_image_change(draft->meta, number);
         bool is_partition = change.kind == METADATA_RECORD_PARTITION;
@@ -511,6 +519,10 @@ static void records_update(struct draft *draft, const struct view_version *old)
             partition_load(draft, topic, change.partition);
         }
         has_access_changes |= change.kind == METADATA_RECORD_ACCESS;
+        has_config_changes |= change.kind == METADATA_RECORD_SETTING;
+    }
+    if (has_config_changes) {
+        config_rebuild(draft);
     }
     if (has_access_changes) {
         access_rebuild(draft);

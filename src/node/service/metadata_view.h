@@ -26,6 +26,7 @@
 
 #include <stdatomic.h>
 
+#include "metadata/cluster_config.h"
 #include "metadata/records.h"
 
 struct broker_shard;
@@ -92,6 +93,9 @@ struct metadata_view {
 
     struct access_table access; /* All credentials, quotas and ACLs. */
     bool has_quotas;
+
+    struct cluster_config config;
+    uint32_t config_version; /* Changes whenever `config` may have changed. */
 };
 
 /** Return this node's newest read-only copy of the cluster metadata, never NULL (VIW-1). Call this

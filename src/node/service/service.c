@@ -14,6 +14,7 @@
 #include "node/service/fetch.h"
 #include "node/service/group_host.h"
 #include "node/service/produce.h"
+#include "node/service/settings.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
 #include "wire/schema.h"

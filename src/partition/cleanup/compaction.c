@@ -249,6 +249,11 @@ static void compaction_charge(struct partition *partition)
     }
 }
 
+void compaction_on_rate_change(struct shard *shard)
+{
+    shard->cleaner.resume_ns = 0;
+}
+
 /* Clean up after a compaction that finished (@is_done) or failed. */
 static void compaction_end(struct partition *partition, bool is_done)
 {

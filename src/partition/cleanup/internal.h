@@ -45,4 +45,10 @@ void scrub_set_position(struct shard *shard, struct scrub_position position);
 /** Make the search for expired segments skip @partition, which is being removed. */
 void retention_skip_log(const struct partition *partition);
 
+/** End any pause that the previous rate limit of compaction has imposed. */
+void compaction_on_rate_change(struct shard *shard);
+
+/** End any pause that the previous rate limit of the scrub has imposed. */
+void scrub_on_rate_change(struct shard *shard);
+
 #endif /* CLEANUP_INTERNAL_H */

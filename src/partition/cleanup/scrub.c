@@ -42,6 +42,16 @@ void shard_scrub_start(struct shard *shard)
     }
 }
 
+void scrub_on_rate_change(struct shard *shard)
+{
+    const struct shard_scrub *scrub = &shard->scrub;
+    bool is_paused = scrub->is_in_pass || scrub->due_ns == IO_TIME_NEVER;
+
+    if (is_paused && !scrub->is_running && !shard->is_stopping) {
+        scrub_schedule(shard, io_now_mono_ns(shard->io));
+    }
+}
+
 void shard_scrub_stop(struct shard *shard)
 {
     ASSERT(!shard->scrub.is_running);
@@ -203,7 +213,7 @@ static void scrub_apply(struct shard *shard, struct work *work)
     if (err == PYR_ERR_CORRUPT || err == PYR_ERR_IO) {
         scrub_record_error(partition, err, &error);
     }
-    if (shard->is_stopping) {
+    if (shard->is_stopping || shard->options.scrub_bytes_per_s == 0) {
         return;
     }
     /* Count each step as at least SCRUB_COST_BYTES_MIN against the scrub's rate limit, because
@@ -218,7 +228,8 @@ void shard_scrub_step(struct shard *shard)
 {
     ASSERT(shard->scrub.is_in_pass || !shard->scrub.partition);
     struct shard_scrub *scrub = &shard->scrub;
-    bool is_over = shard->is_stopping || shard->failure.code != PYR_OK;
+    bool is_over = shard->is_stopping || shard->failure.code != PYR_OK ||
+                   shard->options.scrub_bytes_per_s == 0;
     if (scrub->is_running || is_over || io_now_mono_ns(shard->io) < scrub->due_ns) {
         return;
     }

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. The topic configurations are those of
- * wire/topic_config.h. A broker's configurations are read-only.
+ * wire/topic_config.h. The broker defaults are the settings of metadata/cluster_config.h.
  */
 #include <inttypes.h>
 
 #include "base/time_units.h"
 #include "group/group_limits.h"
 #include "node/broker_shard.h"
+#include "node/service/settings.h"
 #include "protocol/kafka/admin.h"
 #include "protocol/protocol_limits.h"
 
@@ -15,7 +16,7 @@ enum {
     RESOURCE_TOPIC = 2,
     RESOURCE_BROKER = 4,
     RESOURCE_BROKER_LOGGER = 8,
-    BROKER_CONFIGS_MAX = TOPIC_CONFIG_COUNT + 24,
+    BROKER_CONFIGS_MAX = CLUSTER_CONFIG_COUNT + 24,
     ALTER_TIMEOUT_MS = 25000, /* AlterConfigs has no timeout field; Java clients wait 30 s. */
 };
 
@@ -116,12 +117,16 @@ static void describe_topic(const struct description *description, const struct c
 {
     const struct kafka_describe_configs_request *request =
         &description->call->request.describe_configs;
+    const struct cluster_config *cluster = &service_metadata(description->call->broker)->config;
     bool is_broker = description->resource->resource_type == RESOURCE_BROKER;
 
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_config_info *info = topic_config_info(key);
         const char *name = is_broker ? info->broker_name : info->name;
         int8_t source = 0;
+        if (is_broker && cluster->is_set[CLUSTER_CONFIG_TOPIC + key]) {
+            continue; /* describe_settings() adds it. */
+        }
         struct kafka_describe_configs_config *config =
             name && kafka_config_source(topic, key, &source)
                 ? add_config(description, name, bytes_of_text(topic_config_value(topic, key).text),
@@ -130,7 +135,9 @@ static void describe_topic(const struct description *description, const struct c
         if (!config) {
             continue;
         }
+        const enum cluster_config_key setting = CLUSTER_CONFIG_TOPIC + key;
         config->config_source = source;
+        config->read_only = is_broker && !cluster_config_name(setting, true);
         if (request->include_synonyms) {
             add_synonyms(description->call, config, info);
         }
@@ -143,12 +150,34 @@ static void describe_topic(const struct description *description, const struct c
     }
 }
 
+/* Add the cluster settings that are set. If @with_unset, also add those that describe_topic() does
+ * not cover. */
+static void describe_settings(const struct description *description, bool with_unset)
+{
+    struct kafka_call *call = description->call;
+
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        bool is_set = service_metadata(call->broker)->config.is_set[key];
+        if (!is_set && (!with_unset || key >= CLUSTER_CONFIG_TOPIC)) {
+            continue;
+        }
+        const struct topic_config_value value =
+            cluster_config_format(key, service_setting(call->broker, key), true);
+        struct kafka_describe_configs_config *config =
+            add_config(description, cluster_config_name(key, true), bytes_of_text(value.text),
+                       cluster_config_type(key));
+        if (config) {
+            config->read_only = false;
+            config->config_source = is_set ? KAFKA_SOURCE_CLUSTER : KAFKA_SOURCE_NODE;
+        }
+    }
+}
+
 static void describe_broker(const struct description *description)
 {
     struct kafka_call *call = description->call;
     const struct broker_node *node = broker_node_of(call->broker);
-    const struct cluster_topic defaults =
-        topic_from_defaults(&node->topic_defaults, service_metadata(call->broker)->node_count);
+    const struct cluster_topic defaults = service_default_topic(call->broker);
 
     const struct {
         const char *name;
@@ -156,7 +185,6 @@ static void describe_broker(const struct description *description)
     } numbers[] = {
         {"broker.id", node->self.node.value},
         {"node.id", node->self.node.value},
-        {"num.partitions", node->topic_partitions},
         {"default.replication.factor", defaults.rules.voter_count},
         {"socket.request.max.bytes", KAFKA_REQUEST_BYTES_MAX},
         {"connections.max.idle.ms", KAFKA_IDLE_MS},
@@ -173,9 +201,7 @@ static void describe_broker(const struct description *description)
         add_config(description, numbers[index].name,
                    kafka_format(call, "%" PRId64, numbers[index].value), TOPIC_CONFIG_TYPE_INT);
     }
-    add_config(description, "auto.create.topics.enable",
-               bytes_of_text(node->auto_create_topics ? "true" : "false"),
-               TOPIC_CONFIG_TYPE_BOOLEAN);
+    describe_settings(description, true);
     add_config(description, "delete.topic.enable", bytes_of_text("true"),
                TOPIC_CONFIG_TYPE_BOOLEAN);
     add_config(description, "broker.rack",
@@ -201,8 +227,7 @@ static void describe_resource(const struct description *description)
     int8_t type = description->resource->resource_type;
     const struct view_topic *topic =
         type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : NULL;
-    bool is_this_node =
-        type == RESOURCE_BROKER && check_broker(call, name, outcome) && name.count > 0;
+    bool is_broker = type == RESOURCE_BROKER && check_broker(call, name, outcome);
 
     if (!kafka_check(call,
                      (struct acl_action){ACL_DESCRIBE_CONFIGS,
@@ -211,14 +236,16 @@ static void describe_resource(const struct description *description)
                      outcome)) {
         return;
     }
-    if (topic || is_this_node) {
+    if (topic || is_broker) {
         KAFKA_ROWS(call, description->result, configs,
                    topic ? TOPIC_CONFIG_COUNT : BROKER_CONFIGS_MAX);
         description->result->configs_count = 0;
     }
     if (topic) {
         describe_topic(description, &topic->topic);
-    } else if (is_this_node) {
+    } else if (is_broker && name.count == 0) {
+        describe_settings(description, false);
+    } else if (is_broker) {
         describe_broker(description);
     } else if (type == RESOURCE_TOPIC) {
         if (cluster_topic_is_internal(name) || kafka_check_name(call, name, outcome)) {
@@ -281,7 +308,8 @@ static bool check_changes(struct kafka_call *call,
     return true;
 }
 
-/* Accept and ignore the throttles that kafka-reassign-partitions sets. Reject anything else. */
+/* For a single broker, accept and ignore the throttles that kafka-reassign-partitions sets. Reject
+ * anything else. */
 static void alter_broker(struct kafka_call *call,
                          const struct topic_config_changes *changes,
                          struct kafka_outcome outcome)
@@ -296,8 +324,8 @@ static void alter_broker(struct kafka_call *call,
             !bytes_equal(name, bytes_of_text("follower.replication.throttled.rate")) &&
             !bytes_equal(name, bytes_of_text("replica.alter.log.dirs.io.max.bytes.per.second"))) {
             kafka_reject(outcome, KAFKA_INVALID_REQUEST,
-                         "Pyralog cannot change a broker's configuration while it runs; edit the "
-                         "node's configuration file and restart the node");
+                         "Pyralog changes a setting for all brokers at once; use "
+                         "--entity-default, or pyralog config set");
         }
     }
 }
@@ -328,18 +356,19 @@ static void alter_resources(struct kafka_call *call,
     for (uint32_t index = 0; index < count; index++) {
         struct kafka_alter_configs_result *result = &results[index];
         struct kafka_outcome outcome = KAFKA_OUTCOME(result);
+        bool is_broker = result->resource_type == RESOURCE_BROKER;
         if (counts[index] != 1) {
             kafka_reject(outcome, KAFKA_INVALID_REQUEST,
                          "the request names the resource more than once");
         } else if (!check_changes(call, &changes[index], outcome)) {
             continue;
-        } else if (result->resource_type == RESOURCE_BROKER) {
+        } else if (is_broker && result->resource_name.count > 0) {
             alter_broker(call, &changes[index], outcome);
-        } else if (result->resource_type != RESOURCE_TOPIC) {
+        } else if (!is_broker && result->resource_type != RESOURCE_TOPIC) {
             reject_resource_type(outcome);
-        } else if (kafka_check_name(call, result->resource_name, outcome)) {
-            struct topic_op *op =
-                kafka_topic_op(call, OP_TOPIC_ALTER, result->resource_name, ALTER_TIMEOUT_MS);
+        } else if (is_broker || kafka_check_name(call, result->resource_name, outcome)) {
+            struct topic_op *op = kafka_topic_op(call, is_broker ? OP_CONFIG_ALTER : OP_TOPIC_ALTER,
+                                                 result->resource_name, ALTER_TIMEOUT_MS);
             op->args.configs = changes[index].items;
             op->args.config_count = changes[index].count;
             op->args.replaces_configs = changes[index].replaces_all;

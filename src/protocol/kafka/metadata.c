@@ -17,6 +17,7 @@
 #include "node/broker_shard.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
+#include "node/service/settings.h"
 #include "protocol/kafka/call.h"
 #include "protocol/protocol_limits.h"
 
@@ -322,7 +323,8 @@ static void create_missing(struct kafka_call *call, const struct metadata_view *
         create->op.kind = OP_TOPIC_CREATE;
         create->op.timeout_ms = kafka_remaining_ms(call, KAFKA_AUTO_CREATE_MS);
         create->args.name = wanted->name;
-        create->args.partition_count = (int32_t)broker_node_of(call->broker)->topic_partitions;
+        create->args.partition_count =
+            (int32_t)service_setting(call->broker, CLUSTER_CONFIG_PARTITIONS);
         kafka_submit(call, &create->op, on_created, wanted);
     }
 }
@@ -372,8 +374,8 @@ static void resolve(struct kafka_call *call)
             topics[lookup->topic_count++] = topics[index];
         }
     }
-    if (request->allow_auto_topic_creation && broker_node_of(call->broker)->auto_create_topics &&
-        view->is_current) {
+    if (request->allow_auto_topic_creation &&
+        service_setting(call->broker, CLUSTER_CONFIG_AUTO_CREATE) && view->is_current) {
         create_missing(call, view);
     }
     kafka_then(call, await_leaders);

@@ -4,6 +4,7 @@
  * than once is rejected, and appears once in the response.
  */
 #include "node/broker_shard.h"
+#include "node/service/settings.h"
 #include "protocol/kafka/admin.h"
 
 static bool check_unique(uint32_t occurrences, struct kafka_outcome outcome)
@@ -104,9 +105,10 @@ static bool take_creation(struct kafka_call *call,
                             "the number of partitions must be at least 1, or -1 for the default");
     }
     op->args.replication_factor = MAX(wanted->replication_factor, 0);
-    op->args.partition_count = wanted->num_partitions > 0
-                                   ? wanted->num_partitions
-                                   : (int32_t)broker_node_of(call->broker)->topic_partitions;
+    op->args.partition_count =
+        wanted->num_partitions > 0
+            ? wanted->num_partitions
+            : (int32_t)service_setting(call->broker, CLUSTER_CONFIG_PARTITIONS);
     return true;
 }
 

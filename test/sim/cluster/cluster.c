@@ -193,8 +193,6 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .timeout_ns = cluster->options.timeout_ns,
                              .silence_grace_ns = cluster->options.silence_grace_ns,
                              .heartbeat_ns = cluster->options.timeout_ns / 10,
-                             .delete_grace_ns = cluster->options.grace_ns,
-                             .replace_after_ns = cluster->options.replace_after_ns,
                              .cluster_name = "test",
                              .client_address = node->address,
                              .kafka_address = node->kafka_address,
@@ -204,6 +202,10 @@ static enum pyr_err node_begin(struct cluster_sim_node *node, struct pyr_error *
                              .can_grow = cluster->options.can_grow,
                              .metadata_segment_bytes = cluster->options.metadata_segment_bytes,
                              .requests_max = cluster->options.requests_max};
+    int64_t *settings = node->node.config.numbers;
+    settings[CLUSTER_CONFIG_DELETE_GRACE_MS] = (int64_t)(cluster->options.grace_ns / NS_PER_MS);
+    settings[CLUSTER_CONFIG_REPLACE_AFTER_MS] =
+        (int64_t)(cluster->options.replace_after_ns / NS_PER_MS);
     memcpy(node->node.self.storage.value, node->dir.storage_id, STORAGE_ID_BYTES);
     for (uint32_t other = 0; other < CLUSTER_SIM_NODES_MAX; other++) {
         node->knows[other] = other < cluster->seed_count;
@@ -240,7 +242,7 @@ static enum pyr_err broker_begin(struct cluster_sim_broker *broker, struct pyr_e
                   .inline_from = node->cluster->options.inline_from,
                   .scrub_bytes_per_s = scrub_ns > 0 ? MIB : 0,
                   .scrub_interval_ns = scrub_ns,
-                  .delete_grace_ns = node->node.delete_grace_ns},
+                  .delete_grace_ns = node->cluster->options.grace_ns},
         .seed = prng_next(&node->cluster->prng),
         .fetch_bytes_max = node->cluster->options.fetch_bytes_max};
     return broker_open(broker->loop, &options, &broker->broker, &report, reterr);

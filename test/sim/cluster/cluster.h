@@ -41,7 +41,7 @@ struct cluster_sim_options {
     /* As in struct broker_node. If it is not 0, a node that is down refuses connections. */
     uint64_t silence_grace_ns;
     uint64_t grace_ns;         /* How long a deleted topic can be restored; 0: one hour. */
-    uint64_t replace_after_ns; /* As in struct broker_node. */
+    uint64_t replace_after_ns; /* The setting replication.replace_after_ms. */
     uint32_t shards[CLUSTER_SIM_NODES_MAX]; /* Shards per node; 0: one. */
     uint32_t mailbox_max;                   /* Mailbox capacity per shard; 0: ample. */
     uint64_t cache_bytes;                   /* Per shard; 0: 4 MiB. */

@@ -211,6 +211,12 @@ TEST(kafka_admin, alters_configurations_incrementally)
         {"missing", "retention.ms", "1", 0, "error 3"},
         {"4", "leader.replication.throttled.rate", "1000", 0, ""},
         {"4", "num.partitions", "2", 0, "error 42"},
+        {"", "num.partitions", "7", 0, ""},
+        {"", "num.partitions", "0", 0, "error 40"},
+        {"", "log.retention.ms", "5000", 0, ""},
+        {"", "log.retention.ms", NULL, 1, ""},
+        {"", "log.cleanup.policy", "compact", 2, "error 40"},
+        {"", "node.data_dir", "elsewhere", 0, "error 40"},
     };
     struct cluster_sim *cluster = start_cluster();
 
@@ -220,7 +226,7 @@ TEST(kafka_admin, alters_configurations_incrementally)
             .config_operation = cases[index].operation,
             .value = cases[index].value ? ask_text(cases[index].value) : (struct bytes){0}};
         struct kafka_incremental_alter_configs_resource resource = {
-            .resource_type = cases[index].resource[0] == '4' ? BROKER_RESOURCE : TOPIC_RESOURCE,
+            .resource_type = strlen(cases[index].resource) <= 1 ? BROKER_RESOURCE : TOPIC_RESOURCE,
             .resource_name = ask_text(cases[index].resource),
             .configs = &config,
             .configs_count = 1};
@@ -233,6 +239,8 @@ TEST(kafka_admin, alters_configurations_incrementally)
     CHECK_INT(topic_config_number(&view_topic_by_name(view, ask_text(ASK_TOPIC))->topic,
                                   TOPIC_CONFIG_CLEANUP),
               PYR_CLEANUP_COMPACT_DELETE);
+    CHECK_INT(cluster_config_or(&view->config, CLUSTER_CONFIG_PARTITIONS, -1), 7);
+    CHECK(!view->config.is_set[CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_RETENTION_MS]);
     cluster_sim_destroy(cluster);
 }
 

@@ -139,11 +139,11 @@ TEST(kafka_metadata, creates_a_topic_on_any_node_and_waits_for_its_leader)
         const char name[] = {(char)('a' + number), 0};
         struct broker_node *node =
             bytes_unconst(broker_node_of(cluster_sim_broker(cluster, number, 0)));
-        node->auto_create_topics = false;
+        node->config.numbers[CLUSTER_CONFIG_AUTO_CREATE] = false;
         CHECK_INT(ask_for(cluster, number, name, true).topics[0].error,
                   KAFKA_UNKNOWN_TOPIC_OR_PARTITION);
-        node->auto_create_topics = true;
-        node->topic_partitions = 4;
+        node->config.numbers[CLUSTER_CONFIG_AUTO_CREATE] = true;
+        node->config.numbers[CLUSTER_CONFIG_PARTITIONS] = 4;
 
         const struct answer answer = ask_for(cluster, number, name, true);
 

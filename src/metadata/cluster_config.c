@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "metadata/cluster_config.h"
+
+#include <inttypes.h>
+
+#include "config/value.h"
+#include "metadata/decommission.h"
+
+struct setting_row {
+    const char *node_name;
+    const char *kafka_name;
+    int64_t least;
+};
+
+static const struct config_key *node_key(const char *name)
+{
+    return &config_table()->keys[config_index(name)];
+}
+
+static enum topic_config topic_key(enum cluster_config_key key)
+{
+    return (enum topic_config)(key - CLUSTER_CONFIG_TOPIC);
+}
+
+static struct setting_row row_of(enum cluster_config_key key)
+{
+    static const struct setting_row rows[] = {
+#define CLUSTER_CONFIG(key, ...) {__VA_ARGS__},
+#include "metadata/cluster_config.def"
+    };
+    if (key < CLUSTER_CONFIG_TOPIC) {
+        return rows[key];
+    }
+    const struct topic_config_info *info = topic_config_info(topic_key(key));
+    if (info->group == TOPIC_CONFIG_GROUP_NO_EFFECT) {
+        return (struct setting_row){0};
+    }
+    return (struct setting_row){info->node_key, info->broker_name, 0};
+}
+
+/* The node's configuration counts cleanup policies from 0, and a topic from PYR_CLEANUP_DELETE. */
+static int64_t first_choice(enum cluster_config_key key)
+{
+    return key == CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_CLEANUP ? PYR_CLEANUP_DELETE : 0;
+}
+
+const char *cluster_config_name(enum cluster_config_key key, bool for_kafka)
+{
+    const struct setting_row row = row_of(key);
+    return (for_kafka && row.kafka_name) || !row.node_name ? row.kafka_name : row.node_name;
+}
+
+enum topic_config_type cluster_config_type(enum cluster_config_key key)
+{
+    static const enum topic_config_type types[] = {
+        [CONFIG_TYPE_NUMBER] = TOPIC_CONFIG_TYPE_INT,
+        [CONFIG_TYPE_BYTES] = TOPIC_CONFIG_TYPE_LONG,
+        [CONFIG_TYPE_MILLISECONDS] = TOPIC_CONFIG_TYPE_LONG,
+        [CONFIG_TYPE_FLAG] = TOPIC_CONFIG_TYPE_BOOLEAN,
+        [CONFIG_TYPE_CHOICE] = TOPIC_CONFIG_TYPE_STRING,
+    };
+
+    if (key >= CLUSTER_CONFIG_TOPIC) {
+        return topic_config_info(topic_key(key))->type;
+    }
+    return types[node_key(row_of(key).node_name)->type];
+}
+
+struct topic_config_value cluster_config_format(enum cluster_config_key key,
+                                                int64_t number,
+                                                bool for_kafka)
+{
+    const char *node_name = row_of(key).node_name;
+    struct topic_config_value value;
+    struct strbuf text = strbuf_of(value.text, sizeof value.text);
+
+    /* Kafka has choices that the node's configuration lacks, such as the codec "uncompressed". */
+    bool has_node_syntax =
+        node_name &&
+        config_put_scalar(node_key(node_name), number - first_choice(key), !for_kafka, &text);
+    if (key >= CLUSTER_CONFIG_TOPIC && (for_kafka || !has_node_syntax)) {
+        return topic_config_format(topic_key(key), number);
+    }
+    return value;
+}
+
+static bool is_named(struct bytes given, const char *name)
+{
+    return name && bytes_equal(given, bytes_of_text(name));
+}
+
+static enum pyr_err find_key(struct bytes name,
+                             enum cluster_config_key *ret_key,
+                             struct pyr_error *reterr)
+{
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (is_named(name, row_of(key).node_name) || is_named(name, row_of(key).kafka_name)) {
+            *ret_key = key;
+            return PYR_OK;
+        }
+    }
+    if (config_find(config_table(), name, &(size_t){0})) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "%s cannot be changed while the cluster runs; edit each node's "
+                       "configuration file and restart the node",
+                       topic_config_text(name).text);
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "'%.64s' is not a cluster setting; pyralog config list shows them",
+                   topic_config_text(name).text);
+}
+
+/* Check the value of @setting, whose key is @key, and store it in @config. */
+static enum pyr_err parse_into(struct cluster_config *config,
+                               enum cluster_config_key key,
+                               const struct cluster_setting *setting,
+                               struct pyr_error *reterr)
+{
+    const struct setting_row row = row_of(key);
+    int64_t number = 0;
+
+    if (key >= CLUSTER_CONFIG_TOPIC && (setting->has_kafka_syntax || !row.node_name)) {
+        TRY(topic_config_parse(topic_key(key), setting->value, &number, reterr));
+    } else {
+        TRY(config_parse_scalar(node_key(row.node_name), setting->value, &number, reterr));
+        number += first_choice(key);
+    }
+    if (number < row.least) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "as a cluster setting, it must be at least %" PRId64, row.least);
+    }
+    config->is_set[key] = true;
+    config->numbers[key] = number;
+    return PYR_OK;
+}
+
+struct cluster_config cluster_config_of_node(const struct config *node)
+{
+    struct cluster_config config = {0};
+
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (row_of(key).node_name) {
+            config.is_set[key] = true;
+            config.numbers[key] =
+                config_number(node_key(row_of(key).node_name), node) + first_choice(key);
+        }
+    }
+    return config;
+}
+
+/* Return the record that deletes @key. */
+static struct metadata_record tombstone_of(enum cluster_config_key key)
+{
+    struct metadata_record record = {.kind = METADATA_RECORD_SETTING,
+                                     .is_tombstone = true,
+                                     .as.setting = {.name = ""}};
+    const char *name = key < CLUSTER_CONFIG_TOPIC ? row_of(key).node_name
+                                                  : topic_config_info(topic_key(key))->name;
+    struct strbuf text = strbuf_of(record.as.setting.name, sizeof record.as.setting.name);
+    strbuf_put(&text, name);
+    return record;
+}
+
+struct cluster_config cluster_config_load(const struct metadata_image *meta)
+{
+    struct cluster_config config = {0};
+
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        struct cluster_setting setting = tombstone_of(key).as.setting;
+        if (cluster_config_name(key, false) && metadata_image_setting(meta, &setting)) {
+            /* A value that only a newer version understands is ignored. */
+            (void)parse_into(&config, key, &setting, NULL);
+        }
+    }
+    return config;
+}
+
+struct topic_defaults cluster_config_topic_defaults(const struct cluster_config *config,
+                                                    struct topic_defaults defaults)
+{
+    for (enum cluster_config_key key = CLUSTER_CONFIG_TOPIC; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (config->is_set[key]) {
+            defaults.is_set[topic_key(key)] = true;
+            defaults.numbers[topic_key(key)] = config->numbers[key];
+        }
+    }
+    return defaults;
+}
+
+struct cluster_topic cluster_default_topic(const struct controller_ctx *ctx)
+{
+    const struct cluster_config config = cluster_config_load(ctx->meta);
+    const struct topic_defaults defaults = cluster_config_topic_defaults(&config, ctx->defaults);
+    return topic_from_defaults(&defaults, cluster_active_node_count(ctx->meta));
+}
+
+/* Apply @change to @config, and add its record to @result. */
+static enum pyr_err apply_change(struct cluster_config *config,
+                                 const struct wire_config_change *change,
+                                 struct controller_result *result,
+                                 struct pyr_error *reterr)
+{
+    enum cluster_config_key key = 0;
+    TRY(find_key(change->name, &key, reterr));
+    struct metadata_record record = tombstone_of(key);
+    struct cluster_setting *setting = &record.as.setting;
+
+    config->is_set[key] = false;
+    if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
+        return controller_result_add(result, &record, reterr);
+    }
+    if (change->action != TOPIC_CONFIG_ACTION_SET || change->value.count >= sizeof setting->value) {
+        return err_set(reterr, PYR_ERR_INVALID, "set %s to a whole value of at most %d bytes",
+                       topic_config_text(change->name).text, CLUSTER_SETTING_BYTES_MAX);
+    }
+    record.is_tombstone = false;
+    setting->has_kafka_syntax = is_named(change->name, row_of(key).kafka_name);
+    struct strbuf text = strbuf_of(setting->value, sizeof setting->value);
+    strbuf_put(&text, topic_config_text(change->value).text);
+    if (parse_into(config, key, setting, reterr) != PYR_OK) {
+        err_wrap(reterr, "invalid %s", topic_config_text(change->name).text);
+        return PYR_ERR_INVALID;
+    }
+    return controller_result_add(result, &record, reterr);
+}
+
+/* Refuse defaults with which no topic could be created. */
+static enum pyr_err check_topic_defaults(const struct controller_ctx *ctx,
+                                         const struct cluster_config *config,
+                                         struct pyr_error *reterr)
+{
+    const struct topic_defaults defaults = cluster_config_topic_defaults(config, ctx->defaults);
+    const struct cluster_topic base =
+        topic_from_defaults(&defaults, MAX(metadata_image_counts(ctx->meta).nodes, 1));
+    struct cluster_topic topic = base;
+
+    return topic_settings_change(
+        &topic, &(struct topic_edit){.defaults = &base, .is_creation = true}, reterr);
+}
+
+enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
+                                  const struct request_id *id,
+                                  struct topic_config_changes changes,
+                                  struct controller_result *ret_result,
+                                  struct pyr_error *reterr)
+{
+    struct cluster_config config = cluster_config_load(ctx->meta);
+    bool is_retry = false;
+
+    TRY(cluster_begin_alteration(ctx, id, &is_retry, ret_result, reterr));
+    if (is_retry) {
+        return PYR_OK;
+    }
+    for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {
+        if (changes.replaces_all && config.is_set[key]) {
+            const struct wire_config_change reset =
+                topic_config_pair(cluster_config_name(key, false), NULL);
+            TRY(apply_change(&config, &reset, ret_result, reterr));
+        }
+    }
+    for (uint32_t index = 0; index < changes.count; index++) {
+        TRY(apply_change(&config, &changes.items[index], ret_result, reterr));
+    }
+    TRY(check_topic_defaults(ctx, &config, reterr));
+    TRY(cluster_expire_requests(ctx, ret_result, reterr));
+    controller_result_finish(ret_result);
+    return PYR_OK;
+}

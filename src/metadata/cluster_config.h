@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Cluster settings: node settings that are changed for all nodes while they run.
+ *
+ * The metadata log stores them, and they take precedence over each node's configuration. They are
+ * the rows of cluster_config.def, followed by the defaults of the topic settings. A setting has a
+ * name in the node's configuration, a name in Kafka's, or both. The name selects the syntax of the
+ * value: unlimited retention is topics.defaults.retention_ms=0, or log.retention.ms=-1.
+ *
+ * Threads: pure functions.
+ */
+#ifndef METADATA_CLUSTER_CONFIG_H
+#define METADATA_CLUSTER_CONFIG_H
+
+#include "config/keys.h"
+#include "metadata/topics.h"
+
+enum cluster_config_key {
+
+#define CLUSTER_CONFIG(key, ...) CLUSTER_CONFIG_##key,
+#include "metadata/cluster_config.def"
+    CLUSTER_CONFIG_TOPIC, /* Add an enum topic_config to get the key of its default. */
+    CLUSTER_CONFIG_COUNT = CLUSTER_CONFIG_TOPIC + TOPIC_CONFIG_COUNT
+};
+
+/* Values by key. Topic defaults have the numbers of wire/topic_config.h. */
+struct cluster_config {
+    bool is_set[CLUSTER_CONFIG_COUNT];
+    int64_t numbers[CLUSTER_CONFIG_COUNT];
+};
+
+/** Return the value of @key in @config, or @otherwise if it is not set. */
+static inline int64_t cluster_config_or(const struct cluster_config *config,
+                                        enum cluster_config_key key,
+                                        int64_t otherwise)
+{
+    return config->is_set[key] ? config->numbers[key] : otherwise;
+}
+
+/** Return the name of @key, preferring Kafka's if @for_kafka. Return NULL for a topic setting whose
+ * default cannot be changed. */
+const char *cluster_config_name(enum cluster_config_key key, bool for_kafka);
+
+/** Return the type under which Kafka's APIs report @key. */
+enum topic_config_type cluster_config_type(enum cluster_config_key key);
+
+/** Return @number as a value for the name that cluster_config_name returns. */
+struct topic_config_value cluster_config_format(enum cluster_config_key key,
+                                                int64_t number,
+                                                bool for_kafka);
+
+/** Return the values that the node configuration @node has for the cluster settings. */
+struct cluster_config cluster_config_of_node(const struct config *node);
+
+/** Return the settings that are stored in @meta. */
+struct cluster_config cluster_config_load(const struct metadata_image *meta);
+
+/** Return @defaults, overridden by those that are set in @config. */
+struct topic_defaults cluster_config_topic_defaults(const struct cluster_config *config,
+                                                    struct topic_defaults defaults);
+
+/** Return a nameless topic with the settings that the controller gives to a new topic. */
+struct cluster_topic cluster_default_topic(const struct controller_ctx *ctx);
+
+/** Make all of the untrusted @changes, or none. A retry of the request @id changes nothing. Fails
+ * with PYR_ERR_INVALID, or with PYR_ERR_UNSUPPORTED for a codec that is not built in. */
+MUST_CHECK enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
+                                             const struct request_id *id,
+                                             struct topic_config_changes changes,
+                                             struct controller_result *ret_result,
+                                             struct pyr_error *reterr);
+
+#endif /* METADATA_CLUSTER_CONFIG_H */

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/service/settings.h"
+
+#include "base/time_units.h"
+#include "node/controller/metadata_manager.h"
+#include "node/service/metadata_view.h"
+#include "node/service/op.h"
+
+struct cluster_topic service_default_topic(struct broker_shard *broker)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    const struct topic_defaults defaults =
+        cluster_config_topic_defaults(&view->config, broker->node->topic_defaults);
+    return topic_from_defaults(&defaults, view->node_count);
+}
+
+int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key)
+{
+    int64_t own = broker->node->config.numbers[key];
+
+    if (key >= CLUSTER_CONFIG_TOPIC) {
+        const struct cluster_topic topic = service_default_topic(broker);
+        own = topic_config_number(&topic, (enum topic_config)(key - CLUSTER_CONFIG_TOPIC));
+    }
+    return cluster_config_or(&service_metadata(broker)->config, key, own);
+}
+
+/* Return the part of the node's rate @key that one shard may use. */
+static uint64_t shard_share(struct broker_shard *broker, enum cluster_config_key key)
+{
+    uint32_t shards = broker->node->dir->shards;
+    return ((uint64_t)service_setting(broker, key) + shards - 1) / shards;
+}
+
+void service_apply_settings(struct broker_shard *broker)
+{
+    struct broker_tracing *tracing = &broker->tracing.options;
+
+    shard_set_rates(broker->shard, shard_share(broker, CLUSTER_CONFIG_COMPACTION_RATE),
+                    shard_share(broker, CLUSTER_CONFIG_SCRUB_RATE));
+    tracing->slow_ns =
+        (uint64_t)service_setting(broker, CLUSTER_CONFIG_SLOW_REQUEST_MS) * NS_PER_MS;
+    tracing->sample_one_in = (uint32_t)service_setting(broker, CLUSTER_CONFIG_SAMPLE_ONE_IN);
+}
+
+void settings_list_start(struct broker_shard *broker, struct op *op)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    struct wire_config_response *result = &((struct message_op *)op)->result.config_response;
+
+    /* Only the controller is sure to have every change that has been acknowledged. */
+    if (!service_controller_has_lease(broker)) {
+        op->leader = view->controller;
+        op_fail_as(broker, op, STATUS_NOT_LEADER, "this node is not the controller");
+        return;
+    }
+    struct wire_cluster_setting *rows =
+        region_alloc(&op->results, CLUSTER_CONFIG_COUNT, sizeof *rows);
+    *result = (struct wire_config_response){.settings = rows};
+    for (enum cluster_config_key key = 0; rows && key < CLUSTER_CONFIG_COUNT; key++) {
+        if (!cluster_config_name(key, false)) {
+            continue;
+        }
+        const struct topic_config_value value =
+            cluster_config_format(key, service_setting(broker, key), false);
+        rows[result->setting_count++] = (struct wire_cluster_setting){
+            .name = bytes_of_text(cluster_config_name(key, false)),
+            .kafka_name = bytes_of_text(cluster_config_name(key, true)),
+            .value = region_copy(&op->results, bytes_of_text(value.text)),
+            .is_set = view->config.is_set[key],
+            .is_topic_default = key >= CLUSTER_CONFIG_TOPIC};
+    }
+    op_complete(broker, op, STATUS_OK);
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The values that cluster settings (metadata/cluster_config.h) have on this node.
+ *
+ * Threads: the shard's thread.
+ */
+#ifndef SERVICE_SETTINGS_H
+#define SERVICE_SETTINGS_H
+
+#include "metadata/cluster_config.h"
+#include "node/service/service.h"
+
+/** Return the value of @key: the cluster's if it is set, and otherwise this node's own. */
+int64_t service_setting(struct broker_shard *broker, enum cluster_config_key key);
+
+/** Return a nameless topic with the settings that a new topic would get. */
+struct cluster_topic service_default_topic(struct broker_shard *broker);
+
+/** Pass the settings to the storage engine and the tracer of @broker. */
+void service_apply_settings(struct broker_shard *broker);
+
+/** Run OP_CONFIG_LIST. */
+void settings_list_start(struct broker_shard *broker, struct op *op);
+
+#endif /* SERVICE_SETTINGS_H */
