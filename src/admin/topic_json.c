@@ -63,15 +63,20 @@ static void put_schema(struct json *json, enum topic_config key)
     json_end(json);
 }
 
+static void put_group(struct json *json, enum topic_config_group group)
+{
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        if (topic_config_info(key)->group == group) {
+            put_schema(json, key);
+        }
+    }
+}
+
 void topic_put_schemas(struct json *json)
 {
     json_begin_object(json, NULL);
     for (enum topic_config_group group = 0; group <= TOPIC_CONFIG_GROUP_NO_EFFECT; group++) {
-        for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
-            if (topic_config_info(key)->group == group) {
-                put_schema(json, key);
-            }
-        }
+        put_group(json, group);
     }
     json_end(json);
 }

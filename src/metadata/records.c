@@ -259,7 +259,7 @@ static void code_access(struct codec *codec, struct wire_access *entry)
 {
     struct bytes *secrets[] = {&entry->salt, &entry->stored_key, &entry->server_key};
     CODE(codec, entry->number, 8);
-    for (size_t index = 0; index < COUNT_OF(secrets); index++) {
+    for (size_t index = 0; index < 3; index++) {
         CODE(codec, secrets[index]->count, 1);
         require(codec, secrets[index]->count <= WIRE_HASH_BYTES_MAX);
         code_slice(codec, secrets[index]);
