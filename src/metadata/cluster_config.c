@@ -125,6 +125,9 @@ static enum pyr_err parse_into(struct cluster_config *config,
         TRY(config_parse_scalar(node_key(row.node_name), setting->value, &number, reterr));
         number += first_choice(key);
     }
+    if (setting->value[0] == '\0') {
+        return err_set(reterr, PYR_ERR_INVALID, "the value is empty; unset the setting instead");
+    }
     if (number < row.least) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "as a cluster setting, it must be at least %" PRId64, row.least);

@@ -144,4 +144,9 @@ MUST_CHECK enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr
  * if opening the log made such a repair. */
 bool partition_protect_metadata(struct partition *partition);
 
+/** Change the two rate limits of struct shard_options. */
+void shard_set_rates(struct shard *shard,
+                     uint64_t compaction_bytes_per_s,
+                     uint64_t scrub_bytes_per_s);
+
 #endif /* PARTITION_LIFECYCLE_H */

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Tests that librdkafka can administer topics, and that each effective topic configuration takes effect."""
+"""Tests that librdkafka can administer topics, and that each effective topic configuration takes effect.
+
+Also covers cluster settings: metadata/cluster_config.c, node/service/settings.c and cli/cluster/settings.c.
+"""
 import ctypes
 import json
 import time

@@ -5,6 +5,7 @@
 #include "node/controller/metadata_manager.h"
 #include "node/service/metadata_view.h"
 #include "node/service/op.h"
+#include "partition/lifecycle.h"
 
 struct cluster_topic service_default_topic(struct broker_shard *broker)
 {

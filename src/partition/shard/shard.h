@@ -168,9 +168,4 @@ MUST_CHECK enum pyr_err partition_commit_to(struct partition *partition,
 /** Ask for a checkpoint at the next step. */
 void shard_checkpoint_request(struct shard *shard);
 
-/** Change the two rate limits of struct shard_options. */
-void shard_set_rates(struct shard *shard,
-                     uint64_t compaction_bytes_per_s,
-                     uint64_t scrub_bytes_per_s);
-
 #endif /* SHARD_SHARD_H */
