@@ -26,7 +26,8 @@
  * cli/common/terminal.c and admin/describe.c; and with
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
  * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
- * protocol/http/users.c and admin/http_auth.c.
+ * protocol/http/users.c and admin/http_auth.c. cluster/test_http_api.py also covers
+ * client/admin/call.c and cli/cluster/admin.c.
  */
 #include <signal.h>
 #include <stdio.h>

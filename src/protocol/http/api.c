@@ -50,15 +50,20 @@ enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *re
 {
     struct http_api *api = request->ctx;
     (void)pthread_mutex_lock(&api->lock);
-    enum pyr_err err =
-        api->is_stopping ? err_set(reterr, PYR_ERR_CLOSED, "the node is stopping") : PYR_OK;
+    enum pyr_err err = PYR_OK;
+    if (api->is_stopping) {
+        err = err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
+    }
     if (err == PYR_OK && !request->login && !api->client) {
         err = http_api_open_client(api, &(struct client_login){0}, &api->client, reterr);
     }
     request->client = request->login ? request->client : api->client;
     (void)pthread_mutex_unlock(&api->lock);
     bool has_body = request->method[0] == 'P'; /* POST, PUT or PATCH. */
-    return err == PYR_OK && has_body ? body_parse(request, reterr) : err;
+    if (err == PYR_OK && has_body) {
+        return body_parse(request, reterr);
+    }
+    return err;
 }
 
 void http_api_stop(struct http_api *api)
