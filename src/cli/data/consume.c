@@ -244,10 +244,10 @@ static enum pyr_err print_batch(struct consume *consume,
         /* The consumer has rewound. Keep the group from committing that position. */
         pyr_consumer_unassign(consume->consumer, consume->name, (int32_t)batch->partition);
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "%s-%" PRIu32 ": the offset to read is out of range: the log ends, or was "
-                       "truncated, at offset %" PRId64 "%s",
+                       "%s-%" PRIu32 ": the records from offset %" PRId64
+                       " on were lost in disk failures, or were never written%s",
                        consume->name, batch->partition, batch->gap_first,
-                       consume->options->group ? "; choose another with 'pyralog group reset'"
+                       consume->options->group ? "; choose an offset with 'pyralog group reset'"
                                                : "");
     }
     if (batch->gap == PYR_GAP_DELETED) {

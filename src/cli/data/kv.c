@@ -365,15 +365,25 @@ static enum pyr_err export_table(struct kv_cli *cli, struct pyr_error *reterr)
 
 /* -- Watch -- */
 
+static void print_position(const struct kv_cli *cli, struct pyr_kv_watch *watch)
+{
+    struct pyr_kv_info info;
+    pyr_kv_describe(cli->kv, &info);
+    const int64_t *versions = pyr_kv_watch_position(watch);
+    for (uint32_t index = 0; index < info.partitions; index++) {
+        (void)fprintf(stderr, "%s%" PRId64, index == 0 ? "to continue, use --from=" : ",",
+                      versions[index]);
+    }
+    (void)fputc('\n', stderr);
+}
+
 static enum pyr_err watch_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
     const struct pyr_kv_range range = range_of(&cli->options);
-    struct pyr_kv_info info;
     struct pyr_kv_watch *watch = NULL;
     struct pyr_record change;
     int64_t left = cli->options.limit > 0 ? cli->options.limit : INT64_MAX;
 
-    pyr_kv_describe(cli->kv, &info);
     enum pyr_err err = http_table_watch_open(cli->kv, &range, cli->options.from, &watch, reterr);
     while (err == PYR_OK && left > 0 && fflush(stdout) == 0 &&
            !interrupt_is_requested(&cli->session->interrupt)) {
@@ -391,12 +401,7 @@ static enum pyr_err watch_table(struct kv_cli *cli, struct pyr_error *reterr)
     }
     /* After a failed write, the position would be past a change that was not printed. */
     if (err == PYR_OK && fflush(stdout) == 0 && !ferror(stdout)) {
-        const int64_t *versions = pyr_kv_watch_position(watch);
-        for (uint32_t index = 0; index < info.partitions; index++) {
-            (void)fprintf(stderr, "%s%" PRId64, index == 0 ? "to continue, use --from=" : ",",
-                          versions[index]);
-        }
-        (void)fputc('\n', stderr);
+        print_position(cli, watch);
     }
     pyr_kv_watch_close(watch);
     return err;
