@@ -19,14 +19,14 @@
 /* Evaluate @call once, and return its error from the calling function if it fails. A function that
  * has something to release jumps to its cleanup with `goto` instead. The loop gives the variable a
  * scope without braces, which would count against the caller's limit on nesting. */
-#define TRY(call) /* NOLINTNEXTLINE(readability-braces-*,bugprone-infinite-loop): see above */ \
-    for (enum pyr_err try_err = (call); try_err != PYR_OK;)                                    \
-    return try_err
+#define TRY(call) RETURN_IF(enum pyr_err try_err = (call), try_err != PYR_OK, try_err)
+#define RETURN_IF(declaration, condition, result)                                \
+    /* NOLINTNEXTLINE(readability-braces-*,bugprone-infinite-loop): see above */ \
+    for (declaration; condition;)                                                \
+    return result
 
 /* Like TRY, where @call and the calling function return 0 or an errno value. */
-#define TRY_ERRNO(call) /* NOLINTNEXTLINE(readability-braces-*,bugprone-infinite-loop): as TRY */ \
-    for (int try_errnum = (call); try_errnum != 0;)                                               \
-    return try_errnum
+#define TRY_ERRNO(call) RETURN_IF(int try_errnum = (call), try_errnum != 0, try_errnum)
 
 /** Return the name of @err, such as "PYR_ERR_CORRUPT"; "PYR_ERR_UNKNOWN" for a number not in the
  * table. */

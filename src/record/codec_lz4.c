@@ -9,6 +9,7 @@
  */
 #include <lz4frame.h>
 
+#include "base/assert.h"
 #include "base/endian.h"
 #include "record/codec_table.h"
 #include "record/compress.h"
@@ -63,6 +64,8 @@ static enum pyr_err frame_open(struct frame *frame,
 /* Bound the content size by the lengths of the blocks. liblz4 has no function for this. */
 static uint64_t frame_bound(const struct frame *frame)
 {
+    ASSERT(frame->info.blockSizeID >= LZ4F_max64KB); /* liblz4 rejects lower codes. */
+
     uint64_t block_bytes_max = (uint64_t)BLOCK_BYTES_MIN
                                << 2 * (frame->info.blockSizeID - LZ4F_max64KB);
     size_t checksum_bytes = frame->info.blockChecksumFlag ? LZ4F_BLOCK_CHECKSUM_SIZE : 0;

@@ -438,11 +438,11 @@ static bool log_id_get(struct bytes text, struct log_id *ret_log)
     }
     for (size_t index = 0; index < HEX_DIGITS; index++) {
         uint8_t digit = text.data[index];
-        bool is_letter = digit >= 'a' && digit <= 'f';
-        if (!is_letter && !is_digit((char)digit)) {
+        bool is_alpha = digit >= 'a' && digit <= 'f';
+        if (!is_alpha && !is_digit((char)digit)) {
             return false;
         }
-        int value = is_letter ? digit - 'a' + DECIMAL : digit - '0';
+        int value = is_alpha ? digit - 'a' + DECIMAL : digit - '0';
         log.value[index / 2] = (uint8_t)(log.value[index / 2] << 4 | value);
     }
     *ret_log = log;

@@ -134,11 +134,12 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
         struct arena_block *buddy = &arena->blocks[block_index(block) ^ block_units(block)];
         is_merged = buddy->is_free && buddy->bytes == block->bytes;
         if (is_merged) {
+            size_t merged_bytes = 2 * block->bytes;
             free_remove(arenas, buddy);
             struct arena_block *upper = MAX(buddy, block);
-            block = MIN(block, buddy);
-            block->bytes *= 2;
             upper->bytes = 0;
+            block = MIN(block, buddy);
+            block->bytes = merged_bytes;
         }
     }
     ASSERT((size_t)(block->data - arena->data) % block->bytes == 0); /* ARN-1 */
