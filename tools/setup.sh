@@ -34,14 +34,14 @@ packages_run=(
 packages_package=(debhelper dpkg-dev)
 packages_test=(
     g++ binutils mold libcmocka-dev librdkafka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
-    python3-dev python3-cffi python3-setuptools python3-pytest
+    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest
 )
 packages_fast=(clang-format)
 packages_deep=(clang clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
 packages_ci=(ca-certificates make patch dpkg-dev python3-venv)
 packages_peers=(librocksdb-dev liblmdb-dev etcd-server redis-server mmdebstrap)
 packages_interop=(rapidjson-dev openjdk-17-jdk-headless maven)
-packages_interop+=(debhelper lintian debootstrap systemd iproute2 curl python3-yaml mypy)
+packages_interop+=(debhelper lintian debootstrap systemd python3-yaml mypy)
 # Go and Node.js often come from their makers instead, and NodeSource's package conflicts with Debian's.
 command -v go >/dev/null || packages_interop+=(golang-go)
 command -v npm >/dev/null || packages_ci+=(npm)
@@ -52,7 +52,7 @@ packages_long=(
 # How to recognize a package without dpkg. The default is a program with the package's name.
 declare -A provides=(
     [gcc]="program cc" [ninja-build]="program ninja" [binutils]="program objdump"
-    [e2fsprogs]="program chattr" [util-linux]="program setpriv" [procps]="program pgrep"
+    [e2fsprogs]="program chattr" [util-linux]="program setpriv" [procps]="program pgrep" [iproute2]="program ip"
     [libc6-dev]="header stdio.h" [liburing-dev]="header liburing.h" [liblz4-dev]="header lz4.h"
     [libcjson-dev]="header cjson/cJSON.h" [libnng-dev]="header nng/nng.h" [libisal-dev]="header isa-l/crc.h"
     [libxxhash-dev]="header xxhash.h" [zlib1g-dev]="header zlib.h" [libzstd-dev]="header zstd.h"

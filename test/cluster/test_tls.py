@@ -512,6 +512,7 @@ class Growth(Case):
         # Without node 3, the metadata log has a majority only if nodes 1 and 2 accept node 4.
         cluster.kill(1, 2, 3, 4)
         cluster.launch(1, 2, 4)
+        harness.wait_for("a node answers", lambda: execute(*cluster.command("topic", "list"), *self.alice.options()).returncode == 0)
         self.assertEqual(sorted(self.pyralog("consume", "orders").split()), sorted(lines))
         cluster.launch(3)
 

@@ -38,13 +38,18 @@ class Authority:
     def __init__(self, directory, name="ca"):
         self.directory = Path(directory)
         self.cert, self.key = self.directory / f"{name}.crt", self.directory / f"{name}.key"
-        openssl("req", "-x509", *NEW_KEY, "-days", 1000, "-subj", f"/CN={name}", "-keyout", self.key, "-out", self.cert)
+        openssl("req", "-x509", *NEW_KEY, "-days", 1000, "-subj", f"/CN={name}", "-keyout", self.key, "-out", self.cert,
+                "-addext", "keyUsage=keyCertSign")
 
     def issue(self, name, node=None, host="IP:127.0.0.1", days=100):
         """Write a certificate for CN=@name. With @days=-1, it has expired."""
         cert, key = self.directory / f"{name}.crt", self.directory / f"{name}.key"
         names = host + (f",URI:pyralog://pyralog/node/{node}" if node else "")
         request = openssl("req", "-new", *NEW_KEY, "-subj", f"/O=test/CN={name}", "-addext", f"subjectAltName={names}", "-keyout", key)
-        openssl("x509", "-req", "-CA", self.cert, "-CAkey", self.key, "-days", days, "-copy_extensions", "copy", "-out", cert,
+        validity = ["-days", days]
+        # OpenSSL 3.4 added these options, and refuses a negative number of days.
+        if days < 0 and tuple(map(int, openssl("version").split()[1].split(b".")[:2])) >= (3, 4):
+            validity = ["-not_before", "20200101000000Z", "-not_after", "20200102000000Z"]
+        openssl("x509", "-req", "-CA", self.cert, "-CAkey", self.key, *validity, "-copy_extensions", "copy", "-out", cert,
                 stdin=request)
         return Identity(self.cert, cert, key)
