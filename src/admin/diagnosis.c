@@ -85,7 +85,6 @@ enum pyr_err diagnosis_open(struct client *client,
 
 void diagnosis_close(struct client *client, struct diagnosis *diagnosis)
 {
-    ASSERT(diagnosis->now != diagnosis->before || !diagnosis->now);
     view_close(client, diagnosis->before);
     view_close(client, diagnosis->now);
     free(diagnosis->findings);
@@ -207,7 +206,6 @@ void finding_say(char *text, const char *format, ...)
 
 struct finding *finding_add(struct findings *findings, const char *kind)
 {
-    ASSERT(findings->count <= FINDINGS_MAX);
     bool is_mild = false;
     bool is_warning = false;
     for (size_t index = 0; index < COUNT_OF(mild_kinds); index++) {
@@ -244,7 +242,6 @@ static bool has_lost_replica(const struct view_replica *replica)
     const struct snapshot_partition *partition = replica->partition;
     /* If no leader has written to any replica, a missing one is probably still being created. */
     bool has_begun = false;
-    ASSERT(partition->row != NULL);
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         has_begun |= partition->replicas[index].status.is_written;
     }
@@ -334,7 +331,6 @@ static bool has_same_problem(const struct view *view,
 static void group_add(struct group *group, const struct snapshot_partition *partition)
 {
     size_t bytes = strlen(group->names);
-    ASSERT(bytes < sizeof group->names);
     if (group->count++ < NAMED_MAX) {
         (void)snprintf(group->names + bytes, sizeof group->names - bytes, "%s%s",
                        bytes > 0 ? ", " : "", partition->name);

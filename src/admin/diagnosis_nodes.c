@@ -9,7 +9,6 @@
 #include "admin/diagnosis.h"
 #include "admin/format.h"
 #include "admin/rates.h"
-#include "base/assert.h"
 
 /* Thresholds for reporting a problem. */
 #define FLUSH_NS      UINT64_C(50000000) /* A median fsync this long is slow. */

@@ -161,7 +161,7 @@ static void read_node(struct doctor_node *node, const char *path)
         node->error.code = read_pages(node, out);
     }
     if (!out || fclose(out) != 0 || !node->after) {
-        (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory reading the node");
+        (void)err_set(&node->error, PYR_ERR_NO_MEMORY, "out of memory for the node's metrics");
     }
 }
 

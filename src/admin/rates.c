@@ -18,13 +18,11 @@ uint64_t histogram_delta(const struct histogram *before,
     uint64_t ns = 0;
     size_t cursor = 0;
     struct histogram_bucket bucket;
-    while (ret_ns && (double)seen < wanted && histogram_next(now, &cursor, &bucket)) {
+    while ((double)seen < wanted && histogram_next(now, &cursor, &bucket)) {
         seen += bucket.count - (has_restarted ? 0 : before->buckets[cursor - 1]);
         ns = bucket.last;
     }
-    if (ret_ns) {
-        *ret_ns = ns;
-    }
+    *ret_ns = ns;
     return count;
 }
 

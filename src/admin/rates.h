@@ -13,8 +13,8 @@
 /** Return the increase of a counter from @before to @now. */
 uint64_t counter_delta(uint64_t before, uint64_t now);
 
-/** Return the number of samples added between @before and @now. If @ret_ns is not NULL, store their
- * @percent percentile in it. */
+/** Return the number of samples added between @before and @now, and store their @percent
+ * percentile in *@ret_ns. */
 uint64_t histogram_delta(const struct histogram *before,
                          const struct histogram *now,
                          double percent,

@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/assert.h"
 #include "io/io.h"
 #include "metadata/records.h"
 #include "metadata/topics.h"
@@ -223,7 +222,6 @@ uint32_t view_merge_status(struct view *view,
     uint32_t shards = (uint32_t)number_of(shard, "shards");
     /* A shard's status is paginated; pages after the first only list more replicas. */
     bool is_later = *ret_next != '\0';
-    ASSERT(node->row != NULL);
     if (shards > 0 && shards <= DIR_SHARDS_MAX) {
         copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
         if (!is_later) {
@@ -284,13 +282,14 @@ static enum pyr_err request_metadata(struct client *client,
         client_call_release(client, &view->call);
         err = view_get_metadata(client, CLIENT_ANY, 0, name, &view->call, reterr);
     }
-    view->response = err == PYR_OK ? &view->call.response.as.metadata_response : NULL;
+    TRY(err);
+    view->response = &view->call.response.as.metadata_response;
     /* Only older nodes send an empty node list. */
-    if (view->response && view->response->node_count == 0) {
+    if (view->response->node_count == 0) {
         return err_set(reterr, PYR_ERR_BUSY,
                        "the node that responded has no cluster metadata yet; retry");
     }
-    return err;
+    return PYR_OK;
 }
 
 /* Add the partition of @topic that @row describes, with its replicas, to the cluster snapshot
@@ -322,7 +321,6 @@ static void add_metadata_log(struct view *view)
 {
     const struct wire_metadata_response *response = view->response;
     uint32_t nodes = MIN(response->node_count, CONFIG_NODES_MAX);
-    ASSERT(!view->meta);
     for (uint32_t index = 0; index < nodes; index++) {
         view->meta_nodes[index].node = response->nodes[index].node;
     }
@@ -370,7 +368,6 @@ static bool build_view(struct view *view)
     const struct wire_metadata_response *response = view->response;
     size_t partitions = 1;
     size_t replicas = response->node_count + (size_t)1; /* For the metadata log, and never 0. */
-    ASSERT(view->partition_count == 0);
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *topic = &response->topics[index];
         partitions += topic->partition_count;
@@ -422,7 +419,6 @@ static bool add_request(struct requests *requests,
                         uint32_t shard,
                         const char *subject)
 {
-    ASSERT(requests->count <= requests->capacity);
     if (requests->count == requests->capacity) {
         size_t capacity = 2 * requests->capacity + 1;
         struct request *rows = realloc(requests->rows, capacity * sizeof *rows);
@@ -489,8 +485,7 @@ static void send_round(struct client *client,
 {
     struct client_request *asked = calloc(IN_FLIGHT_MAX, sizeof *asked);
     for (size_t first = 0; asked && first < requests->count; first += IN_FLIGHT_MAX) {
-        size_t left = requests->count - first;
-        uint32_t count = left < IN_FLIGHT_MAX ? (uint32_t)left : IN_FLIGHT_MAX;
+        uint32_t count = (uint32_t)MIN(requests->count - first, IN_FLIGHT_MAX);
         struct request *rows = &requests->rows[first];
         for (uint32_t index = 0; index < count; index++) {
             asked[index] = build_request(client, rows[index].node->row->node, rows[index].shard,
@@ -587,7 +582,6 @@ static bool has_stale_leader(const struct view *view, const struct view_replica 
 /* Determine the leader of @partition; the highest epoch wins. */
 static void resolve_leader(const struct view *view, struct snapshot_partition *partition)
 {
-    ASSERT(partition->leader.value == 0);
     for (uint32_t index = 0; index < partition->all_replica_count; index++) {
         struct view_replica *replica = &partition->replicas[index];
         struct view_node *node = view_find_node(view, replica->node);
@@ -633,7 +627,6 @@ enum pyr_err view_open(struct client *client,
     for (uint32_t index = 0; index <= view->partition_count; index++) {
         resolve_leader(view, &view->partitions[index]);
     }
-    ASSERT(view->meta == &view->partitions[view->partition_count]);
     *ret_view = view;
     return PYR_OK;
 }
@@ -715,7 +708,6 @@ enum pyr_err view_scope(const struct view *view,
         return err_set(reterr, PYR_ERR_NOT_FOUND,
                        "topic or partition '%s' not found; see pyralog topic list", name);
     }
-    ASSERT(end <= view->partition_count + 1);
     *ret_first = first;
     *ret_count = end - first;
     return PYR_OK;

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "profile/resources.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "base/json.h"

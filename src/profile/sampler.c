@@ -99,9 +99,7 @@ enum pyr_err sampler_open(struct sampler *sampler,
     (void)pthread_mutex_lock(&samplers.lock);
     enum pyr_err err = take_slot(sampler, period_ns, reterr);
     (void)pthread_mutex_unlock(&samplers.lock);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     sampler_set_table(sampler, table);
     int error = sampler_scan_threads(sampler);
     if (error != 0) {

@@ -212,11 +212,12 @@ enum pyr_err secret_read_file(const char *path,
         count--;
     }
     ret_secret[is_whole ? count : 0] = '\0';
-    return count > 0 && strcspn(ret_secret, "\n") == count
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_INVALID,
-                         "the secret file '%s' must hold one line of 1 to %d bytes", path,
-                         SECRET_BYTES_MAX - 2);
+    if (count > 0 && strcspn(ret_secret, "\n") == count) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "the secret file '%s' must hold one line of 1 to %d bytes", path,
+                   SECRET_BYTES_MAX - 2);
 }
 
 void secret_erase(void *secret, size_t bytes)

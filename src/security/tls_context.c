@@ -74,12 +74,13 @@ enum pyr_err tls_context_check_node(const struct tls_context *context,
 {
     char uri[128];
     (void)snprintf(uri, sizeof uri, "pyralog://%s/node/%d", context->options.cluster_name, node);
-    return has_uri(cert, uri, false)
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_FOREIGN,
-                         "the certificate is not that of node %d: it lacks the subject "
-                         "alternative name URI:%s",
-                         node, uri);
+    if (has_uri(cert, uri, false)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_FOREIGN,
+                   "the certificate is not that of node %d: it lacks the subject "
+                   "alternative name URI:%s",
+                   node, uri);
 }
 
 static enum pyr_err load_key(SSL_CTX *ssl, const char *path, struct pyr_error *reterr)

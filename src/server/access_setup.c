@@ -60,8 +60,10 @@ enum pyr_err server_access_open(struct server_access *access,
                                            .format = LOGGER_JSON,
                                            .node = config->node_id,
                                            .lines_per_second = AUDIT_LINES_PER_SECOND};
-    enum pyr_err err =
-        config->audit_file[0] ? logger_open(io, &options, &access->audit_file, reterr) : PYR_OK;
+    enum pyr_err err = PYR_OK;
+    if (config->audit_file[0]) {
+        err = logger_open(io, &options, &access->audit_file, reterr);
+    }
     if (err != PYR_OK) {
         err_wrap(reterr, "log.audit_file");
         return err;
@@ -75,11 +77,8 @@ enum pyr_err server_access_open(struct server_access *access,
     control->audit = config->auth_enabled || access->audit_file ? audit : NULL;
     control->audit_backlog = audit_backlog;
     control->ctx = access->audit_file ? access->audit_file : logger;
-    return config->admin_password_file[0] ? load_admin(control, config->admin_password_file, reterr)
-                                          : PYR_OK;
-}
-
-void server_access_close(struct server_access *access)
-{
-    logger_close(access->audit_file);
+    if (config->admin_password_file[0]) {
+        TRY(load_admin(control, config->admin_password_file, reterr));
+    }
+    return PYR_OK;
 }

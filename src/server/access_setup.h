@@ -15,14 +15,11 @@ struct server_access {
 };
 
 /** Initialize the zeroed @access. Audit events go to @logger unless log.audit_file is set. The
- * caller must call server_access_close, even after an error. */
+ * caller must close access->audit_file, even after an error. */
 MUST_CHECK enum pyr_err server_access_open(struct server_access *access,
                                            struct io *io,
                                            const struct config_node *config,
                                            struct logger *logger,
                                            struct pyr_error *reterr);
-
-/** Close the audit log. No shard may be running. */
-void server_access_close(struct server_access *access);
 
 #endif /* SERVER_ACCESS_SETUP_H */

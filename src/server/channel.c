@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <unistd.h>
 
 #include "base/endian.h"
 #include "node/service/access_ops.h"
@@ -91,6 +92,13 @@ static void schedule_read(struct channel *channel)
     }
 }
 
+static void cancel_read(struct channel *channel)
+{
+    if (list_is_linked(&channel->read_link)) {
+        list_remove(&channel->read_link);
+    }
+}
+
 static void on_resume(struct io_timer *timer)
 {
     schedule_read(timer->ctx);
@@ -144,11 +152,6 @@ static void log_event(const struct channel *channel,
         LOGGER_STRING("protocol", channel->protocol->name), LOGGER_STRING("reason", reason));
 }
 
-static const char *error_text(const struct channel *channel, int error)
-{
-    return error == TLS_FAILED ? tls_error(channel->stream.tls) : socket_error_text(error);
-}
-
 /* Stop delivering the requests of @channel, and enter @state. The next channel_flush() frees the
  * input buffers; they cannot be freed here, because the caller may still be reading them. */
 static void begin_ending(struct channel *channel, enum channel_state state, uint32_t within_ms)
@@ -159,9 +162,7 @@ static void begin_ending(struct channel *channel, enum channel_state state, uint
         (void)atomic_fetch_sub(&processor->server->host_counts[channel->host], 1);
         processor->ending_count++;
     }
-    if (list_is_linked(&channel->read_link)) {
-        list_remove(&channel->read_link);
-    }
+    cancel_read(channel);
     if (channel->resume.is_started) {
         io_timer_stop(broker_loop(processor->broker), &channel->resume);
     }
@@ -279,12 +280,11 @@ static void close_now(struct channel *channel)
 {
     struct processor *processor = channel->processor;
     ASSERT(channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING);
-    if (list_is_linked(&channel->read_link)) {
-        list_remove(&channel->read_link);
-    }
+    cancel_read(channel);
     /* Closing is not enough if a forked process has a copy of the descriptor. */
     (void)epoll_ctl(processor->epoll, EPOLL_CTL_DEL, channel->stream.fd, NULL);
-    channel->stream.ops->close(&channel->stream);
+    channel_stream_end_tls(&channel->stream);
+    (void)close(channel->stream.fd);
     (void)atomic_fetch_sub(&processor->socket_count, 1);
     processor->ending_count--;
     channel->state = CHANNEL_CLOSED;
@@ -357,7 +357,7 @@ static int write_once(struct channel *channel)
         skip -= MIN(skip, at->bytes);
     }
     ASSERT(gather.bytes > 0 && gather.bytes <= channel->unsent_bytes);
-    int error = channel->stream.ops->write(&channel->stream, gather.parts, gather.count, &written);
+    int error = channel_stream_write(&channel->stream, gather.parts, gather.count, &written);
     if (written > 0) {
         counter_add(&channel->processor->bytes_sent, written);
         progress_add(&channel->response, written);
@@ -385,7 +385,9 @@ void channel_flush(struct channel *channel)
         error = write_once(channel);
     }
     if (error != 0 && channel->state == CHANNEL_OPEN) {
-        channel_finish(channel, 0, error_text(channel, error));
+        channel_finish(channel, 0,
+                       error == TLS_FAILED ? tls_error(channel->stream.tls)
+                                           : socket_error_text(error));
     }
     if (channel->state == CHANNEL_FINISHING || channel->state == CHANNEL_REJECTING) {
         bool is_rejecting = channel->state == CHANNEL_REJECTING;
@@ -394,7 +396,8 @@ void channel_flush(struct channel *channel)
         if (error != 0 || channel->ending_ms == 0 || (is_done && !channel->first)) {
             close_now(channel);
         } else if (is_rejecting && !channel->first) {
-            channel->stream.ops->end_output(&channel->stream);
+            channel_stream_end_tls(&channel->stream);
+            (void)shutdown(channel->stream.fd, SHUT_WR); /* Fails only if the client is gone. */
         }
     }
     channel_wake(channel);
@@ -496,9 +499,7 @@ static bool grow_frame(struct channel *channel, size_t more)
         request_acquire(&processor->pool, channel->frame_bytes, channel->frame_filled + more);
     if (!frame) {
         processor->lacked_request_memory = true;
-        if (list_is_linked(&channel->read_link)) {
-            list_remove(&channel->read_link);
-        }
+        cancel_read(channel);
         list_push_back(&processor->starved, &channel->read_link);
         return false;
     }
@@ -600,7 +601,7 @@ static void on_tls_failed(struct channel *channel)
 {
     struct pyr_error error;
     (void)err_set(&error, PYR_ERR_INVALID, "%s", tls_error(channel->stream.tls));
-    channel->stream.ops = &channel_stream_plain;
+    channel->stream.is_encrypted = false;
     channel->stream.is_handshaking = false;
     channel->stream.is_writable = true;
     /* No queued response may be sent without encryption. Releasing one can queue another, unless
@@ -677,8 +678,8 @@ static size_t read_once(struct channel *channel)
     struct iovec parts[] = {{frame ? frame->data + channel->frame_filled : NULL, missing},
                             {ahead, read_ahead_bytes(channel)}};
     size_t bytes = 0;
-    int error = channel->stream.ops->read(&channel->stream, frame ? parts : parts + 1,
-                                          frame ? 2 : 1, &bytes);
+    int error =
+        channel_stream_read(&channel->stream, frame ? parts : parts + 1, frame ? 2 : 1, &bytes);
     counter_add(&channel->processor->bytes_received, bytes);
     if (error == TLS_FAILED) {
         on_tls_failed(channel);

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 static size_t total_bytes(const struct iovec *parts, int count)
 {
@@ -14,11 +13,16 @@ static size_t total_bytes(const struct iovec *parts, int count)
     return bytes;
 }
 
-static int plain_read(struct channel_stream *stream,
-                      struct iovec *parts,
-                      int count,
-                      size_t *ret_bytes)
+int channel_stream_read(struct channel_stream *stream,
+                        struct iovec *parts,
+                        int count,
+                        size_t *ret_bytes)
 {
+    if (stream->is_encrypted) {
+        int error = tls_read(stream->tls, parts, count, ret_bytes);
+        stream->is_readable = !tls_is_drained(stream->tls);
+        return error;
+    }
     struct msghdr message = {.msg_iov = parts, .msg_iovlen = (size_t)count};
     ssize_t bytes = recvmsg(stream->fd, &message, MSG_DONTWAIT);
     if (bytes == 0 || (bytes < 0 && errno != EAGAIN)) {
@@ -32,11 +36,16 @@ static int plain_read(struct channel_stream *stream,
     return 0;
 }
 
-static int plain_write(struct channel_stream *stream,
-                       struct iovec *parts,
-                       int count,
-                       size_t *ret_bytes)
+int channel_stream_write(struct channel_stream *stream,
+                         struct iovec *parts,
+                         int count,
+                         size_t *ret_bytes)
 {
+    if (stream->is_encrypted) {
+        int error = tls_write(stream->tls, parts, count, ret_bytes);
+        stream->is_writable = error != 0 || *ret_bytes > 0;
+        return error;
+    }
     struct msghdr message = {.msg_iov = parts, .msg_iovlen = (size_t)count};
     ssize_t bytes = sendmsg(stream->fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
     if (bytes < 0 && errno != EAGAIN) {
@@ -47,60 +56,9 @@ static int plain_write(struct channel_stream *stream,
     return 0;
 }
 
-static void plain_end_output(struct channel_stream *stream)
+void channel_stream_end_tls(struct channel_stream *stream)
 {
-    (void)shutdown(stream->fd, SHUT_WR); /* Fails only if the connection is already gone. */
+    if (stream->is_encrypted) {
+        tls_end_output(stream->tls);
+    }
 }
-
-static void plain_close(struct channel_stream *stream)
-{
-    (void)close(stream->fd);
-}
-
-const struct channel_stream_ops channel_stream_plain = {
-    .read = plain_read,
-    .write = plain_write,
-    .end_output = plain_end_output,
-    .close = plain_close,
-};
-
-/* -- TLS -- */
-
-static int secure_read(struct channel_stream *stream,
-                       struct iovec *parts,
-                       int count,
-                       size_t *ret_bytes)
-{
-    int error = tls_read(stream->tls, parts, count, ret_bytes);
-    stream->is_readable = !tls_is_drained(stream->tls);
-    return error;
-}
-
-static int secure_write(struct channel_stream *stream,
-                        struct iovec *parts,
-                        int count,
-                        size_t *ret_bytes)
-{
-    int error = tls_write(stream->tls, parts, count, ret_bytes);
-    stream->is_writable = error != 0 || *ret_bytes > 0;
-    return error;
-}
-
-static void secure_end_output(struct channel_stream *stream)
-{
-    tls_end_output(stream->tls);
-    plain_end_output(stream);
-}
-
-static void secure_close(struct channel_stream *stream)
-{
-    tls_end_output(stream->tls);
-    plain_close(stream);
-}
-
-const struct channel_stream_ops channel_stream_tls = {
-    .read = secure_read,
-    .write = secure_write,
-    .end_output = secure_end_output,
-    .close = secure_close,
-};

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The byte stream of a client connection. Every read and write goes through the function pointers
- * in struct channel_stream_ops, of which there is one set for plaintext and one for TLS.
+ * The byte stream of a client connection, with or without TLS.
  *
  * Sockets are nonblocking and edge-triggered. The event loop sets `is_readable` and `is_writable`,
  * and only the stream clears them, because only the stream knows whether it has buffered bytes.
@@ -16,9 +15,9 @@
 #include "security/tls_session.h"
 
 struct channel_stream {
-    const struct channel_stream_ops *ops;
     struct tls_session *tls; /* NULL without TLS. It outlives the socket. */
     int fd;
+    bool is_encrypted;   /* Cleared when TLS fails, so that further input can be discarded. */
     bool is_handshaking; /* The connection has not yet seen its TLS handshake succeed. */
     bool is_readable;
     bool is_writable;
@@ -26,21 +25,20 @@ struct channel_stream {
     bool has_hung_up; /* The client has closed its end. Unread bytes may remain. */
 };
 
-/* `read` and `write` return 0 or an errno value, and store the number of bytes in *@ret_bytes,
- * which is 0 if the call would block. The end of the input is reported as ECONNRESET, and a
- * failure of TLS as TLS_FAILED. */
-struct channel_stream_ops {
-    int (*read)(struct channel_stream *stream, struct iovec *parts, int count, size_t *ret_bytes);
-    int (*write)(struct channel_stream *stream, struct iovec *parts, int count, size_t *ret_bytes);
-    /** Tell the client that nothing more will be written. */
-    void (*end_output)(struct channel_stream *stream);
-    void (*close)(struct channel_stream *stream);
-};
+/** Return 0 or an errno value, and store the number of bytes in *@ret_bytes, which is 0 if the call
+ * would block. The end of the input is reported as ECONNRESET, and a TLS failure as TLS_FAILED. */
+int channel_stream_read(struct channel_stream *stream,
+                        struct iovec *parts,
+                        int count,
+                        size_t *ret_bytes);
 
-/* A socket without a filter. */
-extern const struct channel_stream_ops channel_stream_plain;
+/** Like channel_stream_read, but write. Nothing is written before a TLS handshake is complete. */
+int channel_stream_write(struct channel_stream *stream,
+                         struct iovec *parts,
+                         int count,
+                         size_t *ret_bytes);
 
-/* A socket with the session in `tls`. Nothing is written before the handshake is complete. */
-extern const struct channel_stream_ops channel_stream_tls;
+/** Tell a TLS client that nothing more will be written. */
+void channel_stream_end_tls(struct channel_stream *stream);
 
 #endif /* SERVER_CHANNEL_STREAM_H */

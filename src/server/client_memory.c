@@ -5,10 +5,6 @@
 #include "config/config_limits.h"
 #include "io/io.h"
 
-/* Size classes are powers of two plus space for a header, because large frames usually carry a
- * batch with a round size. */
-enum { CLASS_BYTES_FIRST = 256, CLASS_BYTES_HEADER = 256 };
-
 /* Minimum size of a buffer that grows as its frame arrives, and its growth factor. */
 enum { GROWTH_BYTES_MIN = 128, GROWTH_FACTOR = 4 };
 
@@ -42,21 +38,9 @@ void client_memory_deinit(struct client_memory *memory)
     transport_unreserve(memory->transport, memory->small_bytes_max * memory->shard_count);
 }
 
-/* Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
-static bool add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
-{
-    uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
-    do {
-        if (before + count > bytes_max) {
-            return false;
-        }
-    } while (!atomic_compare_exchange_weak(bytes, &before, before + count));
-    return true;
-}
-
 bool client_memory_reserve(struct client_memory *memory, struct memory_share *share, uint64_t bytes)
 {
-    if (!add_within(&share->bytes, bytes, share->bytes_max)) {
+    if (!pool_add_within(&share->bytes, bytes, share->bytes_max)) {
         return false;
     }
     if (!transport_reserve(memory->transport, bytes)) {
@@ -74,28 +58,11 @@ void client_memory_release(struct client_memory *memory, struct memory_share *sh
 
 /* -- Buffers -- */
 
-static size_t class_capacity(uint8_t class)
-{
-    return ((size_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
-}
-
-/* Return the index of the smallest standard buffer size that holds @count bytes, or REQUEST_CLASSES
- * if none does. */
-static uint8_t class_of(size_t count)
-{
-    uint8_t index = 0;
-    while (index < REQUEST_CLASSES && class_capacity(index) < count) {
-        index++;
-    }
-    return index;
-}
-
 /* Return the memory that a request of @count bytes takes. */
 static uint32_t buffer_bytes(size_t count)
 {
-    uint8_t index = class_of(count);
-    size_t capacity = index < REQUEST_CLASSES ? class_capacity(index) : count;
-    return (uint32_t)(sizeof(struct request_buffer) + capacity + CHANNEL_CALL_BYTES);
+    return (uint32_t)(sizeof(struct request_buffer) + pool_fit_of(count).capacity +
+                      CHANNEL_CALL_BYTES);
 }
 
 static void uncharge(struct request_pool *pool, const struct request_buffer *buffer)
@@ -112,7 +79,7 @@ static struct request_buffer *acquire(struct request_pool *pool, size_t count)
     struct client_memory *memory = pool->memory;
     struct request_buffer header = {.count = (uint32_t)count,
                                     .bytes = buffer_bytes(count),
-                                    .class = class_of(count)};
+                                    .class = (uint8_t)pool_fit_of(count).class};
     header.is_shared =
         count > CHANNEL_SMALL_BYTES || pool->small_bytes + header.bytes > memory->small_bytes_max;
     if (!header.is_shared) {
@@ -120,8 +87,7 @@ static struct request_buffer *acquire(struct request_pool *pool, size_t count)
     } else if (!client_memory_reserve(memory, &memory->requests, header.bytes)) {
         return NULL;
     }
-    struct request_buffer *buffer =
-        header.class < REQUEST_CLASSES ? pool->cached[header.class] : NULL;
+    struct request_buffer *buffer = header.class < POOL_CLASSES ? pool->cached[header.class] : NULL;
     if (buffer) {
         pool->cached[header.class] = buffer->next;
         pool->cached_bytes -= header.bytes;
@@ -144,7 +110,7 @@ static struct request_buffer *acquire_provisional(struct request_pool *pool,
                                                   uint64_t bytes_max)
 {
     uint32_t bytes = buffer_bytes(count);
-    if (!add_within(&pool->memory->provisional_bytes, bytes, bytes_max)) {
+    if (!pool_add_within(&pool->memory->provisional_bytes, bytes, bytes_max)) {
         return NULL;
     }
     struct request_buffer *buffer = acquire(pool, count);
@@ -191,7 +157,7 @@ void request_release(struct request_pool *pool, struct request_buffer *buffer)
     }
     request_confirm(pool, buffer);
     uncharge(pool, buffer);
-    if (buffer->class < REQUEST_CLASSES &&
+    if (buffer->class < POOL_CLASSES &&
         pool->cached_bytes + buffer->bytes <= CHANNEL_CACHED_BYTES_MAX) {
         buffer->next = pool->cached[buffer->class];
         pool->cached[buffer->class] = buffer;
@@ -203,7 +169,7 @@ void request_release(struct request_pool *pool, struct request_buffer *buffer)
 
 void request_pool_trim(struct request_pool *pool)
 {
-    for (uint32_t index = 0; index < REQUEST_CLASSES; index++) {
+    for (uint32_t index = 0; index < POOL_CLASSES; index++) {
         while (pool->cached[index]) {
             struct request_buffer *buffer = pool->cached[index];
             pool->cached[index] = buffer->next;

@@ -25,9 +25,7 @@
 #include <stdatomic.h>
 
 #include "server/channel_limits.h"
-#include "transport/transport.h"
-
-#define REQUEST_CLASSES 13
+#include "transport/buffer_pool.h"
 
 struct memory_share {
     uint64_t bytes_max;
@@ -65,7 +63,7 @@ struct request_pool {
     struct client_memory *memory;
     uint64_t small_bytes;
     uint64_t cached_bytes;
-    struct request_buffer *cached[REQUEST_CLASSES];
+    struct request_buffer *cached[POOL_CLASSES];
 };
 
 /** Divide @network_bytes, which is also the memory limit of @transport, among @shard_count

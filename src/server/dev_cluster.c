@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "server/dev_cluster.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -18,6 +17,7 @@
 #include "io/system.h"
 #include "server/load_config.h"
 #include "server/server.h"
+#include "transport/socket_address.h"
 
 /* Maximum settings per node: those that this file generates, and the total. */
 enum { OWN_MAX = 16, ASSIGNMENTS_MAX = 128 };
@@ -64,20 +64,13 @@ struct dev_cluster {
  * start fail. */
 static bool port_is_free(int64_t port)
 {
-    const int yes = 1;
-    struct sockaddr_in address = {.sin_family = AF_INET,
-                                  .sin_port = htons((uint16_t)port),
-                                  .sin_addr = {htonl(INADDR_LOOPBACK)}};
-    int handle = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    char text[32];
+    struct socket_addresses found;
+    int handle = -1;
     ASSERT(port > 0 && port <= UINT16_MAX);
-    /* Use SO_REUSEADDR like the nodes, to ignore sockets in TIME_WAIT. */
-    bool is_free =
-        handle >= 0 && setsockopt(handle, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
-        bind(handle, (const struct sockaddr *)(const void *)&address, sizeof address) == 0;
-    if (handle >= 0) {
-        (void)close(handle);
-    }
-    return is_free;
+    (void)snprintf(text, sizeof text, "127.0.0.1:%" PRId64, port);
+    return socket_resolve_tcp(text, AF_INET, &found) == 0 &&
+           socket_open_at(&found.addresses[0], false, &handle) == 0 && close(handle) == 0;
 }
 
 static int64_t port_at(const struct dev_cluster *dev_cluster, int64_t index, enum port_use use)
@@ -159,14 +152,15 @@ struct node_settings {
     size_t count;
 };
 
-/* Add an empty setting for the caller to fill. */
-static struct strbuf add_setting(struct node_settings *node_settings)
+ERR_PRINTF(2, 3) static void add_setting(struct node_settings *settings, const char *format, ...)
 {
-    ASSERT(node_settings->count < OWN_MAX);
-    struct strbuf text = strbuf_of(node_settings->own[node_settings->count], OWN_BYTES_MAX);
-    node_settings->all[node_settings->count] = node_settings->own[node_settings->count];
-    node_settings->count++;
-    return text;
+    ASSERT(settings->count < OWN_MAX);
+    char *text = settings->own[settings->count];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, OWN_BYTES_MAX, format, arguments);
+    va_end(arguments);
+    settings->all[settings->count++] = text;
 }
 
 static void add_security(const char *dir, int64_t id, struct node_settings *node_settings)
@@ -176,8 +170,8 @@ static void add_security(const char *dir, int64_t id, struct node_settings *node
                                            {"tls.key_file", "node.key"},
                                            {"auth.admin_password_file", "admin.password"}};
     for (size_t index = 0; index < COUNT_OF(files); index++) {
-        struct strbuf text = add_setting(node_settings);
-        strbuf_format(&text, "%s=%s/node%" PRId64 "/%s", files[index][0], dir, id, files[index][1]);
+        add_setting(node_settings, "%s=%s/node%" PRId64 "/%s", files[index][0], dir, id,
+                    files[index][1]);
     }
     node_settings->all[node_settings->count++] = "auth.enabled=true";
     node_settings->all[node_settings->count++] = "node.cluster_name=" DEV_CLUSTER_SECURE_NAME;
@@ -188,35 +182,27 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
                           struct node_settings *node_settings)
 {
     const struct dev_cluster_options *options = &dev_cluster->options;
-    struct strbuf text = add_setting(node_settings);
-    strbuf_format(&text, "node.node_id=%" PRId64, index + 1);
-    text = add_setting(node_settings);
-    strbuf_format(&text, "node.data_dir=%s/node%" PRId64, options->dir, index + 1);
-    text = add_setting(node_settings);
-    strbuf_format(&text, "log.file=%s/node%" PRId64 ".log", options->dir, index + 1);
-    text = add_setting(node_settings);
-    strbuf_put(&text, "node.cluster_nodes=");
+    add_setting(node_settings, "node.node_id=%" PRId64, index + 1);
+    add_setting(node_settings, "node.data_dir=%s/node%" PRId64, options->dir, index + 1);
+    add_setting(node_settings, "log.file=%s/node%" PRId64 ".log", options->dir, index + 1);
+    char nodes[DEV_CLUSTER_NODES_MAX * 32];
+    struct strbuf text = strbuf_of(nodes, sizeof nodes);
     /* A single node gets no list, so that it does not wait for peers at startup (FRM-4). */
     for (int64_t node = 0; node < options->nodes && options->nodes > 1; node++) {
         strbuf_format(&text, "%s%" PRId64 "=127.0.0.1:%" PRId64, node > 0 ? "," : "", node + 1,
                       port_at(dev_cluster, node, PORT_USE_PEERS));
     }
-    text = add_setting(node_settings);
-    strbuf_format(&text, "network.client_address=127.0.0.1:%" PRId64,
-                  port_at(dev_cluster, index, PORT_USE_CLIENTS));
-    text = add_setting(node_settings);
-    strbuf_format(&text, "network.http_address=127.0.0.1:%" PRId64,
-                  port_at(dev_cluster, index, PORT_USE_HTTP));
-    text = add_setting(node_settings);
-    strbuf_format(&text, "network.kafka_address=127.0.0.1:%" PRId64,
-                  port_at(dev_cluster, index, PORT_USE_KAFKA));
-    text = add_setting(node_settings);
-    strbuf_put(&text, "network.kafka_advertised_address=");
-    text = add_setting(node_settings);
-    strbuf_format(&text, "network.peer_address=127.0.0.1:%" PRId64,
-                  port_at(dev_cluster, index, PORT_USE_PEERS));
-    text = add_setting(node_settings);
-    strbuf_put(&text, "network.advertised_address=");
+    add_setting(node_settings, "node.cluster_nodes=%s", nodes);
+    add_setting(node_settings, "network.client_address=127.0.0.1:%" PRId64,
+                port_at(dev_cluster, index, PORT_USE_CLIENTS));
+    add_setting(node_settings, "network.http_address=127.0.0.1:%" PRId64,
+                port_at(dev_cluster, index, PORT_USE_HTTP));
+    add_setting(node_settings, "network.kafka_address=127.0.0.1:%" PRId64,
+                port_at(dev_cluster, index, PORT_USE_KAFKA));
+    add_setting(node_settings, "network.kafka_advertised_address=");
+    add_setting(node_settings, "network.peer_address=127.0.0.1:%" PRId64,
+                port_at(dev_cluster, index, PORT_USE_PEERS));
+    add_setting(node_settings, "network.advertised_address=");
     if (options->secure_dir) {
         add_security(options->secure_dir, index + 1, node_settings);
     }
@@ -227,12 +213,6 @@ static void fill_settings(const struct dev_cluster *dev_cluster,
 }
 
 /* -- One node -- */
-
-static void node_failed(void *ctx)
-{
-    const struct dev_cluster_node *node = ctx;
-    node->dev_cluster->options.failed(node->dev_cluster->options.ctx);
-}
 
 /* Load the configuration of node @index and open its logger. */
 static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
@@ -245,10 +225,10 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
                                         NULL};
     struct dev_cluster_node *node = &dev_cluster->nodes[index];
     struct node_settings *node_settings = calloc(1, sizeof *node_settings);
-    ASSERT(!node->settings);
     if (!node_settings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the settings of a node");
     }
+    node->dev_cluster = dev_cluster;
     fill_settings(dev_cluster, index, node_settings);
     enum pyr_err err =
         settings_load(&(struct settings_sources){.defaults = small,
@@ -257,9 +237,7 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
                                                  .assignment_count = node_settings->count},
                       &node->settings, reterr);
     free(node_settings);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     const struct config_node *config = &node->settings->loaded.config.node;
     const struct logger_options options = {.file = config->log_file,
                                            .level = (enum logger_level)config->log_level,
@@ -275,9 +253,8 @@ static void *node_start(void *ctx)
                                            .logger = node->logger,
                                            .host = node->dev_cluster->host,
                                            .shares_process = true,
-                                           .ctx = node,
-                                           .failed = node_failed};
-    ASSERT(!node->server);
+                                           .ctx = node->dev_cluster->options.ctx,
+                                           .failed = node->dev_cluster->options.failed};
     node->err = server_start(&options, &node->server, &node->error);
     return NULL;
 }
@@ -305,18 +282,14 @@ static enum pyr_err run_on_all_nodes(struct dev_cluster *dev_cluster,
         int result = pthread_join(dev_cluster->nodes[index].thread, NULL);
         ASSERT(result == 0);
     }
-    if (error == 0) {
-        return PYR_OK;
-    }
-    return err_set_errno(reterr, error, "cannot start the thread of a node");
+    return err_check_errno(reterr, error, "cannot start the thread of a node");
 }
 
 /* -- Cluster -- */
 
-static bool teardown(struct dev_cluster *dev_cluster)
+bool dev_cluster_stop(struct dev_cluster *dev_cluster)
 {
-    struct pyr_error error;
-    if (run_on_all_nodes(dev_cluster, node_stop, &error) != PYR_OK) {
+    if (run_on_all_nodes(dev_cluster, node_stop, NULL) != PYR_OK) {
         return false;
     }
     bool is_stopped = true;
@@ -324,7 +297,6 @@ static bool teardown(struct dev_cluster *dev_cluster)
         struct dev_cluster_node *node = &dev_cluster->nodes[index];
         is_stopped = is_stopped && node->is_stopped;
         logger_close(node->logger);
-        node->logger = NULL;
     }
     if (!is_stopped) {
         /* A node did not stop, so do not free memory that its threads may still use. */
@@ -339,11 +311,6 @@ static bool teardown(struct dev_cluster *dev_cluster)
     return true;
 }
 
-bool dev_cluster_stop(struct dev_cluster *dev_cluster)
-{
-    return teardown(dev_cluster);
-}
-
 static enum pyr_err start_all(struct dev_cluster *dev_cluster, struct pyr_error *reterr)
 {
     const char *dir = dev_cluster->options.dir;
@@ -355,14 +322,13 @@ static enum pyr_err start_all(struct dev_cluster *dev_cluster, struct pyr_error 
         TRY(node_prepare(dev_cluster, index, reterr));
     }
     TRY(run_on_all_nodes(dev_cluster, node_start, reterr));
-    enum pyr_err err = PYR_OK;
-    for (int64_t index = 0; index < dev_cluster->options.nodes && err == PYR_OK; index++) {
-        err = dev_cluster->nodes[index].err;
-        if (err != PYR_OK && reterr) {
-            *reterr = dev_cluster->nodes[index].error;
+    for (int64_t index = 0; index < dev_cluster->options.nodes; index++) {
+        const struct dev_cluster_node *node = &dev_cluster->nodes[index];
+        if (node->err != PYR_OK) {
+            return err_set(reterr, node->err, "%s", node->error.message);
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
@@ -376,9 +342,6 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     }
     dev_cluster->options = *options;
     dev_cluster->port_holder = -1;
-    for (int64_t index = 0; index < options->nodes; index++) {
-        dev_cluster->nodes[index].dev_cluster = dev_cluster;
-    }
     dev_cluster->host = host_detect("");
     dev_cluster->host.files_max = host_raise_files();
     enum pyr_err err =
@@ -389,7 +352,7 @@ enum pyr_err dev_cluster_start(const struct dev_cluster_options *options,
     }
     err = start_all(dev_cluster, reterr);
     if (err != PYR_OK) {
-        (void)teardown(dev_cluster); /* On failure the process exits anyway. */
+        (void)!dev_cluster_stop(dev_cluster); /* On failure the process exits anyway. */
         return err;
     }
     *ret_dev_cluster = dev_cluster;

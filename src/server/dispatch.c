@@ -85,12 +85,16 @@ static void release_node_id(struct network *network, struct node_id node)
 }
 
 static enum pyr_err validate_handshake(struct network *network,
+                                       const struct tls_session *tls,
                                        const struct wire_message *hello,
                                        struct pyr_error *reterr)
 {
     const struct config_node *config = network->config;
     struct bytes name = hello->as.hello.cluster_name;
     int32_t node = hello->sender.node.value;
+    if (tls) {
+        TRY(tls_check_node(tls, node, reterr));
+    }
     if (!bytes_equal(name, bytes_of_text(config->cluster_name))) {
         return err_set(reterr, PYR_ERR_FOREIGN, "the peer belongs to cluster '%.*s', not '%s'",
                        (int)name.count, (const char *)name.data, config->cluster_name);
@@ -107,10 +111,11 @@ static enum pyr_err validate_handshake(struct network *network,
     return claim_node_id(network, &hello->sender, reterr);
 }
 
-/* Return a handshake response that carries @error, or NULL if out of memory. It has the oldest
- * protocol version, which every peer can decode. */
-static struct transport_buffer *encode_rejection(const struct network *network,
-                                                 const struct pyr_error *error)
+/* Send a handshake response that carries @error. It has the oldest protocol version, which every
+ * peer can decode. */
+static void send_rejection(const struct network *network,
+                           struct connection_id connection,
+                           const struct pyr_error *error)
 {
     struct wire_message response = {
         .kind = WIRE_HELLO,
@@ -121,28 +126,36 @@ static struct transport_buffer *encode_rejection(const struct network *network,
         transport_buffer_acquire(network->transport, wire_head_bytes(&response));
     size_t bytes = 0;
     if (frame && wire_encode(&response, (struct bytes_mut){frame->data, frame->count}, &bytes,
-                             NULL) != PYR_OK) {
-        transport_buffer_release(frame);
-        return NULL;
+                             NULL) == PYR_OK) {
+        ignore_send_error(transport_send_on(network->transport, connection, TRANSPORT_ACK, frame));
     }
-    return frame;
+    transport_buffer_release(frame);
 }
 
-/* Give each shard thread a copy of the handshake @frame. Return false if a shard did not get one:
- * it would ignore the peer's heartbeats for as long as the connection lasts. */
-static bool broadcast_handshake(struct network *network, const struct transport_buffer *frame)
+/* Give @worker a copy of @frame. Return false if memory runs out or its mailbox is full. */
+static bool post_copy(const struct network *network, struct worker *worker, struct bytes frame)
+{
+    struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame.count);
+    if (!copy) {
+        return false;
+    }
+    memcpy(copy->data, frame.data, frame.count);
+    return worker_post_peer(worker, copy);
+}
+
+/* Give each shard a copy of the handshake @frame. A shard that did not get one would ignore the
+ * peer's heartbeats for as long as the connection lasts. */
+static enum pyr_err broadcast_handshake(struct network *network,
+                                        struct bytes frame,
+                                        struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < network->worker_count; index++) {
-        struct transport_buffer *copy = transport_buffer_acquire(network->transport, frame->count);
-        if (!copy) {
-            return false;
-        }
-        memcpy(copy->data, frame->data, frame->count);
-        if (!worker_post_peer(&network->workers[index], copy)) {
-            return false;
+        if (!post_copy(network, &network->workers[index], frame)) {
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "this node is too busy; the peer will connect again");
         }
     }
-    return true;
+    return PYR_OK;
 }
 
 /* Accept the connection @from, whose valid handshake @frame asks for @lane. */
@@ -153,10 +166,7 @@ static enum pyr_err accept_connection(struct network *network,
                                       struct pyr_error *reterr)
 {
     if (lane == TRANSPORT_LANE_CONTROL) {
-        if (broadcast_handshake(network, frame)) {
-            return PYR_OK;
-        }
-        return err_set(reterr, PYR_ERR_BUSY, "this node is too busy; the peer will connect again");
+        return broadcast_handshake(network, (struct bytes){frame->data, frame->count}, reterr);
     }
     /* The peer may still assume the shard count from before this node was restarted. */
     lane = (lane - 1) % network->worker_count + 1;
@@ -186,19 +196,11 @@ static enum pyr_err on_handshake(void *ctx,
         return err_set(reterr, PYR_ERR_CORRUPT, "expected a handshake, but received %s",
                        wire_kind_name(hello.kind));
     }
-    if (err == PYR_OK && from->tls) {
-        err = tls_check_node(from->tls, hello.sender.node.value, &error);
-    }
     if (err == PYR_OK) {
-        err = validate_handshake(network, &hello, &error);
+        err = validate_handshake(network, from->tls, &hello, &error);
     }
     if (err != PYR_OK) {
-        struct transport_buffer *rejection = encode_rejection(network, &error);
-        if (rejection) {
-            ignore_send_error(
-                transport_send_on(network->transport, from->connection, TRANSPORT_ACK, rejection));
-            transport_buffer_release(rejection);
-        }
+        send_rejection(network, from->connection, &error);
         return err_set(reterr, err, "%s", error.message);
     }
     err = accept_connection(network, from, frame, hello.shard, reterr);
@@ -281,12 +283,8 @@ static void post_heartbeat(void *ctx, uint32_t shard, struct bytes part)
 {
     struct network *network = ctx;
     struct worker *worker = &network->workers[shard % network->worker_count];
-    struct transport_buffer *copy = is_stalled(network, worker)
-                                        ? NULL
-                                        : transport_buffer_acquire(network->transport, part.count);
-    if (copy) {
-        memcpy(copy->data, part.data, part.count);
-        (void)worker_post_peer(worker, copy);
+    if (!is_stalled(network, worker)) {
+        (void)post_copy(network, worker, part);
     }
 }
 
@@ -300,32 +298,25 @@ static void on_frame(void *ctx, const struct transport_from *from, struct transp
         check_member(network, from->node, &error) != PYR_OK ||
         (from->tls && check_sender(from, frame, &error) != PYR_OK)) {
         transport_close(network->transport, from->connection, error.message);
-        transport_buffer_release(frame);
-        return;
-    }
-    if (header.kind == WIRE_HELLO) {
+    } else if (header.kind == WIRE_HELLO) {
         /* Only outgoing connections get a handshake response. */
         if (from->kind == TRANSPORT_PEER_OUT) {
             on_rejection(network, from, frame);
         }
-        transport_buffer_release(frame);
-        return;
-    }
-    if (header.kind == WIRE_NODE_HEARTBEAT) {
+    } else if (header.kind == WIRE_NODE_HEARTBEAT) {
         if (node_heartbeat_split((struct bytes){frame->data, frame->count}, post_heartbeat, network,
                                  &error) != PYR_OK) {
             transport_close(network->transport, from->connection, error.message);
         }
-        transport_buffer_release(frame);
-        return;
+    } else {
+        struct worker *worker = &network->workers[header.shard % network->worker_count];
+        bool is_heartbeat = header.kind == WIRE_HEARTBEAT || header.kind == WIRE_HEARTBEAT_RESPONSE;
+        if (!is_heartbeat || !is_stalled(network, worker)) {
+            (void)worker_post_peer(worker, frame);
+            return;
+        }
     }
-    struct worker *worker = &network->workers[header.shard % network->worker_count];
-    if ((header.kind == WIRE_HEARTBEAT || header.kind == WIRE_HEARTBEAT_RESPONSE) &&
-        is_stalled(network, worker)) {
-        transport_buffer_release(frame);
-        return;
-    }
-    (void)worker_post_peer(worker, frame);
+    transport_buffer_release(frame);
 }
 
 /* -- Connection events -- */
@@ -367,7 +358,7 @@ static void on_closed(void *ctx, const struct transport_from *from, const char *
     }
 }
 
-static void on_trouble(void *ctx, const struct transport_from *from, const char *reason)
+static void on_connect_failed(void *ctx, const struct transport_from *from, const char *reason)
 {
     const struct network *network = ctx;
     if (from->kind == TRANSPORT_PEER_OUT) {
@@ -390,24 +381,14 @@ static bool buffer_acquire(void *ctx, size_t bytes, struct send_buffer *ret_spac
     if (!buffer) {
         return false;
     }
-    ASSERT(buffer->count == bytes);
     *ret_space = (struct send_buffer){.bytes = {buffer->data, bytes}, .handle = buffer};
     return true;
 }
 
 static void buffer_release(void *ctx, const struct send_buffer *space)
 {
-    ASSERT(ctx != NULL);
+    (void)ctx;
     transport_buffer_release(space->handle);
-}
-
-/* Return the transport buffer of @space, trimmed to the bytes used. */
-static struct transport_buffer *trim_buffer(const struct send_buffer *space)
-{
-    struct transport_buffer *buffer = space->handle;
-    ASSERT(space->bytes.count <= buffer->count);
-    buffer->count = (uint32_t)space->bytes.count;
-    return buffer;
 }
 
 static bool add_route(const struct network *network, struct transport_route route)
@@ -430,7 +411,9 @@ static void peer_send(void *ctx,
     };
     const struct network_shard *shard = ctx;
     struct transport *transport = shard->network->transport;
-    struct transport_buffer *buffer = trim_buffer(space);
+    struct transport_buffer *buffer = space->handle;
+    ASSERT(space->bytes.count <= buffer->count);
+    buffer->count = (uint32_t)space->bytes.count;
     const struct transport_route route = {.node = node,
                                           .lane = space->peer_shard < 0 ? TRANSPORT_LANE_CONTROL
                                                                         : shard->lane,
@@ -475,22 +458,17 @@ static bool peer_is_gone(void *ctx, struct node_id node)
     return transport_peer_is_gone(shard->network->transport, node);
 }
 
-void network_flush(struct network *network, uint32_t index)
-{
-    transport_flush(network->transport, network->shards[index].lane);
-}
-
 static void frame_release(void *ctx, void *handle)
 {
-    ASSERT(ctx != NULL);
+    (void)ctx;
     transport_buffer_release(handle);
 }
 
-static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *note)
+static bool post_shard_msg(void *ctx, uint32_t index, struct shard_msg *msg)
 {
     const struct network *network = ((const struct network_shard *)ctx)->network;
     ASSERT(index < network->worker_count);
-    return worker_post_shard_msg(&network->workers[index], note);
+    return worker_post_shard_msg(&network->workers[index], msg);
 }
 
 /* Return the level of a node's @event, which follows from the last word of its name. */
@@ -557,7 +535,7 @@ enum pyr_err network_open(struct network *network, struct pyr_error *reterr)
                       .on_open = on_open,
                       .on_frame = on_frame,
                       .on_closed = on_closed,
-                      .on_connect_failed = on_trouble}};
+                      .on_connect_failed = on_connect_failed}};
     network->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     for (size_t index = 0; index < network->config->cluster_nodes.count; index++) {
         network->peers[network->config->cluster_nodes.nodes[index].id].state = PEER_CONFIGURED;
@@ -598,15 +576,4 @@ enum pyr_err network_start(struct network *network, struct pyr_error *reterr)
         return err;
     }
     return peers_add(network, reterr);
-}
-
-void network_stop(struct network *network)
-{
-    transport_stop(network->transport);
-}
-
-void network_close(struct network *network)
-{
-    transport_destroy(network->transport);
-    network->transport = NULL;
 }

@@ -74,22 +74,12 @@ struct network {
 };
 
 /** Create the transport without listening yet. The fields of @network before `lock` must be set.
- * The caller must free it with network_close. */
+ * The caller must destroy network->transport. */
 MUST_CHECK enum pyr_err network_open(struct network *network, struct pyr_error *reterr);
 
 /** Start listening and connect to the peers. All shard threads must be running. An error names the
  * configuration key of the bad address. */
 MUST_CHECK enum pyr_err network_start(struct network *network, struct pyr_error *reterr);
-
-/** Send the frames that shard @index has queued. Called after each event loop iteration, so that
- * frames to the same connection are written together. */
-void network_flush(struct network *network, uint32_t index);
-
-/** Close all connections. No frame is delivered afterward. */
-void network_stop(struct network *network);
-
-/** Free the transport. A zeroed @network is allowed. */
-void network_close(struct network *network);
 
 /** Return the callbacks through which shard @index sends frames, posts messages and logs
  * events. They are valid as long as @network. */

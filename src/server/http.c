@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <microhttpd.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -12,7 +11,6 @@
 
 #include "base/assert.h"
 #include "base/list.h"
-#include "base/strbuf.h"
 #include "client/consumer/fetcher.h"
 #include "config/config_limits.h"
 #include "io/memory.h"
@@ -21,7 +19,7 @@
 #include "protocol/http/login.h"
 #include "protocol/protocol_limits.h"
 
-enum { BACKLOG = 1024, TIMEOUT_S = 10, PORT_BYTES = 16, BODY_BYTES_MAX = 4 * MIB };
+enum { TIMEOUT_S = 10, BODY_BYTES_MAX = 4 * MIB };
 
 /* A client that has held memory for SLOW_MS may be disconnected when others need it. */
 enum { SLOW_MS = 2000, MEMORY_WAIT_MS = 5000, MEMORY_POLL_MS = 20 };
@@ -520,9 +518,7 @@ static enum pyr_err exchange_handle(struct exchange *exchange,
     if (exchange->upload.is_truncated) {
         return err_set(reterr, PYR_ERR_BUSY, "too many large HTTP requests at once; retry");
     }
-    if (exchange_admit(exchange, connection, reterr) != PYR_OK) {
-        return PYR_ERR_BUSY;
-    }
+    TRY(exchange_admit(exchange, connection, reterr));
     request->body = (struct bytes){(const uint8_t *)exchange->upload.data, exchange->upload.count};
     request->last_event_id = header_of(connection, "Last-Event-ID");
     request->content_type = exchange->route->content_type;
@@ -604,11 +600,13 @@ static enum MHD_Result exchange_respond(struct exchange *exchange,
                                           HTTP_PAGE_BYTES_MIN, on_read, exchange, NULL);
     enum MHD_Result result = response ? MHD_YES : MHD_NO;
     for (size_t index = 0; index < COUNT_OF(headers) && result == MHD_YES; index++) {
-        result = headers[index][1][0]
-                     ? MHD_add_response_header(response, headers[index][0], headers[index][1])
-                     : MHD_YES;
+        if (headers[index][1][0]) {
+            result = MHD_add_response_header(response, headers[index][0], headers[index][1]);
+        }
     }
-    result = result == MHD_YES ? MHD_queue_response(connection, request->status, response) : MHD_NO;
+    if (result == MHD_YES) {
+        result = MHD_queue_response(connection, request->status, response);
+    }
     MHD_destroy_response(response);
     return result;
 }
@@ -663,90 +661,29 @@ static enum MHD_Result on_request(void *ctx,
 
 /* -- Listening -- */
 
-/* Split "host:port" or "[::1]:port". Return false if it is malformed. */
-static bool address_split(const char *address, char *host, char *port)
-{
-    const char *colon = strrchr(address, ':');
-    if (!colon || colon == address || strlen(colon + 1) >= PORT_BYTES || colon[1] == '\0') {
-        return false;
-    }
-    bool has_brackets = address[0] == '[' && colon[-1] == ']';
-    struct bytes name = {(const uint8_t *)address, (size_t)(colon - address)};
-    if (has_brackets) {
-        name = (struct bytes){name.data + 1, name.count - 2};
-    }
-    struct strbuf host_text = strbuf_of(host, CONFIG_TEXT_BYTES_MAX);
-    struct strbuf port_text = strbuf_of(port, PORT_BYTES);
-    strbuf_put_bytes(&host_text, name);
-    strbuf_put(&port_text, colon + 1);
-    return !host_text.is_truncated && name.count > 0;
-}
-
-/* Listen at @at. Return the socket, or -1 with errno. */
-static int socket_listen(const struct addrinfo *at)
-{
-    int one = 1;
-    int file = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (file < 0) {
-        return -1;
-    }
-    bool is_listening = setsockopt(file, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) == 0 &&
-                        bind(file, at->ai_addr, at->ai_addrlen) == 0 && listen(file, BACKLOG) == 0;
-    if (!is_listening) {
-        int error = errno;
-        (void)close(file);
-        errno = error;
-        return -1;
-    }
-    return file;
-}
-
-/* Store the bound address of @file in @http. */
-static void store_address(struct http *http, int file)
-{
-    struct sockaddr_storage at = {.ss_family = AF_UNSPEC};
-    socklen_t bytes = sizeof at;
-    char host[CONFIG_TEXT_BYTES_MAX - PORT_BYTES];
-    char port[PORT_BYTES];
-    struct strbuf text = strbuf_of(http->address, sizeof http->address);
-    bool is_known = getsockname(file, (struct sockaddr *)&at, &bytes) == 0 &&
-                    getnameinfo((const struct sockaddr *)&at, bytes, host, sizeof host, port,
-                                sizeof port, NI_NUMERICHOST | NI_NUMERICSERV) == 0;
-    if (is_known) {
-        strbuf_format(&text, strchr(host, ':') ? "[%s]:%s" : "%s:%s", host, port);
-    }
-    ASSERT(!text.is_truncated);
-}
-
 /* Listen on the first usable address that @address resolves to. */
 static enum pyr_err http_listen(const char *address, int *ret_file, struct pyr_error *reterr)
 {
-    char host[CONFIG_TEXT_BYTES_MAX];
-    char port[PORT_BYTES];
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
-    struct addrinfo *found = NULL;
-    if (!address_split(address, host, port)) {
+    struct socket_addresses found;
+    const char *colon = strrchr(address, ':');
+    if (!colon || colon == address || colon[1] == '\0') {
         return err_set(reterr, PYR_ERR_INVALID, "invalid address '%s': expected host:port",
                        address);
     }
-    int problem = getaddrinfo(host, port, &hints, &found);
-    if (problem != 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "'%s': %s", address, gai_strerror(problem));
+    int error = socket_resolve_tcp(address, AF_UNSPEC, &found);
+    if (error != 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "'%s': %s", address, socket_error_text(error));
     }
-    int file = -1;
-    for (const struct addrinfo *at = found; at && file < 0; at = at->ai_next) {
-        file = socket_listen(at);
+    for (uint32_t index = 0; index < found.count; index++) {
+        error = socket_open_at(&found.addresses[index], true, ret_file);
+        if (error == 0) {
+            return PYR_OK;
+        }
     }
-    int error = errno;
-    freeaddrinfo(found);
-    if (file < 0 && error == EADDRINUSE) {
+    if (error == EADDRINUSE) {
         return err_set(reterr, PYR_ERR_EXISTS, "'%s' is in use by another program", address);
     }
-    if (file < 0) {
-        return err_set_errno(reterr, error, "listen at '%s'", address);
-    }
-    *ret_file = file;
-    return PYR_OK;
+    return err_set_errno(reterr, error, "listen at '%s'", address);
 }
 
 static void on_relayed(void *ctx, int fd, const struct socket_address *remote)
@@ -768,8 +705,8 @@ enum pyr_err http_open(const struct http_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the HTTP server");
     }
     http->options = *options;
-    list_init(&http->exchanges);
-    store_address(http, file);
+    const struct socket_address bound = socket_local_address(file);
+    socket_address_text(&bound, http->address, sizeof http->address);
     (void)pthread_mutex_init(&http->lock, NULL);
     /* libmicrohttpd's own limit is higher, because it counts connections that are being closed. */
     http->daemon = MHD_start_daemon(

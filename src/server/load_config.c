@@ -29,9 +29,7 @@ static enum pyr_err file_parse(struct settings *settings,
     size_t count = fread(reading->bytes, 1, sizeof reading->bytes, file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file); /* Read-only, so errors do not matter. */
-    if (error != 0) {
-        return err_set_errno(reterr, error, "read the configuration '%s'", settings->file_name);
-    }
+    TRY(err_check_errno(reterr, error, "read the configuration '%s'", settings->file_name));
     return config_read(&settings->target, settings->file_name,
                        (struct bytes){reading->bytes, count}, &reading->scan, &settings->problems,
                        reterr);

@@ -64,7 +64,7 @@ struct logger {
     uint32_t lines_per_second;
     _Atomic int level;
     _Atomic int level_override; /* Replaces `level`, unless it is negative. */
-    struct logger_line *lines;
+    struct logger_line lines[LOGGER_LINES_MAX];
     _Atomic(struct logger_line *) newest; /* The queue, in reverse order. */
     _Atomic uint32_t taken_count;
     _Atomic uint32_t heap_count;
@@ -198,7 +198,6 @@ static bool is_rate_limited(struct logger *logger, struct logger_event *row)
             return true;
         }
     } while (!atomic_compare_exchange_weak(&row->second, &before, after));
-    ASSERT((after & COUNT_MASK) <= logger->lines_per_second);
     return false;
 }
 
@@ -350,7 +349,6 @@ static bool sink_wait(struct logger *logger)
 /* Write the buffered lines. Lines that fail are counted as lost. */
 static void out_flush(struct logger *logger)
 {
-    ASSERT(logger->gathered <= sizeof logger->out);
     uint32_t written = 0;
     while (written < logger->gathered && sink_wait(logger)) {
         ssize_t count = write(logger->sink, logger->out + written, logger->gathered - written);
@@ -500,7 +498,6 @@ static void logger_free(struct logger *logger)
     if (logger->file[0] != '\0' && logger->sink >= 0) {
         (void)close(logger->sink); /* There is nowhere to report an error. */
     }
-    io_free(logger->io, logger->lines);
     io_free(logger->io, logger);
 }
 
@@ -521,12 +518,6 @@ enum pyr_err logger_open(struct io *io,
     logger->sink = options->sink > 0 ? options->sink : STDERR_FILENO;
     atomic_init(&logger->level_override, -1);
     atomic_init(&logger->level, (int)options->level);
-    logger->lines =
-        io_alloc(io, LOGGER_LINES_MAX * sizeof *logger->lines, alignof(struct logger_line));
-    if (!logger->lines) {
-        logger_free(logger);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the log buffers");
-    }
     if (options->file && options->file[0] != '\0') {
         struct strbuf file = strbuf_of(logger->file, sizeof logger->file);
         strbuf_put(&file, options->file);

@@ -66,9 +66,7 @@ struct memory_plan memory_plan(const struct config *config,
              (uint64_t)config->node.connections_max * CHANNEL_IDLE_BYTES +
                  each * (2 * CHANNEL_READ_BYTES + CHANNEL_LEFTOVER_BYTES_MAX +
                          CHANNEL_CACHED_BYTES_MAX + CHANNEL_GATHER_BYTES));
-    /* Logger buffers. */
     pool_add(&plan, "log", (uint64_t)LOGGER_LINES_MAX * LOGGER_LINE_BYTES_MAX);
-    /* Statistics snapshots. */
     pool_add(&plan, "stats", each * STATS_COPIES * sizeof(struct stats_counters));
     /* HTTP requests and responses, and the client through which the API reaches the cluster. */
     pool_add(&plan, "http",
@@ -88,7 +86,6 @@ static void put_amount(uint64_t bytes, struct strbuf *text)
 
 void memory_plan_put(const struct memory_plan *plan, struct strbuf *text)
 {
-    ASSERT(plan->count <= MEMORY_POOLS_MAX);
     for (size_t index = 0; index < plan->count; index++) {
         strbuf_format(text, "%s%s ", index > 0 ? " + " : "", plan->pools[index].name);
         put_amount(plan->pools[index].bytes, text);

@@ -28,13 +28,13 @@ struct controller {
     const char *line; /* The text that precedes this controller's path in /proc/self/cgroup. */
     const char *dir;  /* Mount point. */
     const char *file;
-    const char *period_file; /* File with the CPU period; NULL if the quota's file has it. */
+    const char *period_file; /* File with the CPU period; NULL for a memory controller. */
 };
 
 static const struct controller memory_v2 = {"0::", "/sys/fs/cgroup", "memory.max", NULL};
 static const struct controller memory_v1 = {":memory:", "/sys/fs/cgroup/memory",
                                             "memory.limit_in_bytes", NULL};
-static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", NULL};
+static const struct controller cpu_v2 = {"0::", "/sys/fs/cgroup", "cpu.max", "cpu.max"};
 static const struct controller cpu_v1 = {":cpu,cpuacct:", "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us",
                                          "cpu.cfs_period_us"};
 
@@ -89,19 +89,14 @@ static uint64_t group_bound(const struct controller *controller, const char *dir
     if (!file_read(path, &text) || !number_at(buffer, 0, &bound)) {
         return UNBOUNDED;
     }
-    if (controller == &memory_v1 || controller == &memory_v2) {
+    if (!controller->period_file) {
         return bound;
     }
-    if (controller->period_file) {
-        strbuf_clear(&name);
-        strbuf_format(&name, "%s/%s", dir, controller->period_file);
-        if (!file_read(path, &text) || !number_at(buffer, 0, &period)) {
-            return UNBOUNDED;
-        }
-    } else if (!number_at(buffer, 1, &period)) {
+    strbuf_clear(&name);
+    strbuf_format(&name, "%s/%s", dir, controller->period_file);
+    if (!file_read(path, &text) || !number_at(buffer, controller == &cpu_v2 ? 1 : 0, &period)) {
         return UNBOUNDED;
     }
-    ASSERT(period > 0);
     return bound * 1000000 / period;
 }
 

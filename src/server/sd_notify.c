@@ -36,10 +36,7 @@ enum pyr_err notify_send(const char *address, const char *state, struct pyr_erro
                           (const struct sockaddr *)&to, bytes);
     int error = sent < 0 ? errno : 0;
     (void)close(file);
-    if (error == 0) {
-        return PYR_OK;
-    }
-    return err_set_errno(reterr, error, "cannot notify the service manager at '%s'", address);
+    return err_check_errno(reterr, error, "cannot notify the service manager at '%s'", address);
 }
 
 uint64_t notify_watchdog_ms(const char *watchdog_usec)

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -51,15 +50,6 @@
  * that has synced no file for this long. */
 #define STALL_NS (30 * NS_PER_S)
 
-/* How far startup got, and so what must be undone. */
-enum progress {
-    PROGRESS_NOTHING,
-    PROGRESS_DIR,
-    PROGRESS_NETWORK,
-    PROGRESS_WORKERS,
-    PROGRESS_HTTP,
-};
-
 struct server {
     struct server_options options;
     struct io *io;
@@ -96,7 +86,7 @@ struct server {
     struct pages pages;
     uint64_t start_ns;
     _Atomic bool is_stopping;
-    enum progress progress;
+    bool is_dir_open;
 };
 
 /* -- HTTP callbacks -- */
@@ -180,7 +170,6 @@ static void get_info(void *ctx, struct stats_node *ret_info)
 static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *error)
 {
     struct server *server = ctx;
-    ASSERT(index < server->worker_count);
     LOG(server->options.logger, LOGGER_ERROR, "shard_failed", LOGGER_NUMBER("shard", index),
         LOGGER_STRING("reason", error->message),
         LOGGER_STRING("action", "the node exits immediately; restart it to recover from disk"));
@@ -188,6 +177,15 @@ static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *err
 }
 
 /* -- Starting -- */
+
+/* Return @err. If it is an error, prefix its message with the configuration @key. */
+static enum pyr_err name_key(const char *key, enum pyr_err err, struct pyr_error *reterr)
+{
+    if (err != PYR_OK) {
+        err_wrap(reterr, "%s", key);
+    }
+    return err;
+}
 
 static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct pyr_error *reterr)
 {
@@ -233,7 +231,6 @@ static struct shard_options shard_options_of(struct server *server, uint32_t sha
     const struct config_node *node = &config->node;
     uint64_t cache_bytes = node->cache_enabled ? (uint64_t)node->cache_max_size / shards : 0;
     uint64_t scrub_bytes = (uint64_t)node->scrub_bytes_per_s;
-    ASSERT(shards > 0);
     return (struct shard_options){
         .dir = &server->dir,
         .cache_bytes_max = MAX(cache_bytes, CACHE_BYTES_MIN),
@@ -274,13 +271,11 @@ static enum pyr_err start_dir(struct server *server, struct pyr_error *reterr)
     const struct dir_options dir_options = {.path = config->data_dir,
                                             .must_exist = config->must_exist,
                                             .shards = shards_wanted(&server->options)};
-    int error = io_loop_create(server->io, &loop_options, &server->loop);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "create an event loop");
-    }
+    TRY(err_check_errno(reterr, io_loop_create(server->io, &loop_options, &server->loop),
+                        "create an event loop"));
     TRY(create_parent_dirs(server->io, config->data_dir, reterr));
     TRY(dir_open(server->loop, &dir_options, &server->dir, reterr));
-    server->progress = PROGRESS_DIR;
+    server->is_dir_open = true;
     server->disk.total_bytes = process_read_usage(config->data_dir).disk_total_bytes;
     server->disk.reserve_bytes = config->reserve_bytes > 0
                                      ? config->reserve_bytes
@@ -401,12 +396,9 @@ static uint32_t connections_max(const struct server *server, uint64_t wanted)
 static enum pyr_err hold_http_port(struct server *server, struct pyr_error *reterr)
 {
     const char *address = server->http_port.address;
-    enum pyr_err err =
-        port_hold(server->options.config->node.http_address, &server->http_port, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "network.http_address");
-        return err;
-    }
+    const char *configured = server->options.config->node.http_address;
+    TRY(name_key("network.http_address", port_hold(configured, &server->http_port, reterr),
+                 reterr));
     const char *port = address + strspn(address, "0.[:]");
     bool is_wildcard = strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
     const char *host = server->node.client_address;
@@ -423,24 +415,15 @@ static enum pyr_err hold_http_port(struct server *server, struct pyr_error *rete
 static enum pyr_err start_network(struct server *server, struct pyr_error *reterr)
 {
     uint32_t shards = server->dir.shards;
-    enum pyr_err err =
-        port_hold(server->options.config->node.client_address, &server->client_port, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "network.client_address");
-        return err;
-    }
-    if (config_has_kafka(&server->options.config->node)) {
-        err = port_hold(server->options.config->node.kafka_address, &server->kafka_port, reterr);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "network.kafka_address");
-        return err;
+    const struct config_node *config = &server->options.config->node;
+    TRY(name_key("network.client_address",
+                 port_hold(config->client_address, &server->client_port, reterr), reterr));
+    if (config_has_kafka(config)) {
+        TRY(name_key("network.kafka_address",
+                     port_hold(config->kafka_address, &server->kafka_port, reterr), reterr));
     }
     node_fill(server);
-    err = hold_http_port(server, reterr);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(hold_http_port(server, reterr));
     server->workers =
         io_alloc(server->io, shards * sizeof *server->workers, _Alignof(struct worker));
     if (!server->workers) {
@@ -449,7 +432,7 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
     TRY(stats_create(server->io, shards, &server->stats, reterr));
     server->network = (struct network){.io = server->io,
                                        .logger = server->options.logger,
-                                       .config = &server->options.config->node,
+                                       .config = config,
                                        .node = &server->node,
                                        .tls = server->tls,
                                        .failed = server->options.failed,
@@ -457,20 +440,18 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
                                        .workers = server->workers,
                                        .worker_count = shards};
     TRY(network_open(&server->network, reterr));
-    server->progress = PROGRESS_NETWORK;
     const struct socket_server_options options = {
         .io = server->io,
         .logger = server->options.logger,
         .transport = server->network.transport,
         .tls = server->tls,
-        .requires_cert = server->options.config->node.tls_require_client_cert,
-        .accepts_cert = server->options.config->node.auth_enabled,
+        .requires_cert = config->tls_require_client_cert,
+        .accepts_cert = config->auth_enabled,
         .pacer = &server->access.control.pacer,
         .node = &server->node,
-        .network_bytes = (uint64_t)server->options.config->node.network_bytes_max,
-        .connections_max =
-            connections_max(server, (uint64_t)server->options.config->node.connections_max),
-        .host_connections_max = (uint32_t)server->options.config->node.host_connections_max,
+        .network_bytes = (uint64_t)config->network_bytes_max,
+        .connections_max = connections_max(server, (uint64_t)config->connections_max),
+        .host_connections_max = (uint32_t)config->host_connections_max,
         .shard_count = shards,
         .is_overloaded = service_is_overloaded,
         .on_refusal = health_on_refusal,
@@ -486,11 +467,8 @@ static enum pyr_err start_listener(struct server *server,
                                    struct pyr_error *reterr)
 {
     enum pyr_err err = socket_server_listen(server->clients, protocol, port->address, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "%s", key);
-    }
     port_release(port);
-    return err;
+    return name_key(key, err, reterr);
 }
 
 static void log_recovery(const struct server *server, uint64_t start_ns)
@@ -558,7 +536,7 @@ static void on_loop_iteration(void *ctx, uint32_t index)
     struct worker *worker = &server->workers[index];
     uint32_t config_version = service_metadata(worker->broker)->config_version;
 
-    network_flush(&server->network, index);
+    transport_flush(server->network.transport, server->network.shards[index].lane);
     if (worker->config_version != config_version) {
         worker->config_version = config_version;
         service_apply_settings(worker->broker);
@@ -570,21 +548,6 @@ static void on_loop_iteration(void *ctx, uint32_t index)
         health_on_refusal(server->workers[0].broker, "HTTP",
                           atomic_exchange(&server->http_refusal, NULL));
     }
-}
-
-/* On a single-shard node, the shard thread reads the sockets of peers itself, which saves a
- * thread switch per frame. */
-static int worker_receive_begin(void *ctx)
-{
-    struct server *server = ctx;
-    return server->worker_count == 1 ? transport_enable_inline_poll(server->network.transport) : -1;
-}
-
-static void worker_receive(void *ctx)
-{
-    struct server *server = ctx;
-    ASSERT(server->worker_count == 1);
-    (void)transport_poll(server->network.transport);
 }
 
 /* Start the shards one at a time, so that only one modifies the data directory. */
@@ -599,11 +562,9 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
                    .fetch_bytes_max = socket_server_fetch_bytes(server->clients)},
         .ctx = server,
         .after_iteration = on_loop_iteration,
-        .receive_begin = worker_receive_begin,
-        .receive = worker_receive,
+        .polled_transport = server->dir.shards == 1 ? server->network.transport : NULL,
         .logger = server->options.logger,
         .failed = worker_failed};
-    server->progress = PROGRESS_WORKERS;
     for (uint32_t index = 0; index < server->dir.shards; index++) {
         options.broker.shard.index = index;
         options.broker.env = network_broker_env(&server->network, index);
@@ -616,10 +577,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
     /* Record in the data directory that all WALs exist. This must precede any vote or acknowledged
      * write, since both rely on a WAL. */
     TRY(dir_set_ready(&server->dir, reterr));
-    ASSERT(server->worker_count == server->dir.shards);
-    bool is_running =
-        workers_set_state(server, WORKER_RUNNING, io_now_mono_ns(server->io) + START_NS);
-    if (!is_running) {
+    if (!workers_set_state(server, WORKER_RUNNING, io_now_mono_ns(server->io) + START_NS)) {
         return err_set(reterr, PYR_ERR_FAILED, "a shard failed to start; see the log for details");
     }
     reshard_remove_old_wals(&server->dir);
@@ -686,12 +644,7 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
     TRY(pages_start_history(&server->pages, reterr));
     enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "network.http_address");
-        return err;
-    }
-    server->progress = PROGRESS_HTTP;
-    return PYR_OK;
+    return name_key("network.http_address", err, reterr);
 }
 
 /* -- Stopping -- */
@@ -717,7 +670,7 @@ static bool workers_stop(struct server *server)
         LOG(server->options.logger, LOGGER_WARNING, "stop_is_slow",
             LOGGER_STRING("text", "timed out transferring leaderships"));
     }
-    network_stop(&server->network);
+    transport_stop(server->network.transport);
     for (enum worker_state state = WORKER_DRAINED; state <= WORKER_ENDED; state++) {
         if (!workers_advance_shutdown(server, state)) {
             LOG(server->options.logger, LOGGER_WARNING, "stop_is_stalled",
@@ -745,21 +698,21 @@ static bool server_teardown(struct server *server)
     port_release(&server->http_port);
     port_release(&server->kafka_port);
     port_release(&server->client_port);
-    if (server->progress >= PROGRESS_WORKERS && !workers_stop(server)) {
+    if (server->worker_count > 0 && !workers_stop(server)) {
         return false;
     }
     socket_server_destroy(server->clients);
     tracer_close(server->tracer);
     pyr_profile_stop(server->profiler.continuous);
-    network_close(&server->network);
+    transport_destroy(server->network.transport);
     tls_context_release(server->tls);
-    server_access_close(&server->access);
+    logger_close(server->access.audit_file);
     view_publisher_deinit(&server->views, server->io);
     stats_destroy(server->stats);
     io_free(server->io, server->workers);
     io_free(server->io, server->seeds);
     io_free(server->io, server->http_hosts);
-    if (server->progress >= PROGRESS_DIR) {
+    if (server->is_dir_open) {
         dir_close(&server->dir);
     }
     io_loop_destroy(server->loop);
@@ -776,12 +729,7 @@ static enum pyr_err start_tls(struct server *server, struct pyr_error *reterr)
         .files = {config->tls_ca_file, config->tls_cert_file, config->tls_key_file},
         .cluster_name = config->cluster_name,
         .node = config->cluster_nodes.count > 1 ? (int32_t)config->node_id : 0};
-    enum pyr_err err =
-        config->tls_cert_file[0] ? tls_context_open(&options, &server->tls, reterr) : PYR_OK;
-    if (err != PYR_OK) {
-        err_wrap(reterr, "tls");
-    }
-    return err;
+    return name_key("tls", tls_context_open(&options, &server->tls, reterr), reterr);
 }
 
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
@@ -792,7 +740,9 @@ static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)
     if (!server->seeds) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting the node");
     }
-    TRY(start_tls(server, reterr));
+    if (server->options.config->node.tls_cert_file[0]) {
+        TRY(start_tls(server, reterr));
+    }
     TRY(server_access_open(&server->access, server->io, &server->options.config->node,
                            server->options.logger, reterr));
     TRY(start_dir(server, reterr));
@@ -855,7 +805,6 @@ enum pyr_err server_start(const struct server_options *options,
 bool server_stop(struct server *server)
 {
     struct logger *logger = server->options.logger;
-    ASSERT(server->progress == PROGRESS_HTTP);
     atomic_store(&server->is_stopping, true);
     LOG(logger, LOGGER_INFO, "node_stopping",
         LOGGER_STRING("text", "transferring leaderships; signal again to stop immediately"));

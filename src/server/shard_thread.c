@@ -60,8 +60,7 @@ static bool post(struct worker *worker, struct io_mailbox *mailbox, void *item)
     if (is_open && io_mailbox_post(mailbox, item)) {
         return true;
     }
-    uint64_t before = atomic_fetch_add(&worker->refused, 1);
-    ASSERT(before < UINT64_MAX);
+    (void)atomic_fetch_add(&worker->refused, 1);
     return false;
 }
 
@@ -154,7 +153,7 @@ static void run_shard(struct worker *worker)
     bool has_peer_data = processor_receive(processor, io_now_mono_ns(worker->options.io));
     io_turn_end_phase("handling client requests");
     if (has_peer_data) {
-        worker->options.receive(worker->options.ctx);
+        (void)transport_poll(worker->options.polled_transport);
         io_turn_end_phase("reading from other nodes");
     }
     worker->has_read = has_peer_data || processor_request_count(processor) > request_count;
@@ -204,27 +203,22 @@ static void wait_until(struct worker *worker, enum worker_state wanted)
     }
 }
 
+static int create_loop(struct worker *worker)
+{
+    const struct io_loop_options options = {.ops_max = IO_OPS_MAX, .has_removal_thread = true};
+    TRY_ERRNO(io_loop_create(worker->options.io, &options, &worker->loop));
+    TRY_ERRNO(
+        io_mailbox_init(&worker->peers, worker->loop, WORKER_MSGS_MAX, peers_receive, worker));
+    TRY_ERRNO(io_loop_watch(worker->loop, processor_fd(worker->options.processor)));
+    return io_mailbox_init(&worker->shard_msgs, worker->loop, WORKER_SHARD_MSGS_MAX,
+                           shard_msgs_receive, worker);
+}
+
 static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
 {
     struct worker_options *options = &worker->options;
-    const struct io_loop_options loop_options = {.ops_max = IO_OPS_MAX, .has_removal_thread = true};
-    ASSERT(worker->broker == NULL);
-    int error = io_loop_create(options->io, &loop_options, &worker->loop);
-    if (error == 0) {
-        error =
-            io_mailbox_init(&worker->peers, worker->loop, WORKER_MSGS_MAX, peers_receive, worker);
-    }
-    if (error == 0) {
-        error = io_loop_watch(worker->loop, processor_fd(options->processor));
-    }
-    if (error == 0) {
-        error = io_mailbox_init(&worker->shard_msgs, worker->loop, WORKER_SHARD_MSGS_MAX,
-                                shard_msgs_receive, worker);
-    }
-    if (error != 0) {
-        return err_set_errno(reterr, error, "cannot create the event loop of shard %u",
-                             options->broker.shard.index);
-    }
+    TRY(err_check_errno(reterr, create_loop(worker), "cannot create the event loop of shard %u",
+                        options->broker.shard.index));
     struct stats_counters *counters = stats_counters(options->slot);
     worker->turns = (struct turn_monitor){.logger = options->logger,
                                           .counters = counters,
@@ -276,10 +270,12 @@ static void drain(struct worker *worker)
 static void work(struct worker *worker)
 {
     struct pyr_error error;
-    /* receive_begin() may make this thread read the connections from other nodes, which the
-     * transport's threads read otherwise. It must be called before any node connects. */
-    int result = processor_start(worker->options.processor, worker->broker,
-                                 worker->options.receive_begin(worker->options.ctx));
+    struct transport *transport = worker->options.polled_transport;
+    int peers_fd = -1;
+    if (transport) { /* This must happen before any node connects. */
+        peers_fd = transport_enable_inline_poll(transport);
+    }
+    int result = processor_start(worker->options.processor, worker->broker, peers_fd);
     if (result != 0) {
         (void)err_set_errno(&error, result, "watch the sockets of other nodes");
         fail(worker, &error);
@@ -331,7 +327,6 @@ enum pyr_err worker_start(struct worker *worker,
 {
     char name[16];
     *worker = (struct worker){.options = *options, .wanted = WORKER_OPEN};
-    ASSERT(options->failed);
     (void)snprintf(name, sizeof name, "pyr-shard-%u", options->broker.shard.index);
     int error = sem_init(&worker->reached, 0, 0);
     ASSERT(error == 0);
@@ -346,12 +341,11 @@ enum pyr_err worker_start(struct worker *worker,
     if (worker->err == PYR_OK) {
         return PYR_OK;
     }
-    enum pyr_err err = worker->err;
     if (reterr) {
         *reterr = worker->error;
     }
     worker_join(worker);
-    return err;
+    return worker->err;
 }
 
 void worker_request_state(struct worker *worker, enum worker_state state)

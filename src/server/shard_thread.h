@@ -54,15 +54,11 @@ struct worker_options {
     struct stats_slot *slot;
     struct logger *logger;
     struct processor *processor;
+    /* If set, the shard thread reads the peers' sockets, which saves a thread switch per frame. */
+    struct transport *polled_transport;
     void *ctx; /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
     void (*after_iteration)(void *ctx, uint32_t index);
-    /** Called to make the shard thread read the peers' sockets itself. Returns a descriptor; the
-     * shard thread calls `receive` whenever that descriptor is readable. Returns -1 to leave the
-     * reads to the transport. */
-    int (*receive_begin)(void *ctx);
-    /** Read the peers' sockets and post the frames to their shard. */
-    void (*receive)(void *ctx);
     /** Called once after a fatal @error. */
     void (*failed)(void *ctx, uint32_t index, const struct pyr_error *error);
 };

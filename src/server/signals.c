@@ -58,15 +58,11 @@ enum signals_event signals_wait(struct signals *signals, int timeout_ms)
     if (read(signals->signals, &info, sizeof info) == (ssize_t)sizeof info) {
         return info.ssi_signo == SIGHUP ? SIGNALS_RELOAD : SIGNALS_STOP;
     }
-    uint64_t count = 0;
-    bool is_woken = read(signals->wake, &count, sizeof count) == (ssize_t)sizeof count;
-    return is_woken ? SIGNALS_WOKEN : SIGNALS_NOTHING;
+    return eventfd_read(signals->wake, &(eventfd_t){0}) == 0 ? SIGNALS_WOKEN : SIGNALS_NOTHING;
 }
 
 void signals_wake(const struct signals *signals)
 {
-    uint64_t one = 1;
-    ssize_t count = write(signals->wake, &one, sizeof one);
-    /* EAGAIN: a wakeup is already pending. */
-    ASSERT(count == (ssize_t)sizeof one || errno == EAGAIN);
+    int result = eventfd_write(signals->wake, 1);
+    ASSERT(result == 0 || errno == EAGAIN); /* EAGAIN: a wakeup is already pending. */
 }

@@ -86,11 +86,10 @@ static int accept_one(struct client_listener *listener, struct processor *proces
         io_free(io, channel);
         return ENOMEM;
     }
-    channel->stream =
-        (struct channel_stream){.ops = tls ? &channel_stream_tls : &channel_stream_plain,
-                                .tls = tls,
-                                .fd = fd,
-                                .is_handshaking = tls != NULL};
+    channel->stream = (struct channel_stream){.is_encrypted = tls != NULL,
+                                              .tls = tls,
+                                              .fd = fd,
+                                              .is_handshaking = tls != NULL};
     channel->processor = processor;
     channel->protocol = listener->protocol;
     memcpy(channel->address, address, sizeof address);
@@ -275,8 +274,7 @@ static void read_channels(struct processor *processor)
 /* Let each channel that waits for memory try again. Those that fail keep their order. */
 static void retry_starved(struct processor *processor)
 {
-    struct list waiting;
-    list_init(&waiting);
+    struct list waiting = {0};
     while (!list_is_empty(&processor->starved)) {
         list_push_back(&waiting, list_pop_front(&processor->starved));
     }
@@ -397,9 +395,10 @@ int processor_start(struct processor *processor, struct broker_shard *broker, in
 {
     struct epoll_event event = {.events = EPOLLIN};
     processor->broker = broker;
-    return other_fd < 0 || epoll_ctl(processor->epoll, EPOLL_CTL_ADD, other_fd, &event) == 0
-               ? 0
-               : errno;
+    if (other_fd >= 0 && epoll_ctl(processor->epoll, EPOLL_CTL_ADD, other_fd, &event) != 0) {
+        return errno;
+    }
+    return 0;
 }
 
 static void close_listeners(struct socket_server *server)
@@ -462,10 +461,6 @@ static int processor_create(struct socket_server *server, uint32_t index)
     processor->server = server;
     processor->pool.memory = &server->memory;
     list_init(&processor->channels);
-    list_init(&processor->readable);
-    list_init(&processor->handshaking);
-    list_init(&processor->starved);
-    list_init(&processor->unflushed);
     processor->epoll = epoll_create1(EPOLL_CLOEXEC);
     return processor->epoll >= 0 ? 0 : errno;
 }
@@ -505,7 +500,7 @@ enum pyr_err socket_server_listen(struct socket_server *server,
     ASSERT(server->listener_count < SOCKET_SERVER_LISTENERS);
     TRY(address_parse(address, &parsed, reterr));
     for (uint32_t index = 0; index < parsed.url_count && fd < 0 && error != EADDRINUSE; index++) {
-        fd = socket_listen_at(parsed.urls[index], &error);
+        error = socket_listen_at(parsed.urls[index], &fd);
     }
     if (fd < 0) {
         return err_set(reterr, error == EADDRINUSE ? PYR_ERR_EXISTS : PYR_ERR_IO,

@@ -42,12 +42,8 @@ void turn_monitor_end(struct turn_monitor *monitor, const struct io_turn *turn)
         monitor->window_max_ns = 0;
         monitor->window_end_ns = turn->end_ns + WINDOW_NS;
     }
-    if (duration_ns > monitor->window_max_ns) {
-        monitor->window_max_ns = duration_ns;
-    }
-    if (duration_ns > counters->turn_max_ns) {
-        counters->turn_max_ns = duration_ns;
-    }
+    monitor->window_max_ns = MAX(monitor->window_max_ns, duration_ns);
+    counters->turn_max_ns = MAX(counters->turn_max_ns, duration_ns);
     counters->blocking_calls += turn->blocking_count;
     if (duration_ns >= STALL_NS && turn->end_ns >= monitor->next_stall_line_ns) {
         monitor->next_stall_line_ns = turn->end_ns + LINE_INTERVAL_NS;

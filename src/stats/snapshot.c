@@ -14,11 +14,11 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/grow.h"
 
 #define VIEW_COUNT  3U
 #define VIEW_IS_NEW 4U
 #define VIEW_NUMBER 3U
-#define ROWS_FIRST  16U
 #define CACHE_LINE  64U
 
 /* The roles of three buffers. */
@@ -39,8 +39,8 @@ struct stats_slot {
 
 struct stats {
     struct io *io;
-    struct stats_slot *slots;
     size_t slot_count;
+    struct stats_slot slots[];
 };
 
 enum pyr_err stats_create(struct io *io,
@@ -48,17 +48,14 @@ enum pyr_err stats_create(struct io *io,
                           struct stats **ret_stats,
                           struct pyr_error *reterr)
 {
-    struct stats *stats = io_alloc(io, sizeof *stats, alignof(struct stats));
+    struct stats *stats =
+        io_alloc(io, sizeof *stats + slot_count * sizeof *stats->slots, alignof(struct stats));
     if (!stats) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for statistics");
-    }
-    *stats = (struct stats){.io = io, .slot_count = slot_count};
-    stats->slots = io_alloc(io, slot_count * sizeof *stats->slots, alignof(struct stats_slot));
-    if (!stats->slots) {
-        stats_destroy(stats);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the statistics of %zu shards",
                        slot_count);
     }
+    stats->io = io;
+    stats->slot_count = slot_count;
     for (size_t index = 0; index < slot_count; index++) {
         stats->slots[index].counters_exchange = (struct exchange){.ready = 1, .shown = 2};
         stats->slots[index].rows_exchange = (struct exchange){.ready = 1, .shown = 2};
@@ -72,12 +69,11 @@ void stats_destroy(struct stats *stats)
     if (!stats) {
         return;
     }
-    for (size_t index = 0; stats->slots && index < stats->slot_count; index++) {
+    for (size_t index = 0; index < stats->slot_count; index++) {
         for (size_t page = 0; page < VIEW_COUNT; page++) {
             stats_rows_deinit(stats->io, &stats->slots[index].rows[page]);
         }
     }
-    io_free(stats->io, stats->slots);
     io_free(stats->io, stats);
 }
 
@@ -185,43 +181,22 @@ void stats_publish_rows(struct stats_slot *slot, uint64_t now_ns)
     rows->group_count = 0;
 }
 
-/* Append a zeroed row to the array *@rows, and return it. Return NULL if out of memory. */
-static void *rows_add(struct io *io, void **rows, size_t row_bytes, size_t *count, size_t *capacity)
-{
-    if (*count == *capacity) {
-        size_t wanted = *capacity > 0 ? *capacity * 2 : ROWS_FIRST;
-        void *larger = io_alloc_raw(io, wanted * row_bytes, CACHE_LINE);
-        if (!larger) {
-            return NULL;
-        }
-        if (*count > 0) {
-            memcpy(larger, *rows, *count * row_bytes);
-        }
-        io_free(io, *rows);
-        *rows = larger;
-        *capacity = wanted;
-    }
-    return memset((char *)*rows + (*count)++ * row_bytes, 0, row_bytes);
-}
-
 struct stats_partition *stats_add_partition(struct io *io, struct stats_rows *rows)
 {
-    void *array = rows->partitions;
-    struct stats_partition *row =
-        rows_add(io, &array, sizeof *row, &rows->partition_count, &rows->partition_capacity);
-    rows->partitions = array;
-    rows->summary.omitted += !row; /* BRD-2 */
-    return row;
+    if (!IO_RESERVE(io, &rows->partitions, &rows->partition_capacity, rows->partition_count + 1)) {
+        rows->summary.omitted++; /* BRD-2 */
+        return NULL;
+    }
+    return memset(&rows->partitions[rows->partition_count++], 0, sizeof *rows->partitions);
 }
 
 struct stats_group *stats_add_group(struct io *io, struct stats_rows *rows)
 {
-    void *array = rows->groups;
-    struct stats_group *row =
-        rows_add(io, &array, sizeof *row, &rows->group_count, &rows->group_capacity);
-    rows->groups = array;
-    rows->summary.omitted += !row;
-    return row;
+    if (!IO_RESERVE(io, &rows->groups, &rows->group_capacity, rows->group_count + 1)) {
+        rows->summary.omitted++; /* BRD-2 */
+        return NULL;
+    }
+    return memset(&rows->groups[rows->group_count++], 0, sizeof *rows->groups);
 }
 
 void stats_rows_deinit(struct io *io, struct stats_rows *rows)
@@ -232,9 +207,7 @@ void stats_rows_deinit(struct io *io, struct stats_rows *rows)
 
 struct stats_snapshot stats_read(struct stats *stats, size_t index)
 {
-    ASSERT(index < stats->slot_count);
-
-    struct stats_slot *slot = &stats->slots[index];
+    struct stats_slot *slot = stats_slot(stats, index);
     return (struct stats_snapshot){&slot->counters[exchange_read(&slot->counters_exchange)],
                                    &slot->rows[exchange_read(&slot->rows_exchange)]};
 }

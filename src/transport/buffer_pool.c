@@ -13,29 +13,15 @@
 ASSERT_STATIC(sizeof(struct pool_buffer) % POOL_ALIGNMENT == 0,
               "the data after the struct is aligned");
 
-static uint32_t class_capacity(uint32_t class)
+struct pool_fit pool_fit_of(size_t count)
 {
-    ASSERT(class < POOL_CLASSES);
-
-    return ((uint32_t)CLASS_BYTES_FIRST << class) + CLASS_BYTES_HEADER;
-}
-
-/* Return the index of the smallest pooled buffer size that holds @count bytes, or POOL_CLASSES if
- * none does. */
-static uint32_t class_of(size_t count)
-{
-    uint32_t class = 0;
-    while (class < POOL_CLASSES && class_capacity(class) < count) {
-        class ++;
+    for (uint32_t index = 0; index < POOL_CLASSES; index++) {
+        uint32_t capacity = ((uint32_t)CLASS_BYTES_FIRST << index) + CLASS_BYTES_HEADER;
+        if (count <= capacity) {
+            return (struct pool_fit){index, capacity};
+        }
     }
-    return class;
-}
-
-/* Return the memory used by a buffer of @count bytes in size class @class, including its header. */
-static uint32_t buffer_bytes(uint32_t class, size_t count)
-{
-    uint32_t capacity = class < POOL_CLASSES ? class_capacity(class) : (uint32_t)count;
-    return (uint32_t)sizeof(struct pool_buffer) + capacity;
+    return (struct pool_fit){POOL_CLASSES, (uint32_t)count};
 }
 
 void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uint32_t pool_count)
@@ -53,9 +39,7 @@ void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uin
         /* Several lanes have more receive windows to fill, so they get only half of the limit. */
         budget->borrowed_bytes_max = budget->bytes_max / 8 * 3;
         pool->received_bytes_max = budget->bytes_max / 8 / pool_count;
-        if (pool->cached_bytes_max > pool->received_bytes_max) {
-            pool->cached_bytes_max = pool->received_bytes_max;
-        }
+        pool->cached_bytes_max = MIN(pool->cached_bytes_max, pool->received_bytes_max);
     }
     for (uint32_t i = 0; i < POOL_CLASSES; i++) {
         io_mutex_init(&pool->classes[i].lock, io, USAGE_SITE_BUFFER_POOL);
@@ -103,8 +87,7 @@ void pool_deinit(struct pool *pool)
     }
 }
 
-/* Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
-static bool bytes_reserve(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
+bool pool_add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max)
 {
     uint64_t before = atomic_load_explicit(bytes, memory_order_relaxed);
 
@@ -132,11 +115,11 @@ static struct pool_buffer *class_pop(struct pool *pool, struct pool_class *class
 
 bool pool_budget_reserve(struct pool_budget *budget, uint64_t bytes)
 {
-    if (bytes_reserve(&budget->bytes, bytes, budget->bytes_max)) { /* POOL-1 */
+    if (pool_add_within(&budget->bytes, bytes, budget->bytes_max)) { /* POOL-1 */
         return true;
     }
     pool_budget_trim(budget);
-    return bytes_reserve(&budget->bytes, bytes, budget->bytes_max);
+    return pool_add_within(&budget->bytes, bytes, budget->bytes_max);
 }
 
 static struct pool_buffer *buffer_alloc(struct pool *pool, uint32_t class, uint32_t bytes)
@@ -161,11 +144,11 @@ static bool share_acquire(struct pool *pool, enum pool_share_kind *share, uint32
 {
     struct pool_budget *budget = pool->budget;
     if (*share == POOL_SENT ||
-        bytes_reserve(&pool->received_bytes, bytes, pool->received_bytes_max)) {
+        pool_add_within(&pool->received_bytes, bytes, pool->received_bytes_max)) {
         return true;
     }
     if (pool->borrowed_bytes >= budget->borrowed_bytes_max / 2 ||
-        !bytes_reserve(&budget->borrowed_bytes, bytes, budget->borrowed_bytes_max)) {
+        !pool_add_within(&budget->borrowed_bytes, bytes, budget->borrowed_bytes_max)) {
         return false;
     }
     (void)atomic_fetch_add(&pool->borrowed_bytes, bytes);
@@ -191,8 +174,9 @@ struct transport_buffer *pool_acquire(struct pool *pool, size_t count, enum pool
     if (count > UINT32_MAX / 2) {
         return NULL;
     }
-    uint32_t class = class_of(count);
-    uint32_t bytes = buffer_bytes(class, count);
+    const struct pool_fit fit = pool_fit_of(count);
+    uint32_t class = fit.class;
+    uint32_t bytes = (uint32_t)sizeof *buffer + fit.capacity;
     if (share_acquire(pool, &share, bytes)) {
         buffer = class < POOL_CLASSES ? class_pop(pool, &pool->classes[class]) : NULL;
         buffer = buffer ? buffer : buffer_alloc(pool, class, bytes);
@@ -229,7 +213,7 @@ struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_b
     *ret_bytes = own->bytes;
     share_release(pool, own->share, own->bytes);
     if (own->class < POOL_CLASSES &&
-        bytes_reserve(&pool->cached_bytes, own->bytes, pool->cached_bytes_max)) {
+        pool_add_within(&pool->cached_bytes, own->bytes, pool->cached_bytes_max)) {
         struct pool_class *class = &pool->classes[own->class];
         io_mutex_lock(&class->lock);
         own->next = class->first;

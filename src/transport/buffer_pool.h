@@ -85,6 +85,17 @@ struct pool {
     struct pool_class classes[POOL_CLASSES];
 };
 
+struct pool_fit {
+    uint32_t class; /* POOL_CLASSES if no class is large enough. */
+    uint32_t capacity;
+};
+
+/** Return the smallest size class that holds @count bytes. */
+struct pool_fit pool_fit_of(size_t count);
+
+/** Add @count to *@bytes and return true, unless that would exceed @bytes_max. */
+bool pool_add_within(_Atomic uint64_t *bytes, uint64_t count, uint64_t bytes_max);
+
 /** Initialize @pool as one of the @pool_count pools of @budget, in which only bytes_max is set at
  * first. @io and @budget must stay valid until pool_deinit. */
 void pool_init(struct pool *pool, struct io *io, struct pool_budget *budget, uint32_t pool_count);

@@ -39,7 +39,7 @@ static void connection_shut(struct connection *connection, const char *reason)
 }
 
 /* Return whether @connection is closed and idle. Called under the lock. If so, the caller must
- * release its resources or wake the background thread to do that. */
+ * release its resources or wake the housekeeper to do that. */
 static bool connection_can_finish(const struct connection *connection)
 {
     return connection->state == CONNECTION_CLOSED && !connection->is_reading &&
@@ -83,7 +83,7 @@ static void connection_finish(struct connection *connection)
 
 /* Clear *@activity (is_reading or is_writing) and release the lock. If @connection is now closed
  * and idle, it must be finalized, which runs callbacks. Do that on this thread if @may_call is
- * true, and otherwise on the transport's background thread. */
+ * true, and otherwise on the housekeeper. */
 static void connection_end_activity(struct connection *connection, bool *activity, bool may_call)
 {
     ASSERT(*activity); /* CON-2 */
@@ -187,7 +187,6 @@ static void connection_wrote(struct connection *connection, size_t bytes)
 static bool connection_prepare(struct connection *connection, bool may_call)
 {
     struct batch *batch = &connection->batch;
-    ASSERT(connection->is_writing); /* CON-2 */
 
     if (batch->span_next < batch->span_count) {
         return true;
@@ -348,9 +347,7 @@ void connection_flush(struct connection *connection)
     bool must_write = connection->state == CONNECTION_OPEN && !connection->is_writing &&
                       connection->send_queue.count > 0;
     if (must_write) {
-        /* Set is_writing only when it is false. While it is true, the writing thread reads it
-         * without the lock, so even storing the same value would be a data race. */
-        connection->is_writing = true;
+        connection->is_writing = true; /* Only if it is false; see connection_send. */
     }
     io_mutex_unlock(&connection->lock);
 
@@ -569,13 +566,13 @@ static void connection_on_read(void *ctx, int error, size_t count)
 
 void connection_init(struct connection *connection, struct transport *transport, uint32_t index)
 {
-    ASSERT(index < transport->slots_max);
-
     connection->transport = transport;
     connection->index = index;
     io_mutex_init(&connection->lock, transport->io, USAGE_SITE_CONNECTION);
-    stream_init(&connection->stream, transport->poller, connection_on_read, connection_on_write,
-                connection);
+    connection->stream = (struct stream){.on_read = connection_on_read,
+                                         .on_write = connection_on_write,
+                                         .ctx = connection,
+                                         .watch.poller = transport->poller};
 }
 
 void connection_deinit(struct connection *connection)
@@ -596,7 +593,6 @@ void connection_open(struct connection *connection,
     ASSERT(connection->state == CONNECTION_FREE);
     ASSERT(!connection->is_reading && !connection->is_writing);
 
-    connection->kind = options->kind;
     connection->node = options->node;
     connection->link = options->link;
     connection->lane = &transport->lanes[options->link ? options->link->route.lane : 0];
@@ -605,7 +601,7 @@ void connection_open(struct connection *connection,
     connection->has_sent = false;
     connection->reason[0] = 0;
     connection->bytes_in_flight = 0;
-    stream_address(&connection->stream, connection->address, sizeof connection->address);
+    transport->backend->address(&options->socket, connection->address, sizeof connection->address);
     frame_reader_init(&connection->reader, &connection->lane->pool);
     connection->opened_ns = 0;
 
@@ -615,13 +611,10 @@ void connection_open(struct connection *connection,
     connection->state = CONNECTION_OPEN;
     io_mutex_unlock(&connection->lock);
 
-    if (options->handshake) {
-        /* No other thread knows the connection ID yet, so the handshake is the first frame sent. */
-        enum pyr_err err =
-            connection_send(connection, id, TRANSPORT_URGENT, options->handshake, false);
-        if (err != PYR_OK) {
-            connection_close(connection, id, "out of memory for the handshake", true);
-        }
+    /* No other thread knows the connection ID yet, so the handshake is the first frame sent. */
+    if (options->handshake &&
+        connection_send(connection, id, TRANSPORT_URGENT, options->handshake, false) != PYR_OK) {
+        connection_close(connection, id, "out of memory for the handshake", true);
     }
     if (options->link) {
         atomic_store(&options->link->connection, id);

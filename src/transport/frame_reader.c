@@ -28,33 +28,33 @@ void frame_reader_deinit(struct frame_reader *frame_reader)
     frame_reader_init(frame_reader, frame_reader->pool);
 }
 
-static struct bytes_mut read_buffer_of(struct frame_reader *inbox)
+static struct bytes_mut read_buffer_of(struct frame_reader *reader)
 {
-    if (inbox->large) {
-        return (struct bytes_mut){inbox->large->data, inbox->large->count};
+    if (reader->large) {
+        return (struct bytes_mut){reader->large->data, reader->large->count};
     }
-    return (struct bytes_mut){inbox->small, sizeof inbox->small};
+    return (struct bytes_mut){reader->small, sizeof reader->small};
 }
 
 /* Switch between the small and the large read buffer as needed. The buffer must be empty, except
  * for an incomplete length prefix of the next frame. */
-static void read_buffer_adapt(struct frame_reader *inbox)
+static void read_buffer_adapt(struct frame_reader *reader)
 {
-    uint32_t count = inbox->end - inbox->first;
+    uint32_t count = reader->end - reader->first;
     ASSERT(count < FRAME_READER_PREFIX_BYTES);
 
     uint8_t rest[FRAME_READER_PREFIX_BYTES];
-    memcpy(rest, read_buffer_of(inbox).data + inbox->first, count);
-    if (!inbox->large && inbox->end == sizeof inbox->small) {
-        inbox->large = pool_acquire(inbox->pool, TRANSPORT_READ_BYTES, POOL_RECEIVED);
-        inbox->quiet_reads = 0;
-    } else if (inbox->large && inbox->quiet_reads >= QUIET_READS_MAX) {
-        transport_buffer_release(inbox->large);
-        inbox->large = NULL;
+    memcpy(rest, read_buffer_of(reader).data + reader->first, count);
+    if (!reader->large && reader->end == sizeof reader->small) {
+        reader->large = pool_acquire(reader->pool, TRANSPORT_READ_BYTES, POOL_RECEIVED);
+        reader->quiet_reads = 0;
+    } else if (reader->large && reader->quiet_reads >= QUIET_READS_MAX) {
+        transport_buffer_release(reader->large);
+        reader->large = NULL;
     }
-    memcpy(read_buffer_of(inbox).data, rest, count);
-    inbox->first = 0;
-    inbox->end = count;
+    memcpy(read_buffer_of(reader).data, rest, count);
+    reader->first = 0;
+    reader->end = count;
 }
 
 uint32_t frame_reader_spans(struct frame_reader *frame_reader,
@@ -101,17 +101,17 @@ void frame_reader_advance(struct frame_reader *frame_reader, size_t count)
 
 /* Allocate a frame of @bytes, and copy the part that has arrived into it. Return false if out of
  * memory. */
-static bool frame_begin(struct frame_reader *inbox, uint32_t bytes)
+static bool frame_begin(struct frame_reader *reader, uint32_t bytes)
 {
-    uint32_t count = inbox->end - inbox->first;
+    uint32_t count = reader->end - reader->first;
 
-    inbox->frame = pool_acquire(inbox->pool, bytes, POOL_RECEIVED);
-    if (!inbox->frame) {
+    reader->frame = pool_acquire(reader->pool, bytes, POOL_RECEIVED);
+    if (!reader->frame) {
         return false;
     }
-    inbox->frame_filled = MIN(count, bytes);
-    memcpy(inbox->frame->data, read_buffer_of(inbox).data + inbox->first, inbox->frame_filled);
-    inbox->first += inbox->frame_filled;
+    reader->frame_filled = MIN(count, bytes);
+    memcpy(reader->frame->data, read_buffer_of(reader).data + reader->first, reader->frame_filled);
+    reader->first += reader->frame_filled;
     return true;
 }
 

@@ -71,7 +71,7 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
 
 /* -- The thread -- */
 
-/* How many times the background thread checks the connections per idle timeout. */
+/* How many times the housekeeper checks the connections per idle timeout. */
 #define ROUNDS_PER_IDLE 16
 
 /* Retry interval for work that could not proceed, such as a read waiting for memory. */
@@ -82,14 +82,12 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns)
     io_mutex_lock(&transport->lock);
     uint32_t slot_count = transport->slot_count;
     io_mutex_unlock(&transport->lock);
-    ASSERT(slot_count <= transport->slots_max);
 
     /* Start at a random connection, so that all connections get a fair chance at freed memory. */
     uint32_t first = slot_count > 0 ? (uint32_t)prng_below(&transport->prng, slot_count) : 0;
     bool is_stalled = false;
     for (uint32_t i = 0; i < slot_count; i++) {
-        uint64_t starved_ns =
-            connection_check(transport->slots[(first + i) % slot_count].connection, now_ns);
+        uint64_t starved_ns = connection_check(transport->slots[(first + i) % slot_count], now_ns);
         is_stalled |= starved_ns > transport->limits.idle_ms * (uint64_t)NS_PER_MS / 2;
     }
     atomic_store(&transport->is_stalled, is_stalled);
@@ -118,9 +116,7 @@ void *transport_housekeeper_run(void *arg)
             /* Memory that another lane frees does not wake this thread. */
             wait_ns = transport->lanes[i].is_starved && wait_ns > RETRY_NS ? RETRY_NS : wait_ns;
         }
-        if (due_ns > now_ns + wait_ns) {
-            due_ns = now_ns + wait_ns;
-        }
+        due_ns = MIN(due_ns, now_ns + wait_ns);
 
         io_mutex_lock(&transport->lock);
         while (!transport->has_work && !transport->is_stopping &&

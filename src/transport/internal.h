@@ -10,8 +10,7 @@
  * that holds the transport's `lock` takes only one other: that of a connection being freed.
  *
  * Invariants:
- *   KEEP-1  only the transport's background (housekeeper) thread starts and ends attempts to
- *           connect to a peer
+ *   KEEP-1  only the housekeeper starts and ends attempts to connect to a peer
  */
 #ifndef TRANSPORT_INTERNAL_H
 #define TRANSPORT_INTERNAL_H
@@ -68,10 +67,8 @@ struct link {
     _Atomic bool is_accepted;
     _Atomic uint64_t connection; /* ID of the open connection; 0: none. */
     _Atomic bool is_refused;     /* The last connection attempt was refused. */
-    _Atomic bool
-        /* Set when the peer connects to this node. The peer is then known to be up, so a failed
-         * outgoing connection to it is retried at once. */
-        has_peer_connected;
+    /* The peer has connected to this node, so it is up, and a failed attempt is retried at once. */
+    _Atomic bool has_peer_connected;
 
     /* In a control link: the peer's latest address, which is zeroed if the peer was removed, and
      * the number of times that it has changed. The transport's lock guards both. */
@@ -109,17 +106,9 @@ struct listener {
     struct stream_listener stream;
     struct address address;
     _Atomic bool is_open;
-    /* Accepting a connection failed; the transport's background thread will retry. */
+    /* Accepting a connection failed; the housekeeper will retry. */
     _Atomic bool is_stuck;
     struct pacer pacer; /* Counts the TLS connections that have not turned out to be from peers. */
-};
-
-/* An entry in the connection table. */
-struct slot {
-    _Atomic(struct connection *) connection; /* NULL until first used. */
-    /* The kind of the connection that last used this table entry. Guarded by the transport's
-     * lock. */
-    enum transport_kind kind;
 };
 
 struct transport {
@@ -142,8 +131,8 @@ struct transport {
     struct prng prng;
 
     struct io_mutex lock;
-    pthread_cond_t wakeup; /* Wakes the background thread, transport_connect and transport_stop. */
-    bool has_work;         /* The background housekeeper thread has work to do. */
+    pthread_cond_t wakeup; /* Wakes the housekeeper, transport_connect and transport_stop. */
+    bool has_work;         /* The housekeeper has work to do. */
     _Atomic bool is_stopping;
     uint32_t connecting;                        /* Number of threads in transport_connect. */
     uint64_t serial;                            /* Serial number of the newest connection. */
@@ -152,8 +141,8 @@ struct transport {
     uint32_t slot_count;                        /* Connection structs allocated. */
     uint32_t slots_max;
     uint32_t free_count;
-    uint32_t *free_slots; /* Indexes of the free slots. */
-    struct slot *slots;
+    uint32_t *free_slots;                /* Indexes of the free slots. */
+    _Atomic(struct connection *) *slots; /* The connection table; NULL until first used. */
 
     struct {
         _Atomic uint64_t accepted;
@@ -192,23 +181,15 @@ void transport_free_slot(struct transport *transport, struct connection *connect
 /** Wait for a wakeup or until @until_ns. The caller must hold the transport's lock. */
 void transport_wait(struct transport *transport, uint64_t until_ns);
 
-/** Start connecting to @url. The caller must call dial_end, even after an error. */
-MUST_CHECK enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url);
-
-/** Finish or abandon the connection attempt @dial and return its socket. On failure, the socket's
- * `ops` is NULL. Blocks, so do not call it on a network I/O thread (our epoll thread or one of the
- * nng library's threads). */
-struct stream_socket dial_end(struct dial *dial);
-
 /** Start or finish connection attempts to peers as needed, and return the time at which to call
- * again. Only the transport's background thread may call this. */
+ * again. Only the housekeeper may call this. */
 uint64_t links_step(struct transport *transport, uint64_t now_ns);
 
 /** Record that @node has connected to us. It is evidently up, so our own connection attempt to it
  * is retried immediately. Thread-safe. */
 void link_on_peer_connected(struct transport *transport, struct node_id node);
 
-/** Abandon all connection attempts. The transport's background thread must have exited. */
+/** Abandon all connection attempts. The housekeeper must have exited. */
 void links_stop(struct transport *transport);
 
 /** Free the outgoing connection state of every peer. The connections must already be closed. */
@@ -223,7 +204,7 @@ void transport_check_connections(struct transport *transport, uint64_t now_ns);
 /** Close the listener and wait for its callbacks to finish. */
 void listener_stop(struct transport *transport);
 
-/** Restart accepting if it has failed. Only the transport's background thread may call this. */
+/** Restart accepting if it has failed. Only the housekeeper may call this. */
 void listener_resume(struct transport *transport);
 
 #endif /* TRANSPORT_INTERNAL_H */

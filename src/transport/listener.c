@@ -42,7 +42,7 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
         atomic_store(&listener->is_stuck, true);
         return;
     }
-    stream_accept(&listener->stream);
+    transport->backend->accept(&listener->stream);
     (void)atomic_fetch_add(&transport->counters.accepted, 1);
     if (transport->tls && !listener_admit(listener, &socket)) {
         (void)atomic_fetch_add(&transport->counters.refused, 1);
@@ -56,24 +56,21 @@ static void listener_on_accept(void *ctx, int error, struct stream_socket socket
 /* The configured address may expand to several URLs. Listen on the first one that works. */
 static enum pyr_err listener_start(struct listener *listener, struct pyr_error *reterr)
 {
+    const struct stream_ops *backend = listener->transport->backend;
     enum pyr_err err = PYR_ERR_IO;
 
-    listener->stream.ops = listener->transport->backend;
-    listener->stream.poller = listener->transport->poller;
+    listener->stream.watch.poller = listener->transport->poller;
     listener->stream.on_accept = listener_on_accept;
     listener->stream.ctx = listener;
 
-    for (uint32_t i = 0; i < listener->address.url_count; i++) {
-        err = stream_listen(&listener->stream, listener->address.urls[i], reterr);
-        if (err == PYR_OK || err == PYR_ERR_EXISTS) {
-            break;
-        }
+    for (uint32_t i = 0; i < listener->address.url_count && err == PYR_ERR_IO; i++) {
+        err = backend->listen(&listener->stream, listener->address.urls[i], reterr);
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "listen at '%s'", listener->address.text);
         return err;
     }
-    uint16_t port = stream_listener_port(&listener->stream);
+    uint16_t port = backend->listener_port(&listener->stream);
     if (port != 0) {
         address_set_port(&listener->address, port);
     }
@@ -92,7 +89,7 @@ enum pyr_err transport_listen(struct transport *transport,
     TRY(address_parse(address, &listener->address, reterr));
     TRY(listener_start(listener, reterr));
     atomic_store(&listener->is_open, true);
-    stream_accept(&listener->stream);
+    transport->backend->accept(&listener->stream);
     return PYR_OK;
 }
 
@@ -106,7 +103,7 @@ void listener_stop(struct transport *transport)
     ASSERT(transport->is_stopping);
 
     if (transport->listener.is_open) {
-        stream_listener_close(&transport->listener.stream);
+        transport->backend->listener_close(&transport->listener.stream);
     }
 }
 
@@ -115,6 +112,6 @@ void listener_resume(struct transport *transport)
     struct listener *listener = &transport->listener;
 
     if (listener->is_open && atomic_exchange(&listener->is_stuck, false)) {
-        stream_accept(&listener->stream);
+        transport->backend->accept(&listener->stream);
     }
 }

@@ -110,7 +110,6 @@ static void spans_set(nng_aio *aio, const struct bytes *spans, uint32_t span_cou
 {
     nng_iov parts[STREAM_SPANS_MAX];
 
-    ASSERT(span_count > 0);
     ASSERT(span_count <= STREAM_SPANS_MAX);
     for (uint32_t i = 0; i < span_count; i++) {
         parts[i] = (nng_iov){.iov_buf = bytes_unconst(spans[i].data), .iov_len = spans[i].count};

@@ -65,18 +65,21 @@ static void dial_on_dialed(void *ctx, int error, struct stream_socket socket)
     io_mutex_unlock(&transport->lock);
 }
 
-enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url)
+/* Start connecting to @url. The caller must call dial_end, even after an error. */
+static enum pyr_err dial_start(struct dial *dial, struct transport *transport, const char *url)
 {
     *dial = (struct dial){
         .transport = transport,
-        .dialer = {.ops = transport->backend, .on_dialed = dial_on_dialed, .ctx = dial},
+        .dialer = {.on_dialed = dial_on_dialed, .ctx = dial},
     };
-    return stream_dial(&dial->dialer, url);
+    return transport->backend->dial(&dial->dialer, url);
 }
 
-struct stream_socket dial_end(struct dial *dial)
+/* Finish or abandon @dial and return its socket, whose `ops` is NULL on failure. Blocks, so it must
+ * not be called on a backend thread. */
+static struct stream_socket dial_end(struct dial *dial)
 {
-    stream_dialer_close(&dial->dialer);
+    dial->transport->backend->dialer_close(&dial->dialer);
     struct stream_socket socket = dial->socket;
     ASSERT(!socket.ops || dial->is_done);
     dial->socket.ops = NULL;
@@ -90,10 +93,7 @@ static void link_back_off(struct transport *transport, struct link *link, uint64
     uint32_t doublings = MIN(link->failures, RETRY_DOUBLINGS_MAX);
     uint64_t wait_ms = (uint64_t)transport->limits.retry_ms_min << doublings;
 
-    if (wait_ms > transport->limits.retry_ms_max) {
-        wait_ms = transport->limits.retry_ms_max;
-    }
-    uint64_t wait_ns = wait_ms * NS_PER_MS;
+    uint64_t wait_ns = MIN(wait_ms, transport->limits.retry_ms_max) * NS_PER_MS;
     link->is_accepted = link->is_accepted && link->failures == 0;
     link->failures++;
     link->due_ns = now_ns + wait_ns / 2 + prng_below(&transport->prng, wait_ns / 2 + 1);
@@ -154,9 +154,7 @@ static void link_dial(struct transport *transport, struct link *link, uint64_t n
 /* Handle a finished connection attempt, and open the connection if it succeeded. */
 static void link_dialed(struct transport *transport, struct link *link, uint64_t now_ns)
 {
-    ASSERT(link->dial.is_done);
-
-    const struct stream_ops *ops = link->dial.dialer.ops;
+    const struct stream_ops *ops = transport->backend;
     struct stream_socket socket = dial_end(&link->dial);
     if (!socket.ops) {
         atomic_store(&link->is_refused,
@@ -239,7 +237,7 @@ static void link_step(struct transport *transport, struct link *link, uint64_t n
             link_dialed(transport, link, now_ns);
         } else if (now_ns >= link->due_ns) {
             link->is_timed_out = true;
-            stream_dialer_abort(&link->dial.dialer);
+            transport->backend->dialer_abort(&link->dial.dialer);
             link->due_ns = now_ns + TRANSPORT_DIAL_MS_MAX * NS_PER_MS;
         }
         break;
@@ -358,9 +356,10 @@ enum pyr_err transport_peer_add(struct transport *transport,
         return err_set(reterr, PYR_ERR_EXISTS, "peer %d was already added, at '%s'", node.value,
                        link->target.text);
     }
-    return link_add(transport, (struct transport_route){.node = node}, NULL, &parsed, handshake)
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
+    if (!link_add(transport, (struct transport_route){.node = node}, NULL, &parsed, handshake)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for peer %d", node.value);
+    }
+    return PYR_OK;
 }
 
 enum pyr_err transport_peer_set(struct transport *transport,
@@ -527,13 +526,14 @@ static enum pyr_err connect_once(struct transport *transport,
     io_mutex_unlock(&transport->lock);
 
     struct stream_socket socket = dial_end(&dial);
-    if (!socket.ops && !is_timed_out && url_index > 0 && dial.error < 0) {
+    if (!socket.ops && is_timed_out) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out");
+    }
+    if (!socket.ops && url_index > 0 && dial.error < 0) {
         return PYR_ERR_IO; /* The name has no IPv6 address: keep the error from IPv4. */
     }
     if (!socket.ops) {
-        return is_timed_out
-                   ? err_set(reterr, PYR_ERR_TIMEOUT, "connection timed out")
-                   : err_set(reterr, PYR_ERR_IO, "%s", dial.dialer.ops->error_text(dial.error));
+        return err_set(reterr, PYR_ERR_IO, "%s", transport->backend->error_text(dial.error));
     }
     struct connection_options options = {.kind = TRANSPORT_SERVER,
                                          .socket = socket,

@@ -157,10 +157,9 @@ int watch_open(struct watch *watch, int fd)
 
 void watch_close(struct watch *watch)
 {
-    struct epoll_event none = {0};
     ASSERT(watch->fd >= 0);
 
-    int result = epoll_ctl(watch->poller->epoll, EPOLL_CTL_DEL, watch->fd, &none);
+    int result = epoll_ctl(watch->poller->epoll, EPOLL_CTL_DEL, watch->fd, NULL);
     ASSERT(result == 0);
     watch->fd = -1;
 }
@@ -291,8 +290,13 @@ void poller_return(struct poller *poller)
     io_mutex_unlock(&poller->lock);
 }
 
-static void poller_free(struct poller *poller)
+void poller_destroy(struct poller *poller)
 {
+    if (!poller) {
+        return;
+    }
+    ASSERT(poller->is_stopping);
+    (void)pthread_cond_destroy(&poller->returned);
     io_mutex_deinit(&poller->lock);
     if (poller->wake.fd >= 0) {
         (void)close(poller->wake.fd);
@@ -322,7 +326,8 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
     int error =
         is_made ? kernel_thread_start(&poller->thread, "pyr-poller", poller_run, poller) : errno;
     if (error != 0) {
-        poller_free(poller);
+        poller->is_stopping = true;
+        poller_destroy(poller);
         return err_set_errno(reterr, error, "start the socket poller");
     }
     *ret_poller = poller;
@@ -339,13 +344,4 @@ void poller_stop(struct poller *poller)
     poller_wake(poller);
     int error = pthread_join(poller->thread, NULL);
     ASSERT(error == 0);
-}
-
-void poller_destroy(struct poller *poller)
-{
-    if (poller) {
-        ASSERT(poller->is_stopping);
-        (void)pthread_cond_destroy(&poller->returned);
-        poller_free(poller);
-    }
 }

@@ -85,25 +85,26 @@ enum pyr_err send_queue_push(struct send_queue *send_queue,
 }
 
 /* Return the nonempty queue with the highest priority, or NULL. */
-static struct send_ring *send_queue_next(struct send_queue *outbox)
+static struct send_ring *send_queue_next(struct send_queue *send_queue)
 {
     for (uint32_t i = 0; i < SEND_QUEUE_PRIORITIES; i++) {
-        if (outbox->queues[i].count > 0) {
-            return &outbox->queues[i];
+        if (send_queue->queues[i].count > 0) {
+            return &send_queue->queues[i];
         }
     }
     return NULL;
 }
 
-static struct transport_buffer *send_queue_pop(struct send_queue *outbox, struct send_ring *queue)
+static struct transport_buffer *send_queue_pop(struct send_queue *send_queue,
+                                               struct send_ring *queue)
 {
     ASSERT(queue->count > 0);
 
     struct transport_buffer *frame = *ring_slot(queue, 0);
     queue->head++;
     queue->count--;
-    outbox->count--;
-    outbox->bytes -= frame->count;
+    send_queue->count--;
+    send_queue->bytes -= frame->count;
     return frame;
 }
 

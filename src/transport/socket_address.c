@@ -46,8 +46,7 @@ static int local_address(const char *name, bool is_abstract, struct socket_addre
     return 0;
 }
 
-/* Resolve "host:port" or "[host]:port" for @family. */
-static int tcp_addresses(const char *text, int family, struct socket_addresses *ret_addresses)
+int socket_resolve_tcp(const char *text, int family, struct socket_addresses *ret_addresses)
 {
     char host[TRANSPORT_ADDRESS_BYTES_MAX];
     const struct addrinfo hints = {.ai_family = family, .ai_socktype = SOCK_STREAM};
@@ -55,11 +54,9 @@ static int tcp_addresses(const char *text, int family, struct socket_addresses *
     const char *colon = strrchr(text, ':');
     ASSERT(colon);
 
-    size_t first = text[0] == '[' ? 1 : 0;
-    size_t count = (size_t)(colon - text) - 2 * first;
-    ASSERT(count < sizeof host);
-    memcpy(host, text + first, count);
-    host[count] = 0;
+    int bracket = text[0] == '[' && colon[-1] == ']' ? 1 : 0;
+    (void)snprintf(host, sizeof host, "%.*s", (int)(colon - text) - 2 * bracket, text + bracket);
+    ret_addresses->count = 0; /* Stays 0 if resolution fails. */
 
     int error = getaddrinfo(host, colon + 1, &hints, &found);
     if (error != 0) {
@@ -77,7 +74,6 @@ static int tcp_addresses(const char *text, int family, struct socket_addresses *
 
 int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addresses)
 {
-    ret_addresses->count = 0; /* Stays 0 if resolution fails. */
     bool is_abstract = url_is(url, ABSTRACT);
     if (is_abstract || url_is(url, IPC)) {
         const char *name = is_abstract ? url + strlen(ABSTRACT) : socket_path(url);
@@ -85,7 +81,7 @@ int socket_addresses_resolve(const char *url, struct socket_addresses *ret_addre
         return local_address(name, is_abstract, &ret_addresses->addresses[0]);
     }
     int family = url_is(url, TCP6) ? AF_INET6 : AF_INET;
-    return tcp_addresses(url + strlen(TCP6), family, ret_addresses);
+    return socket_resolve_tcp(url + strlen(TCP6), family, ret_addresses);
 }
 
 int socket_create(const struct socket_address *address)
@@ -108,7 +104,6 @@ static bool socket_file_is_stale(const struct socket_address *address)
     bool is_dead = fd >= 0 &&
                    connect(fd, (const struct sockaddr *)&address->storage, address->bytes) != 0 &&
                    errno == ECONNREFUSED;
-    ASSERT(address->storage.ss_family == AF_UNIX);
 
     if (fd >= 0) {
         (void)close(fd);
@@ -117,8 +112,10 @@ static bool socket_file_is_stale(const struct socket_address *address)
 }
 
 /* Bind @fd, replacing a stale socket file. Return 0 or an errno value. */
-static int socket_bind(int fd, const struct socket_address *address, const char *path)
+static int socket_bind(int fd, const struct socket_address *address)
 {
+    const char *path = (const char *)&address->storage + offsetof(struct sockaddr_un, sun_path);
+    bool is_file = address->storage.ss_family == AF_UNIX && path[0] != '\0';
     const int on = 1;
     const int off = 0;
     const struct sockaddr *name = (const struct sockaddr *)&address->storage;
@@ -128,39 +125,58 @@ static int socket_bind(int fd, const struct socket_address *address, const char 
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
     }
     /* The Unix socket file that bind() creates inherits this mode. */
-    if (path && fchmod(fd, S_IRUSR | S_IWUSR) != 0) {
+    if (is_file && fchmod(fd, S_IRUSR | S_IWUSR) != 0) {
         return errno;
     }
     if (bind(fd, name, address->bytes) == 0) {
         return 0;
     }
     int error = errno;
-    if (error == EADDRINUSE && path && socket_file_is_stale(address) && unlink(path) == 0) {
+    if (error == EADDRINUSE && is_file && socket_file_is_stale(address) && unlink(path) == 0) {
         return bind(fd, name, address->bytes) == 0 ? 0 : errno;
     }
     return error;
 }
 
-int socket_listen_at(const char *url, int *ret_error)
+int socket_open_at(const struct socket_address *address, bool is_listener, int *ret_fd)
 {
-    struct socket_addresses found;
-    int fd = -1;
-    int error = socket_addresses_resolve(url, &found);
-    ASSERT(error != 0 || found.count > 0);
-
-    if (error == 0) {
-        fd = socket_create(&found.addresses[0]);
-        error = fd >= 0 ? socket_bind(fd, &found.addresses[0], socket_path(url)) : errno;
+    int fd = socket_create(address);
+    if (fd < 0) {
+        return errno;
     }
-    if (error == 0 && listen(fd, SOMAXCONN) != 0) {
+    int error = socket_bind(fd, address);
+    if (error == 0 && is_listener && listen(fd, SOMAXCONN) != 0) {
         error = errno;
     }
-    if (error != 0 && fd >= 0) {
+    if (error != 0) {
         (void)close(fd);
-        fd = -1;
+        return error;
     }
-    *ret_error = error;
-    return fd;
+    *ret_fd = fd;
+    return 0;
+}
+
+int socket_listen_at(const char *url, int *ret_fd)
+{
+    struct socket_addresses found = {0};
+    TRY_ERRNO(socket_addresses_resolve(url, &found));
+    return socket_open_at(&found.addresses[0], true, ret_fd);
+}
+
+struct socket_address socket_local_address(int fd)
+{
+    struct socket_address address = {.bytes = sizeof address.storage};
+    int result = getsockname(fd, (struct sockaddr *)&address.storage, &address.bytes);
+    ASSERT(result == 0);
+    return address;
+}
+
+uint16_t socket_port(const struct socket_address *address)
+{
+    struct sockaddr_in6 six;
+    /* This also works for IPv4: the port has the same offset in sockaddr_in and sockaddr_in6. */
+    memcpy(&six, &address->storage, sizeof six);
+    return six.sin6_family == AF_UNIX ? 0 : ntohs(six.sin6_port);
 }
 
 void socket_address_text(const struct socket_address *address, char *text, size_t text_bytes)

@@ -46,7 +46,6 @@ static void attempt_release(struct socket_attempt *attempt)
 static bool attempt_is_wanted(struct socket_attempt *attempt)
 {
     (void)pthread_mutex_lock(&attempt->lock);
-    ASSERT(attempt->ref_count > 0);
     bool is_wanted = attempt->dialer != NULL;
     (void)pthread_mutex_unlock(&attempt->lock);
     return is_wanted;
@@ -186,7 +185,6 @@ void socket_dial_abort(struct stream_dialer *dialer)
 
     if (attempt) {
         (void)pthread_mutex_lock(&attempt->lock);
-        ASSERT(attempt->ref_count > 0);
         (void)attempt_notify(attempt, ECANCELED, -1);
         (void)pthread_mutex_unlock(&attempt->lock);
     }

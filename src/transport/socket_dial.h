@@ -10,13 +10,13 @@
 
 #include "transport/stream.h"
 
-/** Implement stream_dial. */
+/** Implement stream_ops.dial. */
 MUST_CHECK enum pyr_err socket_dial(struct stream_dialer *dialer, const char *url);
 
-/** Implement stream_dialer_abort. */
+/** Implement stream_ops.dialer_abort. */
 void socket_dial_abort(struct stream_dialer *dialer);
 
-/** Implement stream_dialer_close. */
+/** Implement stream_ops.dialer_close. */
 void socket_dial_close(struct stream_dialer *dialer);
 
 #endif /* TRANSPORT_SOCKET_DIAL_H */

@@ -8,7 +8,6 @@
  * attempts use other threads (socket_dial.h).
  */
 #include <errno.h>
-#include <netinet/in.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -18,12 +17,6 @@
 
 /* -- Streams -- */
 
-static struct stream *stream_of(struct watch *watch)
-{
-    return container_of(watch, struct stream, watch);
-}
-
-/* Implement stream_write_now. */
 static int write_now(struct stream *stream,
                      const struct bytes *spans,
                      uint32_t span_count,
@@ -88,7 +81,7 @@ static void stream_ready_out(struct stream *stream)
 
 static void stream_ready(struct watch *watch, enum watch_direction direction)
 {
-    struct stream *stream = stream_of(watch);
+    struct stream *stream = container_of(watch, struct stream, watch);
     if ((direction == WATCH_IN ? stream->read_span_count : stream->write_span_count) == 0) {
         (direction == WATCH_IN ? stream->on_read : stream->on_write)(stream->ctx, 0, 0);
     } else if (direction == WATCH_IN) {
@@ -105,11 +98,6 @@ static enum pyr_err open_socket(struct stream *stream)
     return error == 0 ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
 
-static void deinit(struct stream *stream)
-{
-    ASSERT(!stream->stream_socket.ops); /* Nothing to free: no state outlives the socket. */
-}
-
 static void address_text(const struct stream_socket *socket, char *text, size_t text_bytes)
 {
     struct socket_address address = {.bytes = sizeof address.storage};
@@ -121,22 +109,14 @@ static void address_text(const struct stream_socket *socket, char *text, size_t 
 
 static void read_some(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
 {
-    ASSERT(span_count <= STREAM_SPANS_MAX);
-
-    for (uint32_t i = 0; i < span_count; i++) {
-        stream->read_spans[i] = spans[i];
-    }
+    memcpy(stream->read_spans, spans, span_count * sizeof *spans);
     stream->read_span_count = span_count;
     watch_want(&stream->watch, WATCH_IN);
 }
 
 static void write_some(struct stream *stream, const struct bytes *spans, uint32_t span_count)
 {
-    ASSERT(span_count <= STREAM_SPANS_MAX);
-
-    for (uint32_t i = 0; i < span_count; i++) {
-        stream->write_spans[i] = spans[i];
-    }
+    memcpy(stream->write_spans, spans, span_count * sizeof *spans);
     stream->write_span_count = span_count;
     watch_want(&stream->watch, WATCH_OUT);
 }
@@ -153,12 +133,6 @@ static void close_socket(struct stream *stream)
 {
     int result = shutdown(stream->stream_socket.fd, SHUT_RDWR);
     ASSERT(result == 0 || errno == ENOTCONN);
-}
-
-static void cancel(struct stream *stream)
-{
-    /* Nothing to cancel: shutdown() on the socket completes all pending operations. */
-    ASSERT(stream->stream_socket.ops);
 }
 
 static void free_socket(const struct stream_socket *socket)
@@ -203,11 +177,10 @@ static enum pyr_err listen_at(struct stream_listener *listener,
                               const char *url,
                               struct pyr_error *reterr)
 {
-    int error = 0;
-    int fd = socket_listen_at(url, &error);
+    int fd = -1;
+    int error = socket_listen_at(url, &fd);
 
     if (fd >= 0) {
-        listener->watch.poller = listener->poller;
         listener->watch.ready = listener_ready;
         listener->path = socket_path(url);
         error = watch_open(&listener->watch, fd);
@@ -224,18 +197,8 @@ static enum pyr_err listen_at(struct stream_listener *listener,
 
 static uint16_t listener_port(const struct stream_listener *listener)
 {
-    struct sockaddr_storage name = {.ss_family = AF_UNSPEC};
-    struct sockaddr_in6 six;
-    socklen_t bytes = sizeof name;
-    int result = getsockname(listener->watch.fd, (struct sockaddr *)&name, &bytes);
-    ASSERT(result == 0);
-
-    if (name.ss_family != AF_INET && name.ss_family != AF_INET6) {
-        return 0;
-    }
-    /* This also works for IPv4: the port has the same offset in sockaddr_in and sockaddr_in6. */
-    memcpy(&six, &name, sizeof six);
-    return ntohs(six.sin6_port);
+    const struct socket_address address = socket_local_address(listener->watch.fd);
+    return socket_port(&address);
 }
 
 static void accept_one(struct stream_listener *listener)
@@ -256,14 +219,12 @@ static void listener_close(struct stream_listener *listener)
 
 const struct stream_ops socket_stream_ops = {
     .open = open_socket,
-    .deinit = deinit,
     .address = address_text,
     .read = read_some,
     .write = write_some,
     .write_now = write_now,
     .complete = complete,
     .close = close_socket,
-    .cancel = cancel,
     .end = end,
     .free = free_socket,
     .error_text = socket_error_text,

@@ -4,16 +4,6 @@
 #include "base/assert.h"
 #include "transport/tls_stream.h"
 
-void stream_init(struct stream *stream,
-                 struct poller *poller,
-                 stream_done *on_read,
-                 stream_done *on_write,
-                 void *ctx)
-{
-    *stream = (struct stream){.on_read = on_read, .on_write = on_write, .ctx = ctx};
-    stream->watch.poller = poller;
-}
-
 void stream_deinit(struct stream *stream)
 {
     ASSERT(!stream->stream_socket.ops);
@@ -33,11 +23,6 @@ enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_sock
         stream->stream_socket.ops = NULL;
     }
     return err;
-}
-
-void stream_address(const struct stream *stream, char *text, size_t text_bytes)
-{
-    stream->stream_socket.ops->address(&stream->stream_socket, text, text_bytes);
 }
 
 void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count)
@@ -86,7 +71,9 @@ void stream_close(struct stream *stream)
 
 void stream_cancel(struct stream *stream)
 {
-    stream->stream_socket.ops->cancel(stream);
+    if (stream->stream_socket.ops->cancel) {
+        stream->stream_socket.ops->cancel(stream);
+    }
 }
 
 void stream_end(struct stream *stream)
@@ -108,47 +95,4 @@ const char *stream_error_text(const struct stream *stream, int error)
 void stream_socket_free(struct stream_socket stream_socket)
 {
     stream_socket.ops->free(&stream_socket);
-}
-
-/* -- Listening -- */
-
-enum pyr_err stream_listen(struct stream_listener *listener,
-                           const char *url,
-                           struct pyr_error *reterr)
-{
-    return listener->ops->listen(listener, url, reterr);
-}
-
-uint16_t stream_listener_port(const struct stream_listener *listener)
-{
-    return listener->ops->listener_port(listener);
-}
-
-void stream_accept(struct stream_listener *listener)
-{
-    listener->ops->accept(listener);
-}
-
-void stream_listener_close(struct stream_listener *listener)
-{
-    listener->ops->listener_close(listener);
-}
-
-/* -- Connecting -- */
-
-enum pyr_err stream_dial(struct stream_dialer *dialer, const char *url)
-{
-    ASSERT(!dialer->nng && !dialer->attempt);
-
-    return dialer->ops->dial(dialer, url);
-}
-
-void stream_dialer_abort(struct stream_dialer *dialer)
-{
-    dialer->ops->dialer_abort(dialer);
-}
-
-void stream_dialer_close(struct stream_dialer *dialer)
-{
-    dialer->ops->dialer_close(dialer);
 }

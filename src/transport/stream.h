@@ -38,12 +38,11 @@ struct stream_socket {
     int fd;                       /* For the socket backend. */
 };
 
-/* -- Streams -- */
-
 /* Completion of a read or write. @error is 0 or a code for stream_error_text. */
 typedef void stream_done(void *ctx, int error, size_t count);
 
-/* The read and write state of one connection. It is reused for the next socket after a close. */
+/* The read and write state of one connection. It is reused for the next socket after a close. The
+ * owner zeroes it, and sets on_read, on_write, ctx and watch.poller. */
 struct stream {
     /* The current socket; its `ops` field is NULL while the stream is closed. */
     struct stream_socket stream_socket;
@@ -67,8 +66,6 @@ struct stream {
 };
 
 struct stream_listener {
-    const struct stream_ops *ops;
-    struct poller *poller; /* For sockets. */
     void (*on_accept)(void *ctx, int error, struct stream_socket stream_socket);
     void *ctx;
 
@@ -79,7 +76,6 @@ struct stream_listener {
 };
 
 struct stream_dialer {
-    const struct stream_ops *ops;
     void (*on_dialed)(void *ctx, int error, struct stream_socket stream_socket);
     void *ctx;
 
@@ -88,10 +84,11 @@ struct stream_dialer {
     struct socket_attempt *attempt; /* NULL between attempts. */
 };
 
-/* A backend's operations. The wrapper functions below document each one. */
+/* A backend's operations. The functions below document those without a comment. */
 struct stream_ops {
     enum pyr_err (*open)(struct stream *stream);
-    void (*deinit)(struct stream *stream);
+    void (*deinit)(struct stream *stream); /* Only nng needs this and `cancel`. */
+    /* Format the remote address into @text. */
     void (*address)(const struct stream_socket *stream_socket, char *text, size_t text_bytes);
     void (*read)(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);
     void (*write)(struct stream *stream, const struct bytes *spans, uint32_t span_count);
@@ -108,28 +105,27 @@ struct stream_ops {
     const char *(*error_text)(int error);
     bool (*error_is_refusal)(int error);
 
+    /* Listen on @url, which must outlive @listener, without accepting yet. Set on_accept, ctx and
+     * watch.poller first. PYR_ERR_EXISTS: the address is in use. */
     enum pyr_err (*listen)(struct stream_listener *listener,
                            const char *url,
                            struct pyr_error *reterr);
-    uint16_t (*listener_port)(const struct stream_listener *listener);
+    uint16_t (*listener_port)(const struct stream_listener *listener); /* 0 if it has none. */
+    /* Start accepting one connection; on_accept reports the result. */
     void (*accept)(struct stream_listener *listener);
+    /* Stop listening and wait for callbacks to finish. Must not be called on a backend thread. */
     void (*listener_close)(struct stream_listener *listener);
 
+    /* Start connecting to @url. Set on_dialed and ctx first. After PYR_OK, on_dialed reports the
+     * result, even if the attempt is aborted. Call dialer_close afterward. */
     enum pyr_err (*dial)(struct stream_dialer *dialer, const char *url);
     void (*dialer_abort)(struct stream_dialer *dialer);
+    /* Wait for on_dialed and free the attempt. Must not be called on a backend thread. */
     void (*dialer_close)(struct stream_dialer *dialer);
 };
 
 extern const struct stream_ops nng_stream_ops;
 extern const struct stream_ops socket_stream_ops;
-
-/** Initialize @stream, which calls @on_read and @on_write with @ctx. @poller is used only if the
- * stream runs on a plain socket rather than on the nng library. */
-void stream_init(struct stream *stream,
-                 struct poller *poller,
-                 stream_done *on_read,
-                 stream_done *on_write,
-                 void *ctx);
 
 /** Free the resources of @stream, which may be zeroed. Waits for callbacks; must not be called on
  * an nng thread. */
@@ -137,9 +133,6 @@ void stream_deinit(struct stream *stream);
 
 /** Attach @stream_socket to the closed @stream. On error the caller still owns @stream_socket. */
 MUST_CHECK enum pyr_err stream_open(struct stream *stream, struct stream_socket stream_socket);
-
-/** Format the remote address of @stream into @text. */
-void stream_address(const struct stream *stream, char *text, size_t text_bytes);
 
 /** Start a read into @spans. on_read is always called. */
 void stream_read(struct stream *stream, const struct bytes_mut *spans, uint32_t span_count);
@@ -169,35 +162,5 @@ const char *stream_error_text(const struct stream *stream, int error);
 
 /** Close and free @stream_socket, which is not attached to a stream. Callable from any thread. */
 void stream_socket_free(struct stream_socket stream_socket);
-
-/* -- Listening -- */
-
-/** Listen on @url, which must outlive @listener, without accepting yet. Set ops, poller, on_accept
- * and ctx first. PYR_ERR_EXISTS: the address is in use. */
-MUST_CHECK enum pyr_err stream_listen(struct stream_listener *listener,
-                                      const char *url,
-                                      struct pyr_error *reterr);
-
-/** Return the bound port of @listener, or 0 if it has none. */
-uint16_t stream_listener_port(const struct stream_listener *listener);
-
-/** Start accepting one connection; on_accept reports the result. */
-void stream_accept(struct stream_listener *listener);
-
-/** Stop listening and wait for callbacks to finish. Must not be called on a backend thread. */
-void stream_listener_close(struct stream_listener *listener);
-
-/* -- Connecting -- */
-
-/** Start connecting to @url. Set ops, on_dialed and ctx first. After PYR_OK, on_dialed reports the
- * result. Call stream_dialer_close afterward, outside the callback. */
-MUST_CHECK enum pyr_err stream_dial(struct stream_dialer *dialer, const char *url);
-
-/** Abort the connection attempt, if any; the on_dialed callback reports the result. */
-void stream_dialer_abort(struct stream_dialer *dialer);
-
-/** Wait for the on_dialed callback of @dialer and free the resources of its connection attempt.
- * Must not be called on an I/O thread that runs stream callbacks. */
-void stream_dialer_close(struct stream_dialer *dialer);
 
 #endif /* TRANSPORT_STREAM_H */

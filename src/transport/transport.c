@@ -7,7 +7,6 @@
  */
 #include "transport/transport.h"
 
-#include <errno.h>
 #include <string.h>
 #include <time.h>
 
@@ -99,7 +98,7 @@ struct connection *transport_find(const struct transport *transport, uint64_t id
 {
     uint32_t index = (uint32_t)(id & ((1U << CONNECTION_INDEX_BITS) - 1));
 
-    return index < transport->slots_max ? atomic_load(&transport->slots[index].connection) : NULL;
+    return index < transport->slots_max ? atomic_load(&transport->slots[index]) : NULL;
 }
 
 /* Allocate a connection and append it to the transport's connection table (`slots`). The caller
@@ -115,7 +114,7 @@ static struct connection *slot_create(struct transport *transport)
         return NULL;
     }
     connection_init(connection, transport, transport->slot_count);
-    atomic_store(&transport->slots[transport->slot_count++].connection, connection);
+    atomic_store(&transport->slots[transport->slot_count++], connection);
     return connection;
 }
 
@@ -125,7 +124,7 @@ static struct connection *slot_create(struct transport *transport)
 static struct connection *slot_reuse(struct transport *transport)
 {
     for (uint32_t i = transport->free_count; i-- > 0;) {
-        struct connection *connection = transport->slots[transport->free_slots[i]].connection;
+        struct connection *connection = transport->slots[transport->free_slots[i]];
         if (connection->window_used == 0 && !connection->is_listed) {
             transport->free_slots[i] = transport->free_slots[--transport->free_count];
             return connection;
@@ -164,7 +163,7 @@ static struct connection *slot_acquire(struct transport *transport,
     }
     if (connection) {
         *ret_id = ++transport->serial << CONNECTION_INDEX_BITS | connection->index;
-        transport->slots[connection->index].kind = kind;
+        connection->kind = kind;
         transport->open_count++;
         transport->open_counts[kind]++;
     }
@@ -228,11 +227,9 @@ bool transport_assign_lane(struct transport *transport,
 
 void transport_uncount(struct transport *transport, const struct connection *connection)
 {
-    const struct slot *slot = &transport->slots[connection->index];
-
     io_mutex_lock(&transport->lock);
-    ASSERT(transport->open_counts[slot->kind] > 0);
-    transport->open_counts[slot->kind]--;
+    ASSERT(transport->open_counts[connection->kind] > 0);
+    transport->open_counts[connection->kind]--;
     io_mutex_unlock(&transport->lock);
 }
 
@@ -351,10 +348,14 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
     return PYR_OK;
 }
 
-/* Initialize the locks, and start the background thread with all signals blocked. */
+/* Initialize the locks, and start the poller and the housekeeper. */
 static enum pyr_err transport_start(struct transport *transport, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
+
+    if (transport->backend == &socket_stream_ops) {
+        TRY(poller_start(transport->io, &transport->poller, reterr));
+    }
 
     io_mutex_init(&transport->lock, transport->io, USAGE_SITE_TRANSPORT);
     (void)pthread_condattr_init(&attributes);
@@ -416,7 +417,7 @@ enum pyr_err transport_create(const struct transport_options *options,
         pool_init(&transport->lanes[i].pool, io, &transport->budget, lane_count);
     }
     transport->slots =
-        io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(struct slot));
+        io_alloc(io, transport->slots_max * sizeof *transport->slots, _Alignof(void *));
     transport->free_slots =
         io_alloc(io, transport->slots_max * sizeof *transport->free_slots, _Alignof(uint32_t));
     transport->heartbeat = transport_buffer_acquire(transport, FRAME_READER_PREFIX_BYTES);
@@ -427,10 +428,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     put_le32(transport->heartbeat->data, 0);
     bool is_nng = options->backend == TRANSPORT_BACKEND_NNG;
     transport->backend = is_nng ? &nng_stream_ops : &socket_stream_ops;
-    enum pyr_err err = is_nng ? PYR_OK : poller_start(io, &transport->poller, reterr);
-    if (err == PYR_OK) {
-        err = transport_start(transport, reterr);
-    }
+    enum pyr_err err = transport_start(transport, reterr);
     if (err != PYR_OK) {
         poller_stop(transport->poller);
         transport_free(transport);
@@ -452,7 +450,7 @@ static void connections_stop(struct transport *transport)
         uint32_t slot_count = transport->slot_count;
         io_mutex_unlock(&transport->lock);
         for (uint32_t i = 0; i < slot_count; i++) {
-            struct connection *connection = transport->slots[i].connection;
+            struct connection *connection = transport->slots[i];
             connection_close(connection, connection->id, "shutting down", true);
         }
         uint64_t now_ns = io_now_mono_ns(transport->io);
@@ -499,8 +497,8 @@ void transport_destroy(struct transport *transport)
     ASSERT(transport->free_count == transport->slot_count); /* CON-1 */
     links_free(transport);
     for (uint32_t i = 0; i < transport->slot_count; i++) {
-        connection_deinit(transport->slots[i].connection);
-        io_free(transport->io, transport->slots[i].connection);
+        connection_deinit(transport->slots[i]);
+        io_free(transport->io, transport->slots[i]);
     }
     (void)pthread_cond_destroy(&transport->wakeup);
     io_mutex_deinit(&transport->lock);

@@ -99,8 +99,8 @@ static uint64_t other_acquisitions(const struct transport *transport, uint32_t l
             count += transport->lanes[other].pool.classes[i].lock.acquisitions;
         }
     }
-    for (uint32_t i = 0; i < transport->slots_max && transport->slots[i].connection; i++) {
-        const struct connection *connection = transport->slots[i].connection;
+    for (uint32_t i = 0; i < transport->slots_max && transport->slots[i]; i++) {
+        const struct connection *connection = transport->slots[i];
         count += connection->lane->index != lane ? connection->lock.acquisitions : 0;
     }
     return count + transport->lock.acquisitions;

@@ -20,7 +20,7 @@ static void *start_listening(void *arg)
 {
     struct starter *starter = arg;
     struct pyr_error error;
-    starter->err = stream_listen(&starter->listener, "tcp4://127.0.0.1:0", &error);
+    starter->err = nng_stream_ops.listen(&starter->listener, "tcp4://127.0.0.1:0", &error);
     /* A relaxed store, so that only the code under test can order the memory of the threads. */
     atomic_store_explicit(&starter->is_done, true, memory_order_relaxed);
     return NULL;
@@ -28,8 +28,8 @@ static void *start_listening(void *arg)
 
 TEST(nng, is_safe_to_use_after_another_thread_has_initialized_it)
 {
-    struct starter first = {.listener.ops = &nng_stream_ops};
-    struct starter second = {.listener.ops = &nng_stream_ops};
+    struct starter first = {0};
+    struct starter second = {0};
     pthread_t thread;
 
     CHECK_INT(pthread_create(&thread, NULL, start_listening, &first), 0);
@@ -41,6 +41,6 @@ TEST(nng, is_safe_to_use_after_another_thread_has_initialized_it)
 
     CHECK_INT(first.err, PYR_OK);
     CHECK_INT(second.err, PYR_OK);
-    stream_listener_close(&first.listener);
-    stream_listener_close(&second.listener);
+    nng_stream_ops.listener_close(&first.listener);
+    nng_stream_ops.listener_close(&second.listener);
 }
