@@ -22,6 +22,7 @@
 #include "base/limits.h"
 #include "fuzz/fuzz.h"
 #include "io/system.h"
+#include "protocol/protocol_limits.h"
 #include "transport/tls_stream.h"
 
 static uint64_t clock_ns;
