@@ -8,17 +8,14 @@
 /* Length of the "pyralog " prefix of a command's name. */
 #define PROGRAM_BYTES (sizeof "pyralog " - 1)
 
-enum {
-    WORD_BYTES = 32,
-    NAMES_MAX = 96,
-};
-
 static const struct args_command *const commands[] = {
 #define COMMAND(name) &(name),
 #include "cli/commands.def"
 #undef COMMAND
     NULL,
 };
+
+enum { COMMANDS_MAX = sizeof commands / sizeof(void *) };
 
 static const struct {
     const char *noun;
@@ -42,30 +39,19 @@ const struct args_command *commands_at(size_t index)
     return command;
 }
 
-/* Copy word number @number of @command to @word; false if it has fewer. */
-static bool command_word(const struct args_command *command, int number, char word[WORD_BYTES])
+struct command_name commands_name(size_t index)
 {
-    const char *at = command->words + PROGRAM_BYTES;
-    for (int skipped = 0; skipped < number; skipped++) {
-        at += strcspn(at, " ");
-        at += strspn(at, " ");
-    }
-    size_t bytes = strcspn(at, " ");
-    ASSERT(bytes < WORD_BYTES);
-    memcpy(word, at, bytes);
-    word[bytes] = '\0';
-    return bytes > 0;
-}
-
-bool commands_has_noun(const char *noun)
-{
-    char word[WORD_BYTES];
-    for (size_t index = 0; commands_at(index); index++) {
-        if (command_word(commands_at(index), 0, word) && strcmp(word, noun) == 0) {
-            return true;
-        }
-    }
-    return false;
+    const char *full = commands[index]->words;
+    struct command_name name = {.words = full + PROGRAM_BYTES};
+    size_t bytes = strcspn(name.words, " ");
+    size_t prefix = PROGRAM_BYTES + bytes + 1;
+    ASSERT(bytes < sizeof name.noun);
+    memcpy(name.noun, name.words, bytes);
+    name.verb = name.words[bytes] ? full + prefix : NULL;
+    name.is_first = index == 0 || strncmp(commands[index - 1]->words, full, prefix) != 0;
+    name.is_last = !commands[index + 1] || strncmp(commands[index + 1]->words, full, prefix) != 0;
+    ASSERT(!name.verb || commands_group_summary(name.noun));
+    return name;
 }
 
 /* Report @typed as an unknown subcommand of @noun, or as an unknown command if @noun is NULL. */
@@ -73,16 +59,13 @@ static enum pyr_err unknown_command_error(const char *noun,
                                           const char *typed,
                                           struct pyr_error *reterr)
 {
-    char words[NAMES_MAX][WORD_BYTES];
-    const char *names[NAMES_MAX];
+    struct command_name all[COMMANDS_MAX];
+    const char *names[COMMANDS_MAX] = {NULL};
     size_t count = 0;
-    for (size_t index = 0; commands_at(index) && count < NAMES_MAX; index++) {
-        char first[WORD_BYTES];
-        bool is_same =
-            command_word(commands_at(index), 0, first) && noun && strcmp(first, noun) == 0;
-        if ((!noun || is_same) && command_word(commands_at(index), noun ? 1 : 0, words[count])) {
-            names[count] = words[count];
-            count++;
+    for (size_t index = 0; commands[index]; index++) {
+        all[index] = commands_name(index);
+        if (!noun || strcmp(all[index].noun, noun) == 0) {
+            names[count++] = noun ? all[index].verb : all[index].noun;
         }
     }
     const char *near = args_nearest(typed, names, count);
@@ -101,20 +84,17 @@ enum pyr_err commands_find(int argc,
                            int *ret_word_count,
                            struct pyr_error *reterr)
 {
-    for (size_t index = 0; commands_at(index); index++) {
-        char word[WORD_BYTES];
-        int matched = 0;
-        while (matched < argc && command_word(commands_at(index), matched, word) &&
-               strcmp(word, strcmp(argv[matched], "ls") == 0 ? "list" : argv[matched]) == 0) {
-            matched++;
-        }
-        if (!command_word(commands_at(index), matched, word)) {
-            *ret_command = commands_at(index);
-            *ret_word_count = matched;
+    const char *verb = argc > 1 ? argv[1] : "";
+    verb = strcmp(verb, "ls") == 0 ? "list" : verb;
+    for (size_t index = 0; commands[index]; index++) {
+        const struct command_name name = commands_name(index);
+        if (strcmp(name.noun, argv[0]) == 0 && (!name.verb || strcmp(name.verb, verb) == 0)) {
+            *ret_command = commands[index];
+            *ret_word_count = name.verb ? 2 : 1;
             return PYR_OK;
         }
     }
-    if (!commands_has_noun(argv[0])) {
+    if (!commands_group_summary(argv[0])) {
         return unknown_command_error(NULL, argv[0], reterr);
     }
     if (argc == 1 || argv[1][0] == '-') {
@@ -124,31 +104,28 @@ enum pyr_err commands_find(int argc,
     return unknown_command_error(argv[0], argv[1], reterr);
 }
 
-const char *commands_group_summary(const char *noun, size_t bytes)
+const char *commands_group_summary(const char *noun)
 {
-    size_t index = 0;
-    while (strlen(nouns[index].noun) != bytes || strncmp(nouns[index].noun, noun, bytes) != 0) {
-        index++;
-        ASSERT(index < COUNT_OF(nouns)); /* Every command group has a summary. */
+    for (size_t index = 0; index < COUNT_OF(nouns); index++) {
+        if (strcmp(nouns[index].noun, noun) == 0) {
+            return nouns[index].summary;
+        }
     }
-    return nouns[index].summary;
+    return NULL;
 }
 
 void commands_help(const char *noun, FILE *out)
 {
+    const char *summary = noun ? commands_group_summary(noun) : NULL;
     (void)fprintf(out,
                   "pyralog%s%s - %s\n\nUsage:\n  pyralog%s%s COMMAND [options] [arguments]\n\n"
                   "Commands:\n",
-                  noun ? " " : "", noun ? noun : "",
-                  noun ? commands_group_summary(noun, strlen(noun)) : "an append-only log",
+                  noun ? " " : "", noun ? noun : "", summary ? summary : "an append-only log",
                   noun ? " " : "", noun ? noun : "");
     for (size_t index = 0; commands_at(index); index++) {
-        char first[WORD_BYTES];
-        bool has_word = command_word(commands_at(index), 0, first);
-        ASSERT(has_word);
-        if (!noun || strcmp(first, noun) == 0) {
-            (void)fprintf(out, "  %-19s  %s\n", commands_at(index)->words + PROGRAM_BYTES,
-                          commands_at(index)->summary);
+        const struct command_name name = commands_name(index);
+        if (!noun || strcmp(name.noun, noun) == 0) {
+            (void)fprintf(out, "  %-19s  %s\n", name.words, commands[index]->summary);
         }
     }
     (void)fprintf(out, "\n"

@@ -26,21 +26,21 @@ MUST_CHECK enum pyr_err commands_find(int argc,
                                       int *ret_word_count,
                                       struct pyr_error *reterr);
 
-/** Return whether @noun is the first word of any command. */
-bool commands_has_noun(const char *noun);
+struct command_name {
+    const char *words; /* Without the program's name: "log dump". */
+    char noun[16];
+    const char *verb; /* NULL if the name is one word. */
+    bool is_first;    /* Among the commands with this noun, which are adjacent in the table. */
+    bool is_last;
+};
 
-/** Return the one-line summary of the command group named by the first @bytes bytes of @noun. */
-const char *commands_group_summary(const char *noun, size_t bytes);
+/** Return the name of the command at @index. */
+struct command_name commands_name(size_t index);
+
+/** Return the one-line summary of the command group @noun, or NULL if there is no such group. */
+const char *commands_group_summary(const char *noun);
 
 /** Print the list of commands that begin with @noun, all if it is NULL. */
 void commands_help(const char *noun, FILE *out);
-
-/** Return the completion hints for the operands of @command, one word per operand; the last word
- * applies to all remaining operands. "topic", "group" and "kv" complete names, "-f" files and
- * "-d" directories. An empty string, or a last word of two single quotes, means no completion. */
-const char *complete_operands(const struct args_command *command);
-
-/** Print the zsh completion script for pyralog. */
-void complete_zsh(FILE *out);
 
 #endif /* CLI_COMMANDS_H */

@@ -1,76 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog completion`: generates the bash completion script from the option tables.
+ * `pyralog completion`: generates the bash and zsh completion scripts from the option tables.
  */
 #include <string.h>
 
-#include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/completion.h"
 
-/* Print the first words of the commands. */
-static void print_nouns(FILE *out)
+/* Print the branches that complete the first word of a command, and the second one. */
+static void print_bash_commands(FILE *out)
 {
-    const char *last = "";
+    (void)fprintf(out, "  if [ \"$COMP_CWORD\" -eq 1 ]; then words=\"");
     for (size_t index = 0; commands_at(index); index++) {
-        const char *words = strchr(commands_at(index)->words, ' ') + 1;
-        size_t bytes = strcspn(words, " ");
-        if (strncmp(last, words, bytes) != 0) {
-            (void)fprintf(out, "%.*s ", (int)bytes, words);
+        if (commands_name(index).is_first) {
+            (void)fprintf(out, "%s ", commands_name(index).noun);
         }
-        last = words;
+    }
+    (void)fprintf(out, "help --help --version\"\n");
+    for (size_t index = 0; commands_at(index); index++) {
+        const struct command_name name = commands_name(index);
+        if (name.verb && name.is_first) {
+            (void)fprintf(
+                out,
+                "  elif [ \"$COMP_CWORD\" -eq 2 ] && [ \"${COMP_WORDS[1]}\" = %s ]; then words=\"",
+                name.noun);
+        }
+        if (name.verb) {
+            (void)fprintf(out, "%s %s", name.verb, name.is_last ? "--help\"\n" : "");
+        }
     }
 }
 
-/* Print for each noun, such as "log", the verbs that follow it. */
-static void print_verbs(FILE *out)
+/* Return the completion hints for the operands of @command, one word per operand; the last word
+ * applies to all remaining operands. "topic", "group" and "kv" complete names, "-f" files and
+ * "-d" directories. An empty string, or a last word of two single quotes, means no completion. */
+static const char *complete_operands(const struct args_command *command)
 {
-    char noun[32] = "";
-    for (size_t index = 0; commands_at(index); index++) {
-        const char *words = strchr(commands_at(index)->words, ' ') + 1;
-        int bytes = (int)strcspn(words, " ");
-        if (words[bytes] == '\0') {
-            continue;
-        }
-        if (strncmp(noun, words, (size_t)bytes) != 0 || noun[bytes] != '\0') {
-            (void)fprintf(out,
-                          "%s\n  elif [ \"$COMP_CWORD\" -eq 2 ] && [ \"${COMP_WORDS[1]}\" = "
-                          "%.*s ]; then words=\"",
-                          noun[0] ? "--help\"" : "", bytes, words);
-            (void)snprintf(noun, sizeof noun, "%.*s", bytes, words);
-        }
-        (void)fprintf(out, "%s ", words + bytes + 1);
-    }
-}
-
-const char *complete_operands(const struct args_command *command)
-{
-    static const char *const kinds[][2] = {{"DIR", "-d"},
-                                           {"FILE", "-f"},
-                                           {"GROUP", "group"},
-                                           {"GROUP TOPIC", "group topic"},
-                                           {"TOPIC", "topic"},
-                                           {"TABLE", "kv"},
-                                           {"TABLE KEY", "kv ''"},
-                                           {"TABLE KEY VERSION", "kv ''"},
-                                           {"NODE", ""},
-                                           {"NODE ADDRESS", ""},
-                                           {"HOST", ""},
-                                           {"KIND", ""},
-                                           {"OPERATION", ""},
-                                           {"SETTING", ""},
-                                           {"STATEMENTS", ""},
-                                           {"USER", ""},
-                                           {"ACTION USER NAME", ""}};
-    size_t kind = 0;
-    if (command->operands_max == 0) {
-        return "";
-    }
-
-    while (strcmp(kinds[kind][0], command->operand) != 0) {
-        kind++;
-        ASSERT(kind < COUNT_OF(kinds));
-    }
+    static const char *const kinds[][2] = {{"DIR", "-d"},          {"FILE", "-f"},
+                                           {"GROUP", "group"},     {"GROUP TOPIC", "group topic"},
+                                           {"TOPIC", "topic"},     {"TABLE", "kv"},
+                                           {"TABLE KEY", "kv ''"}, {"TABLE KEY VERSION", "kv ''"}};
     if (command == &topic_create_command || command == &topic_restore_command ||
         command == &kv_create_command) {
         /* These commands name a topic that does not exist yet, so there is nothing to complete. */
@@ -79,7 +48,15 @@ const char *complete_operands(const struct args_command *command)
     if (command == &kv_import_command) {
         return "kv -f";
     }
-    return command == &produce_command ? "topic -f" : kinds[kind][1];
+    if (command == &produce_command) {
+        return "topic -f";
+    }
+    for (size_t kind = 0; command->operand && kind < COUNT_OF(kinds); kind++) {
+        if (strcmp(kinds[kind][0], command->operand) == 0) {
+            return kinds[kind][1];
+        }
+    }
+    return "";
 }
 
 /* Shell function that completes an operand. It finds the operand's position by counting the earlier
@@ -106,24 +83,21 @@ static const char operand_function[] =
     "  esac\n"
     "}\n";
 
-static void print_pyralog(FILE *out)
+static void print_bash(FILE *out)
 {
     completion_bash_begin("_pyralog", operand_function, out);
-    (void)fprintf(out, "  if [ \"$COMP_CWORD\" -eq 1 ]; then words=\"");
-    print_nouns(out);
-    (void)fprintf(out, "help --help --version\"");
-    print_verbs(out);
-    (void)fprintf(out, "--help\"\n  else case \"${COMP_WORDS[1]} ${COMP_WORDS[2]-}\" in\n");
+    print_bash_commands(out);
+    (void)fprintf(out, "  else case \"${COMP_WORDS[1]} ${COMP_WORDS[2]-}\" in\n");
     for (size_t index = 0; commands_at(index); index++) {
         const struct args_command *command = commands_at(index);
-        const char *words = strchr(command->words, ' ') + 1;
+        const char *words = commands_name(index).words;
         (void)fprintf(out, "  \"%s%s) case $option in\n", words,
                       strchr(words, ' ') ? "\"" : " \"*");
         completion_bash_values(command, out);
         (void)fprintf(out, "    '') case $word in -*) words=\"");
         completion_bash_options(command, out);
         (void)fprintf(out, "\" ;;");
-        if (command->operands_max > 0) {
+        if (command->operand) {
             (void)fprintf(out, " *) _pyralog_operand %d %s ;;", strchr(words, ' ') ? 3 : 2,
                           complete_operands(command));
         }
@@ -133,7 +107,69 @@ static void print_pyralog(FILE *out)
     completion_bash_end("_pyralog", "pyralog", out);
 }
 
-/* -- The command -- */
+static void print_zsh_choice(const char *word, const char *summary, FILE *out)
+{
+    (void)fprintf(out, " '%s:", word);
+    completion_zsh_quote(summary, ":\\", out);
+    (void)fputc('\'', out);
+}
+
+static void print_zsh_nouns(FILE *out)
+{
+    for (size_t index = 0; commands_at(index); index++) {
+        const struct command_name name = commands_name(index);
+        if (name.is_first) {
+            print_zsh_choice(
+                name.noun,
+                name.verb ? commands_group_summary(name.noun) : commands_at(index)->summary, out);
+        }
+    }
+}
+
+static void print_zsh_verbs(FILE *out)
+{
+    for (size_t index = 0; commands_at(index); index++) {
+        const struct command_name name = commands_name(index);
+        if (!name.verb) {
+            continue;
+        }
+        if (name.is_first) {
+            (void)fprintf(out, "  (%s) described=(", name.noun);
+        }
+        print_zsh_choice(name.verb, commands_at(index)->summary, out);
+        (void)fputs(name.is_last ? " ) ;;\n" : "", out);
+    }
+}
+
+static void print_zsh(FILE *out)
+{
+    completion_zsh_begin("pyralog", out);
+    (void)fputs(
+        "_pyralog_names() {\n  local -a names\n"
+        "  names=(${(f)\"$(pyralog $1 list --timeout=2s ${(M)words:#--server=*} 2>/dev/null |\n"
+        "    awk 'NR > 1 && !/^__/ { print $1 }')\"})\n  compadd -a names\n}\n",
+        out);
+    (void)fputs("_pyralog() {\n  local -a described\n  if (( CURRENT == 2 )); then\n"
+                "    described=(",
+                out);
+    print_zsh_nouns(out);
+    (void)fputs(" )\n    _describe command described\n    return\n  fi\n  case $words[2] in\n",
+                out);
+    print_zsh_verbs(out);
+    (void)fputs("  esac\n  if (( CURRENT == 3 && $#described )); then\n"
+                "    _describe command described\n    return\n  fi\n"
+                "  # _arguments wants the command as the first word.\n"
+                "  local typed=$words[2]\n  shift words\n  (( CURRENT-- ))\n"
+                "  if (( $#described )); then\n    typed+=\" $words[2]\"\n    shift words\n"
+                "    (( CURRENT-- ))\n  fi\n  case $typed in\n",
+                out);
+    for (size_t index = 0; commands_at(index); index++) {
+        (void)fprintf(out, "  ('%s')\n", commands_name(index).words);
+        completion_zsh_arguments(commands_at(index), complete_operands(commands_at(index)), out);
+        (void)fputs("    ;;\n", out);
+    }
+    (void)fputs("  esac\n}\n_pyralog \"$@\"\n", out);
+}
 
 static const char *const shells[] = {"bash", "zsh"};
 
@@ -146,9 +182,9 @@ static enum pyr_err completion_run(struct cli_session *session, struct pyr_error
     const struct completion_options *options = session->options;
     (void)reterr;
     if (options->shell == 0) {
-        print_pyralog(stdout);
+        print_bash(stdout);
     } else {
-        complete_zsh(stdout);
+        print_zsh(stdout);
     }
     return PYR_OK;
 }

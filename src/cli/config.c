@@ -33,14 +33,17 @@ static enum pyr_err check_run(struct cli_session *session, struct pyr_error *ret
     return PYR_OK;
 }
 
-/* Print the text that @put generates for @target. */
-static void page_print(void (*put)(const struct config_target *target, struct strbuf *text),
-                       const struct config_target *target)
+/* Print the values of @target, or the schema if @target is NULL. */
+static void page_print(const struct config_target *target)
 {
     char *space = malloc(PAGE_BYTES);
     ASSERT(space != NULL);
     struct strbuf text = strbuf_of(space, PAGE_BYTES);
-    put(target, &text);
+    if (target) {
+        config_put_values(target, &text);
+    } else {
+        config_put_schema(config_table(), &text);
+    }
     ASSERT(!text.is_truncated);
     (void)fputs(text.data, stdout);
     free(space);
@@ -52,22 +55,16 @@ static enum pyr_err print_run(struct cli_session *session, struct pyr_error *ret
     struct settings *settings = NULL;
     TRY(config_args_load(session->command, session->args.operands[0], &options->assignments,
                          &settings, reterr));
-    page_print(config_put_values, &settings->target);
+    page_print(&settings->target);
     settings_free(settings);
     return PYR_OK;
-}
-
-static void put_schema(const struct config_target *target, struct strbuf *text)
-{
-    ASSERT(target == NULL);
-    config_put_schema(config_table(), text);
 }
 
 static enum pyr_err schema_run(struct cli_session *session, struct pyr_error *reterr)
 {
     (void)session;
     (void)reterr;
-    page_print(put_schema, NULL);
+    page_print(NULL);
     return PYR_OK;
 }
 
@@ -87,7 +84,7 @@ const struct args_command config_check_command = {
               "its location and the allowed values."),
     OPTIONS(config_table_options, struct config_options),
     .operand = "FILE",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples = LINES("pyralog config check node1.json",
                       "pyralog config check --set=node.node_id=2 node1.json"),
     .run = check_run,
@@ -101,7 +98,7 @@ const struct args_command config_print_command = {
                    "FILE, a PYRALOG_... environment variable, or --set."),
     OPTIONS(config_table_options, struct config_options),
     .operand = "FILE",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples = LINES("pyralog config print node1.json | grep -v default",
                       "PYRALOG_LOG_LEVEL=debug pyralog config print"),
     .run = print_run,

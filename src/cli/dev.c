@@ -12,12 +12,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/format.h"
 #include "cli/cluster/setup.h"
 #include "cli/commands.h"
 #include "cli/common/config_args.h"
 #include "cli/common/interrupt.h"
-#include "cli/common/session.h"
 #include "server/dev_cluster.h"
 
 enum { NODES_DEFAULT = 3 };

@@ -2,7 +2,6 @@
 cli_lib = static_library('cli',
   'commands.c',
   'complete.c',
-  'complete_zsh.c',
   'config.c',
   'dev.c',
   'serve.c',

@@ -6,7 +6,6 @@
 
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 
 /* Stands in for a command in top-level errors and help. */
 static const struct args_command program = {.words = "pyralog", .summary = "an append-only log"};
@@ -51,7 +50,7 @@ int main(int argc, char **argv)
     struct pyr_error error;
     enum pyr_err err = commands_find(argc - first, (const char *const *)argv + first, &command,
                                      &word_count, &error);
-    if (err != PYR_OK && asks_noun && commands_has_noun(argv[first])) {
+    if (err != PYR_OK && asks_noun && commands_group_summary(argv[first])) {
         commands_help(argv[first], stdout);
         return args_finish(&program, 0);
     }

@@ -18,16 +18,7 @@ enum {
     NUMBERS_PER_LINE = 5,
 };
 
-#define READ_BYTES 65536
-
-#define TITLE "pyralog-load acks 1\n"
-
 /* -- Lines -- */
-
-const char *acks_header(void)
-{
-    return TITLE;
-}
 
 size_t acks_format_line(const struct ack *ack, char *line)
 {
@@ -90,7 +81,7 @@ static enum pyr_err line_add(struct acks *acks, struct pyr_error *reterr)
 
     acks->line_number++;
     acks->line_bytes = 0;
-    if (bytes_equal(line, bytes_of_text(TITLE))) {
+    if (bytes_equal(line, bytes_of_text(ACKS_HEADER))) {
         return PYR_OK;
     }
     struct ack ack;
@@ -115,10 +106,9 @@ enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *
                            acks->line_number + 1);
         }
         acks->line[acks->line_bytes++] = (char)data.data[index];
-        if (data.data[index] != '\n') {
-            continue;
+        if (data.data[index] == '\n') {
+            TRY(line_add(acks, reterr));
         }
-        TRY(line_add(acks, reterr));
     }
     return PYR_OK;
 }
@@ -129,13 +119,14 @@ enum pyr_err acks_read(struct acks *acks, const char *path, struct pyr_error *re
     if (fd < 0) {
         return err_set_errno(reterr, errno, "open '%s'", path);
     }
-    uint8_t data[READ_BYTES / 16];
+    uint8_t data[4096];
     enum pyr_err err = PYR_OK;
-    ssize_t count = 1;
-    while (count > 0 && err == PYR_OK) {
-        count = read(fd, data, sizeof data);
-        struct bytes lines = {data, count > 0 ? (size_t)count : 0};
-        err = count < 0 ? err_set_errno(reterr, errno, "read") : acks_parse(acks, lines, reterr);
+    ssize_t count = 0;
+    while (err == PYR_OK && (count = read(fd, data, sizeof data)) > 0) {
+        err = acks_parse(acks, (struct bytes){data, (size_t)count}, reterr);
+    }
+    if (count < 0) {
+        err = err_set_errno(reterr, errno, "read");
     }
     if (err != PYR_OK) {
         err_wrap(reterr, "'%s'", path);
@@ -164,22 +155,20 @@ static size_t slot_of(const struct acks *acks, uint32_t run, uint32_t stream)
     return slot;
 }
 
-/* Double the table. */
-static enum pyr_err table_grow(struct acks *acks, struct pyr_error *reterr)
+/* Double the table. Return false if out of memory. */
+static bool table_grow(struct acks *acks)
 {
     size_t slot_count = acks->slot_count ? acks->slot_count * 2 : SLOTS_MIN;
     ASSERT((slot_count & (slot_count - 1)) == 0);
 
     struct ack_stream *rows = realloc(acks->rows, slot_count / 2 * sizeof *rows);
     if (!rows) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory tracking %zu record sequences",
-                       slot_count / 2);
+        return false;
     }
     acks->rows = rows;
     uint32_t *slots = calloc(slot_count, sizeof *slots);
     if (!slots) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory tracking %zu record sequences",
-                       slot_count / 2);
+        return false;
     }
     free(acks->slots);
     acks->slots = slots;
@@ -187,7 +176,7 @@ static enum pyr_err table_grow(struct acks *acks, struct pyr_error *reterr)
     for (size_t index = 0; index < acks->row_count; index++) {
         slots[slot_of(acks, rows[index].run, rows[index].stream)] = (uint32_t)index + 1;
     }
-    return PYR_OK;
+    return true;
 }
 
 /* Return the entry that tracks the acknowledged records of @stream (one sequence of generated
@@ -195,7 +184,7 @@ static enum pyr_err table_grow(struct acks *acks, struct pyr_error *reterr)
 static struct ack_stream *stream_of(struct acks *acks, uint32_t run, uint32_t stream)
 {
     /* Keep the table at most half full, so that probing is short and terminates. */
-    if (acks->row_count * 2 >= acks->slot_count && table_grow(acks, NULL) != PYR_OK) {
+    if (acks->row_count * 2 >= acks->slot_count && !table_grow(acks)) {
         return NULL;
     }
     ASSERT(acks->row_count < acks->slot_count / 2);

@@ -29,6 +29,8 @@
 #include "base/err.h"
 #include "load/record.h"
 
+#define ACKS_HEADER "pyralog-load acks 1\n"
+
 /* The maximum length of a line, including the newline. */
 #define ACKS_LINE_BYTES_MAX 96
 
@@ -88,9 +90,6 @@ enum acks_verdict {
 
 /** Format @ack into @line, which holds ACKS_LINE_BYTES_MAX bytes. Return the length. */
 size_t acks_format_line(const struct ack *ack, char *line);
-
-/** Return the first line of an acknowledgement log. */
-const char *acks_header(void);
 
 /** Free the memory of @acks and leave it empty. */
 void acks_deinit(struct acks *acks);

@@ -52,13 +52,13 @@ enum pyr_err saved_result_read(const char *path,
     ssize_t bytes = getdelim(&text, &capacity, '\0', file);
     int error = ferror(file) ? errno : 0;
     (void)fclose(file);
-    if (error != 0 || bytes <= 0 || bytes > RESULT_BYTES_MAX) {
-        free(text);
-        return error != 0 ? err_set_errno(reterr, error, "read '%s'", path)
-                          : err_set(reterr, PYR_ERR_INVALID, "'%s' is %s", path,
-                                    bytes <= 0 ? "empty" : "too large to be a pyralog-load result");
+    if (error == 0 && bytes > 0 && bytes <= RESULT_BYTES_MAX) {
+        return saved_result_parse(path, text, ret_result, reterr);
     }
-    return saved_result_parse(path, text, ret_result, reterr);
+    free(text);
+    TRY(err_check_errno(reterr, error, "read '%s'", path));
+    return err_set(reterr, PYR_ERR_INVALID, "'%s' is %s", path,
+                   bytes <= 0 ? "empty" : "too large to be a pyralog-load result");
 }
 
 void saved_result_free(struct saved_result *saved_result)
@@ -120,7 +120,6 @@ static double change_percent(double before, double now)
 static struct formatted format_change(double before, double now)
 {
     struct formatted show;
-    ASSERT(before > 0);
     if (now >= CHANGE_FACTOR_MIN * before) {
         (void)snprintf(show.text, sizeof show.text, "x %.3g", now / before);
     } else if (now > 0 && before >= CHANGE_FACTOR_MIN * now) {
@@ -220,27 +219,26 @@ void saved_result_compare(const struct saved_result *before,
 
 /* -- Regressions -- */
 
-/* Return whether @figure regressed by more than @worse_max percent, and if so, add it to @worse. */
-static bool check_regression(const struct saved_result *before,
-                             const struct saved_result *now,
-                             const char *role,
-                             const struct figure *figure,
-                             double worse_max,
-                             struct strbuf *worse)
+/* Return how many figures of @role regressed by over @worse_max percent; add them to @worse. */
+static int add_regressions(const struct saved_result *before,
+                           const struct saved_result *now,
+                           const char *role,
+                           double worse_max,
+                           struct strbuf *worse)
 {
-    double old = figure_value(before, role, figure);
-    double new = figure_value(now, role, figure);
-    if (!figure->can_fail || old <= 0 || new < 0) {
-        return false;
+    int count = 0;
+    for (const struct figure *figure = figures; figure < figures + COUNT_OF(figures); figure++) {
+        double old = figure_value(before, role, figure);
+        double new = figure_value(now, role, figure);
+        double change = figure->can_fail && old > 0 && new >= 0 ? change_percent(old, new) : 0;
+        if ((figure->kind == FIGURE_TIME ? change : -change) > worse_max) {
+            count++;
+            strbuf_format(worse, "%s%s %s %s, was %s (%s)", worse->count > 0 ? "; " : "", role,
+                          figure->name, format_figure(figure->kind, new).text,
+                          format_figure(figure->kind, old).text, format_change(old, new).text);
+        }
     }
-    double change = change_percent(old, new);
-    if ((figure->kind == FIGURE_TIME ? change : -change) <= worse_max) {
-        return false;
-    }
-    strbuf_format(worse, "%s%s %s %s, was %s (%s)", worse->count > 0 ? "; " : "", role,
-                  figure->name, format_figure(figure->kind, new).text,
-                  format_figure(figure->kind, old).text, format_change(old, new).text);
-    return true;
+    return count;
 }
 
 int saved_result_count_regressions(const struct saved_result *before,
@@ -252,12 +250,7 @@ int saved_result_count_regressions(const struct saved_result *before,
     struct strbuf worse = strbuf_of(text, text_bytes);
     int count = 0;
     for (size_t role = 0; role < COUNT_OF(roles); role++) {
-        for (size_t index = 0; index < COUNT_OF(figures); index++) {
-            bool is_worse =
-                check_regression(before, now, roles[role], &figures[index], worse_max, &worse);
-            count += is_worse ? 1 : 0;
-        }
+        count += add_regressions(before, now, roles[role], worse_max, &worse);
     }
-    ASSERT((count > 0) == (worse.count > 0));
     return count;
 }

@@ -16,7 +16,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -59,13 +58,6 @@ static int entry_remove(const char *path, const struct stat *stat, int kind, str
     (void)kind;
     (void)place;
     return remove(path);
-}
-
-static void dir_remove(const char *dir)
-{
-    if (nftw(dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0) {
-        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", dir, strerror(errno));
-    }
 }
 
 static enum pyr_err dir_make(struct demo *demo, struct pyr_error *reterr)
@@ -177,20 +169,20 @@ static enum pyr_err step_load(struct demo *demo, struct pyr_error *reterr)
     if (end == WATCH_END_DONE) {
         return err_set(reterr, PYR_ERR_FAILED, "the writer process exited before it was killed");
     }
-    enum pyr_err err = watch_drain(&watch, reterr);
+    TRY(watch_drain(&watch, reterr));
     load_stats_finish(demo->stats, demo->result);
-    if (err == PYR_OK && !demo->options.is_json) {
+    if (!demo->options.is_json) {
         const struct load_totals *tally = &demo->result->tallies[LANE_ROLE_WRITER];
         report_workload(&demo->options, &demo->stats->description);
-        report_tally(tally, "  ");
-        report_over_time(tally, "  ");
+        report_tally(tally);
+        report_over_time(tally);
         char text[128];
         (void)snprintf(text, sizeof text,
                        "process %ld was killed while appending, after %s records were acknowledged",
                        (long)child, format_count(demo->acks.acked).text);
         step(demo, "kill -9", text);
     }
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err step_verify(struct demo *demo, struct pyr_error *reterr)
@@ -204,9 +196,9 @@ static enum pyr_err step_verify(struct demo *demo, struct pyr_error *reterr)
         return PYR_OK;
     }
     step(demo, "recover", "reopened the store");
-    report_recovery(&demo->recovery, "  ");
+    report_recovery(&demo->recovery);
     step(demo, "verify ", "read all records and checked them against the acknowledgements");
-    report_verify(&demo->verify, "  ");
+    report_verify(&demo->verify);
     bool has_passed = verify_has_passed(&demo->verify);
     (void)printf("\n%s\n", has_passed ? "Passed: no acknowledged record was lost."
                                       : "FAILED: acknowledged records are missing or wrong.");
@@ -258,8 +250,9 @@ enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr)
     acks_deinit(&demo.acks);
     free(demo.result);
     load_stats_destroy(demo.stats);
-    if (demo.dir[0]) {
-        dir_remove(demo.dir);
+    if (demo.dir[0] && nftw(demo.dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0) {
+        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", demo.dir,
+                      strerror(errno));
     }
     if (demo.signal) {
         watch_signal_die(demo.signal);

@@ -68,8 +68,8 @@ static void put_tally(struct json *json, const char *name, const struct load_tot
     json_put_double(json, "bytes_per_second", seconds > 0 ? (double)tally->bytes / seconds : 0, 1);
     put_latency(json, &tally->latency);
     json_begin_array(json, "over_time");
-    for (uint64_t index = 0; index < tally_sample_count(tally); index++) {
-        const struct load_sample *sample = tally_sample(tally, index);
+    for (uint64_t index = 0; index < tally->sample_count; index++) {
+        const struct load_sample *sample = &tally->samples[index];
         json_begin_object(json, NULL);
         json_put_uint(json, "end_ns", sample->end_ns);
         json_put_uint(json, "duration_ns", sample->duration_ns);
@@ -243,8 +243,8 @@ void report_csv(const struct load_report *report, FILE *out)
                        "p50_us,p99_us,max_us\n");
     for (int role = 0; role < LANE_ROLE_COUNT; role++) {
         const struct load_totals *tally = &report->result->tallies[role];
-        for (uint64_t index = 0; index < tally_sample_count(tally); index++) {
-            const struct load_sample *sample = tally_sample(tally, index);
+        for (uint64_t index = 0; index < tally->sample_count; index++) {
+            const struct load_sample *sample = &tally->samples[index];
             double seconds = (double)sample->duration_ns / 1e9;
             (void)fprintf(out, "%s,%.3f,%.3f,%" PRIu64 ",%" PRIu64 ",%.1f,%.1f,%.3f,%.3f,%.3f\n",
                           names[role], (double)sample->end_ns / 1e9, seconds, sample->records,

@@ -3,8 +3,6 @@
  * The benchmark first fills its key-value table, unless an earlier run left enough keys. Each
  * thread then runs random operations, in the workload's proportions, and measures their latency.
  */
-#include "load/kv_workload.h"
-
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -18,6 +16,7 @@
 #include "base/time_units.h"
 #include "load/kv_mix.h"
 #include "load/preset.h"
+#include "load/run.h"
 #include "load/stats.h"
 
 enum { FILL_BATCH = 1000, SHARE_OF_MEMORY = 4 };
@@ -47,20 +46,16 @@ struct worker {
     struct load_generator draw;
     pthread_t thread;
     bool is_started;
-    uint64_t scanned; /* Keys returned by scans. */
     struct histogram latencies[LOAD_OP_COUNT];
     enum pyr_err err; /* The error that stopped the thread. */
     struct pyr_error error;
 };
 
-/* Build a write operation that stores a random value under key @number. The key's bytes are stored
- * in @key. */
+/* Return a write that stores a random value under @key. */
 static struct pyr_kv_write write_of(const struct kv_workload *workload,
                                     struct prng *prng,
-                                    uint64_t number,
-                                    char key[LOAD_KEY_BYTES])
+                                    const char key[LOAD_KEY_BYTES])
 {
-    load_key_put(number, key);
     const struct load_sizes *sizes = &workload->options->sizes;
     return (struct pyr_kv_write){.key = key,
                                  .key_bytes = LOAD_KEY_BYTES,
@@ -88,7 +83,8 @@ static enum pyr_err fill_partition(const struct kv_workload *workload,
     size_t count = 0;
     size_t bytes = 0;
     for (uint64_t number = 0; number < wanted; number++) {
-        batch->writes[count] = write_of(workload, &prng, number, batch->keys[count]);
+        load_key_put(number, batch->keys[count]);
+        batch->writes[count] = write_of(workload, &prng, batch->keys[count]);
         if (pyr_kv_partition(workload->kv, batch->keys[count], LOAD_KEY_BYTES) == partition) {
             bytes += LOAD_KEY_BYTES + batch->writes[count++].value_bytes;
         }
@@ -121,15 +117,12 @@ static enum pyr_err fill(struct kv_workload *workload, struct pyr_error *reterr)
 
 /* -- The workload -- */
 
-static enum pyr_err scan(struct worker *worker, uint64_t number)
+static enum pyr_err scan(struct worker *worker, const char key[LOAD_KEY_BYTES])
 {
-    char key[LOAD_KEY_BYTES];
-    load_key_put(number, key);
-    const struct pyr_kv_range range = {.first = {key, sizeof key},
+    const struct pyr_kv_range range = {.first = {key, LOAD_KEY_BYTES},
                                        .limit = 1 + prng_below(&worker->draw.prng, LOAD_SCAN_MAX)};
     TRY(pyr_kv_scan(worker->reader, &range, &worker->error));
     while (pyr_kv_next(worker->reader, NULL)) {
-        worker->scanned++;
     }
     return pyr_kv_scan_error(worker->reader, &worker->error);
 }
@@ -156,32 +149,25 @@ static enum pyr_err run_op(struct worker *worker, enum load_op op)
 {
     struct kv_workload *workload = worker->workload;
     char key[LOAD_KEY_BYTES];
-    uint64_t number = op == LOAD_OP_INSERT
-                          ? atomic_fetch_add(&workload->keys, 1)
-                          : load_next_key(&worker->draw, atomic_load(&workload->keys));
-    struct pyr_kv_write write;
-    enum pyr_err err = PYR_OK;
-    switch (op) {
-    case LOAD_OP_GET:
-        load_key_put(number, key);
-        err = pyr_kv_get(worker->reader, key, sizeof key, NULL, &worker->error);
+    if (op == LOAD_OP_INSERT) {
+        load_key_put(atomic_fetch_add(&workload->keys, 1), key);
+    } else {
+        load_key_put(load_next_key(&worker->draw, atomic_load(&workload->keys)), key);
+    }
+    if (op == LOAD_OP_SCAN) {
+        return scan(worker, key);
+    }
+    if (op == LOAD_OP_MODIFY) {
+        return pyr_kv_transact(workload->kv, increment_value, key, &worker->error);
+    }
+    if (op == LOAD_OP_GET) {
+        enum pyr_err err = pyr_kv_get(worker->reader, key, sizeof key, NULL, &worker->error);
         if (err != PYR_ERR_NOT_FOUND || !workload->is_cache) {
             return err == PYR_ERR_NOT_FOUND ? PYR_OK : err; /* Its insert may still be running. */
         }
-        write = write_of(workload, &worker->draw.prng, number, key);
-        return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
-    case LOAD_OP_PUT:
-    case LOAD_OP_INSERT:
-        write = write_of(workload, &worker->draw.prng, number, key);
-        return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
-    case LOAD_OP_SCAN:
-        return scan(worker, number);
-    case LOAD_OP_MODIFY:
-    case LOAD_OP_COUNT:
-        load_key_put(number, key);
-        return pyr_kv_transact(workload->kv, increment_value, key, &worker->error);
     }
-    return PYR_OK;
+    struct pyr_kv_write write = write_of(workload, &worker->draw.prng, key);
+    return pyr_kv_write(workload->kv, &write, 1, NULL, &worker->error);
 }
 
 static void *work(void *arg)
@@ -222,9 +208,9 @@ static enum pyr_err run(struct kv_workload *workload,
         worker->draw.prng = prng_of((uint64_t)options->seed, 2 + (uint64_t)index);
         err = pyr_kv_reader_open(workload->kv, &worker->reader, reterr);
         if (err == PYR_OK) {
-            worker->is_started = pthread_create(&worker->thread, NULL, work, worker) == 0;
-            err =
-                worker->is_started ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "start a thread");
+            int error = pthread_create(&worker->thread, NULL, work, worker);
+            worker->is_started = error == 0;
+            err = err_check_errno(reterr, error, "cannot start a worker thread");
         }
     }
     for (int64_t index = 0; index < options->threads; index++) {
@@ -253,7 +239,7 @@ static void print_op(struct json *json,
     uint64_t p50 = histogram_percentile(latency, 50);
     uint64_t p99 = histogram_percentile(latency, 99);
     uint64_t p999 = histogram_percentile(latency, 99.9);
-    if (options->is_json) {
+    if (json) {
         json_begin_object(json, name);
         json_put_uint(json, "operations", latency->count);
         json_put_double(json, "operations_per_second", rate, 1);
@@ -276,7 +262,7 @@ static void print_hits(struct json *json, const struct kv_workload *workload)
     pyr_kv_stat(workload->kv, &stat);
     uint64_t lookups = stat.hits + stat.misses;
     double found = lookups > 0 ? (double)stat.hits * 100 / (double)lookups : 0;
-    if (workload->is_cache && workload->options->is_json) {
+    if (workload->is_cache && json) {
         json_put_uint(json, "hits", stat.hits);
         json_put_uint(json, "misses", stat.misses);
         json_put_uint(json, "evicted", stat.keys_evicted);
@@ -285,11 +271,10 @@ static void print_hits(struct json *json, const struct kv_workload *workload)
     }
 }
 
-static void print(const struct kv_workload *workload, struct worker *workers)
+static void print(const struct kv_workload *workload, struct worker *workers, struct json *json)
 {
     const struct load_options *options = workload->options;
     static const char *const skews[LOAD_SKEW_COUNT] = {"zipf", "uniform"};
-    struct json json = json_to_file(stdout);
     uint64_t operations = 0;
     for (int op = 0; op < LOAD_OP_COUNT; op++) {
         for (int64_t index = 1; index < options->threads; index++) {
@@ -298,13 +283,12 @@ static void print(const struct kv_workload *workload, struct worker *workers)
         operations += workers[0].latencies[op].count;
     }
     double rate = (double)operations * (double)NS_PER_S / (double)options->duration_ns;
-    if (options->is_json) {
-        json_begin_object(&json, NULL);
-        json_put_text(&json, "table", load_mixes[options->table - 1].name);
-        json_put_text(&json, "skew", skews[options->skew]);
-        json_put_int(&json, "threads", options->threads);
-        json_put_uint(&json, "keys", atomic_load(&workload->keys));
-        json_put_double(&json, "operations_per_second", rate, 1);
+    if (json) {
+        json_put_text(json, "table", load_mixes[options->table - 1].name);
+        json_put_text(json, "skew", skews[options->skew]);
+        json_put_int(json, "threads", options->threads);
+        json_put_uint(json, "keys", atomic_load(&workload->keys));
+        json_put_double(json, "operations_per_second", rate, 1);
     } else {
         printf("mix %s over %s keys, %s, %" PRId64 " thread%s: %s operations/s\n\n",
                load_mixes[options->table - 1].name, format_count(atomic_load(&workload->keys)).text,
@@ -314,13 +298,10 @@ static void print(const struct kv_workload *workload, struct worker *workers)
     }
     for (int op = 0; op < LOAD_OP_COUNT; op++) {
         if (workers[0].latencies[op].count > 0) {
-            print_op(&json, options, op_names[op], &workers[0].latencies[op]);
+            print_op(json, options, op_names[op], &workers[0].latencies[op]);
         }
     }
-    print_hits(&json, workload);
-    if (options->is_json) {
-        json_finish(&json);
-    }
+    print_hits(json, workload);
 }
 
 static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *reterr)
@@ -390,9 +371,7 @@ static enum pyr_err measure(struct kv_workload *workload,
         TRY(open_table(workload, reterr));
     }
     TRY(fill(workload, reterr));
-    TRY(run(workload, workers, reterr));
-    print(workload, workers);
-    return PYR_OK;
+    return run(workload, workers, reterr);
 }
 
 enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr)
@@ -401,6 +380,10 @@ enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr)
     struct kv_workload workload = {.options = options};
     struct worker *workers = calloc((size_t)options->threads, sizeof *workers);
     enum pyr_err err = measure(&workload, workers, reterr);
+    if (err == PYR_OK && workers) {
+        session->is_json = options->is_json;
+        print(&workload, workers, cli_json(session));
+    }
     pyr_kv_close(workload.kv);
     pyr_store_close(workload.store);
     pyr_client_close(workload.client);

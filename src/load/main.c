@@ -4,7 +4,6 @@
  * kept. It uses an embedded store only through the public API.
  */
 #include "cli/common/completion.h"
-#include "load/kv_workload.h"
 #include "load/report_files.h"
 #include "load/run.h"
 
@@ -33,7 +32,7 @@ static enum pyr_err run_mode(struct cli_session *session, struct pyr_error *rete
 
 int main(int argc, char **argv)
 {
-    struct args_command command = *load_command();
+    struct args_command command = load_command;
     command.run = run_mode;
     if (completion_print_if_requested(&command, argc, argv)) {
         return args_finish(&command, 0);

@@ -9,7 +9,6 @@
 #include "base/limits.h"
 #include "base/time_units.h"
 #include "cli/common/connect.h"
-#include "client/producer/partition_producer.h"
 #include "load/kv_mix.h"
 #include "load/record.h"
 
@@ -173,7 +172,7 @@ static const struct args_option load_table[] = {
      ARGS_TEXT, FIELD(fail_over)},
 };
 
-static const struct args_command load_program = {
+const struct args_command load_command = {
     .words = "pyralog-load",
     .summary = "benchmark and verify a cluster or an embedded log",
     .usage =
@@ -189,6 +188,7 @@ static const struct args_command load_program = {
         "100B, 64KiB or 1MiB, and times as 500us, 5ms, 10s or 1m."),
     OPTIONS(load_table, struct load_options),
     .operand = "A.json",
+    .is_operand_optional = true,
     .operands_max = 2,
     .examples = LINES(
         "pyralog-load --cluster=127.0.0.1:9192 --threads=64 --verify --report=load.html",
@@ -206,14 +206,9 @@ static const struct args_command load_program = {
                       "5  the soak test found memory growth or latency drift"),
 };
 
-const struct args_command *load_command(void)
-{
-    ASSERT_STATIC(COUNT_OF(mode_names) == LOAD_MODE_COUNT + 2,
-                  "one name per mode, and two aliases");
-    ASSERT_STATIC(COUNT_OF(skew_names) == LOAD_SKEW_COUNT, "one name per distribution");
-    ASSERT_STATIC(COUNT_OF(order_names) == LOAD_ORDER_RANDOM + 1, "one name per read order");
-    return &load_program;
-}
+ASSERT_STATIC(COUNT_OF(mode_names) == LOAD_MODE_COUNT + 2, "one name per mode, and two aliases");
+ASSERT_STATIC(COUNT_OF(skew_names) == LOAD_SKEW_COUNT, "one name per distribution");
+ASSERT_STATIC(COUNT_OF(order_names) == LOAD_ORDER_RANDOM + 1, "one name per read order");
 
 const char *load_mode_name(const struct load_options *options)
 {
@@ -302,9 +297,8 @@ static enum pyr_err check_target(const struct load_options *options, struct pyr_
 static enum pyr_err check_table_options(const struct load_options *options,
                                         struct pyr_error *reterr)
 {
-    if (options->table == 0) {
-        return options->preset ? err_set(reterr, PYR_ERR_INVALID, "--preset requires --table")
-                               : PYR_OK;
+    if (options->table == 0 && options->preset) {
+        return err_set(reterr, PYR_ERR_INVALID, "--preset requires --table");
     }
     bool has_log_options = options->mode != LOAD_MODE_APPEND ||
                            options->order != LOAD_ORDER_SEQUENTIAL || options->batch > 0 ||
@@ -316,7 +310,7 @@ static enum pyr_err check_table_options(const struct load_options *options,
     bool suits_target = options->cluster ? !options->preset && options->compression == 0 &&
                                                options->retention_bytes == 0
                                          : options->dir && options->partitions == 0;
-    if (!suits_target || has_log_options || has_verify_options) {
+    if (options->table > 0 && (!suits_target || has_log_options || has_verify_options)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--table accepts only --keys, --skew, --size, --threads, --duration, "
                        "--topic, --seed, --sync and --json; "

@@ -94,8 +94,7 @@ struct load_options {
     bool is_soak;
 };
 
-/** Return the command-line definition of pyralog-load. */
-const struct args_command *load_command(void);
+extern const struct args_command load_command;
 
 /** If the target is a cluster, resolve options->profile (connect_resolve) and options->cluster. */
 MUST_CHECK enum pyr_err load_options_resolve(struct load_options *options,

@@ -136,10 +136,11 @@ static enum pyr_err scan_file(const char *path, struct reading *reading, struct 
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf why = strbuf_of(buffer, sizeof buffer);
     struct config_position spot = {0};
-    return config_scan((struct bytes){reading->text, count}, &reading->scan, &spot, &why)
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_INVALID, "line %u, column %u: %s", spot.line, spot.column,
-                         why.data);
+    if (config_scan((struct bytes){reading->text, count}, &reading->scan, &spot, &why)) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_INVALID, "line %u, column %u: %s", spot.line, spot.column,
+                   why.data);
 }
 
 enum pyr_err load_preset_read(const char *path,

@@ -5,12 +5,10 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
 
 #include "admin/format.h"
-#include "base/assert.h"
 #include "base/time_units.h"
 
 /* The refresh interval of the progress line. */
@@ -19,8 +17,7 @@ enum { TICK_MS = 200 };
 int watch_signals_block(void)
 {
     sigset_t set;
-    int result = sigemptyset(&set);
-    ASSERT(result == 0);
+    (void)sigemptyset(&set);
     (void)sigaddset(&set, SIGINT);
     (void)sigaddset(&set, SIGTERM);
     (void)sigaddset(&set, SIGHUP);
@@ -51,14 +48,11 @@ void watch_signal_die(int number)
     exit(1); /* Reached only if the signal is ignored. */
 }
 
-/* -- The progress line -- */
-
 static void draw_progress(const struct load_watch *watch, uint64_t now_ns)
 {
     bool is_reading = load_writer_count(watch->options) == 0;
     const struct load_totals *tally =
         &watch->result->tallies[is_reading ? LANE_ROLE_READER : LANE_ROLE_WRITER];
-    const struct load_sample *last = tally->latest.duration_ns > 0 ? &tally->latest : NULL;
     double seconds = (double)(now_ns - watch->stats->start_ns) / (double)NS_PER_S;
 
     if (!watch->result->is_warm) {
@@ -66,15 +60,8 @@ static void draw_progress(const struct load_watch *watch, uint64_t now_ns)
         return;
     }
     /* During the first second, show the partial sample. */
-    const struct load_sample partial = {
-        .duration_ns = now_ns - tally->second_begin_ns,
-        .records = tally->second_records,
-        .bytes = tally->second_bytes,
-        .p50_ns = histogram_percentile(&tally->second_latency, 50),
-        .p99_ns = histogram_percentile(&tally->second_latency, 99),
-        .max_ns = tally->second_latency.max,
-    };
-    last = last ? last : &partial;
+    const struct load_sample partial = tally_current_second(tally, now_ns);
+    const struct load_sample *last = tally->latest.duration_ns > 0 ? &tally->latest : &partial;
     if (last->duration_ns == 0) {
         return;
     }
@@ -85,8 +72,6 @@ static void draw_progress(const struct load_watch *watch, uint64_t now_ns)
                   format_duration(last->p50_ns).text, format_duration(last->p99_ns).text,
                   format_duration(last->max_ns).text);
 }
-
-/* -- Watching -- */
 
 /* Read from the pipe. Return false at end of file or on an invalid line. */
 static bool pipe_read(const struct load_watch *watch, struct pyr_error *reterr)
@@ -128,7 +113,7 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
 {
     struct pollfd fds[2] = {{.fd = watch->fd, .events = POLLIN},
                             {.fd = watch->signal_fd, .events = POLLIN}};
-    struct pyr_error error = {.code = PYR_OK};
+    reterr->code = PYR_OK;
     uint64_t collected_ns = 0;
     enum watch_end end = WATCH_END_DONE;
     for (;;) {
@@ -139,8 +124,8 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
             end = WATCH_END_SIGNAL;
             break;
         }
-        if (ready > 0 && fds[0].revents && !pipe_read(watch, &error)) {
-            end = error.code == PYR_OK ? WATCH_END_DONE : WATCH_END_ERROR;
+        if (ready > 0 && fds[0].revents && !pipe_read(watch, reterr)) {
+            end = reterr->code == PYR_OK ? WATCH_END_DONE : WATCH_END_ERROR;
             break;
         }
         if (watch_is_late(watch)) {
@@ -155,19 +140,13 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
     if (watch->shows_progress) {
         (void)fprintf(stderr, "\r\033[K");
     }
-    if (reterr && error.code != PYR_OK) {
-        *reterr = error;
-    }
     return end;
 }
 
 enum pyr_err watch_drain(const struct load_watch *watch, struct pyr_error *reterr)
 {
-    struct pyr_error error = {.code = PYR_OK};
-    while (pipe_read(watch, &error)) {
+    reterr->code = PYR_OK;
+    while (pipe_read(watch, reterr)) {
     }
-    if (error.code != PYR_OK && reterr) {
-        *reterr = error;
-    }
-    return error.code;
+    return reterr->code;
 }

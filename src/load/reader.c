@@ -2,8 +2,6 @@
 /*
  * A reader thread: reads sequentially, reads at random offsets, or follows the writers.
  */
-#include <inttypes.h>
-
 #include "base/assert.h"
 #include "load/workers.h"
 
@@ -16,45 +14,36 @@ struct reading {
     uint32_t partition;
 };
 
-/* Read up to @count records. Return PYR_ERR_TIMEOUT if the reader was already at the end of the
- * log. */
-static enum pyr_err read_some(const struct reading *reading,
-                              uint64_t count,
-                              uint64_t *ret_records,
-                              uint64_t *ret_bytes,
-                              struct pyr_error *reterr)
-{
-    uint64_t records = 0;
-    uint64_t bytes = 0;
-    enum pyr_err err = PYR_OK;
-    while (records < count) {
-        struct pyr_record record;
-        err = reading->target->ops->reader_next(reading->reader, 0, &record, reterr);
-        if (err != PYR_OK) {
-            break;
-        }
-        records++;
-        bytes += record.key_bytes + record.value_bytes;
-    }
-    if (err != PYR_OK && (err != PYR_ERR_TIMEOUT || records == 0)) {
-        return err;
-    }
-    *ret_records = records;
-    *ret_bytes = bytes;
-    return PYR_OK;
-}
-
-/* Move the reader to a random committed offset. */
-static enum pyr_err read_seek(struct load_worker *worker,
+/* Read up to @count records when they are due, and record the latency. Return PYR_ERR_TIMEOUT if
+ * the reader was already at the end of the log. */
+static enum pyr_err read_some(struct load_worker *worker,
                               const struct reading *reading,
+                              uint64_t count,
                               struct pyr_error *reterr)
 {
     const struct target_ops *ops = reading->target->ops;
-    struct target_bounds bounds = {.first = 0};
-    TRY(ops->bounds(reading->target, reading->partition, &bounds, reterr));
-    ASSERT(bounds.first < bounds.committed);
-    int64_t offset = prng_between(&worker->prng, bounds.first, bounds.committed - 1);
-    return ops->reader_seek(reading->reader, offset, reterr);
+    uint64_t records = 0;
+    uint64_t bytes = 0;
+    uint64_t due_ns = worker_due_ns(worker);
+    worker_sleep_until(worker, due_ns);
+    if (worker->workers->options->order == LOAD_ORDER_RANDOM) {
+        struct target_bounds bounds = {.first = 0};
+        TRY(ops->bounds(reading->target, reading->partition, &bounds, reterr));
+        ASSERT(bounds.first < bounds.committed);
+        int64_t offset = prng_between(&worker->prng, bounds.first, bounds.committed - 1);
+        TRY(ops->reader_seek(reading->reader, offset, reterr));
+    }
+    for (; records < count; records++) {
+        struct pyr_record record;
+        enum pyr_err err = ops->reader_next(reading->reader, 0, &record, reterr);
+        if (err == PYR_ERR_TIMEOUT && records > 0) {
+            break;
+        }
+        TRY(err);
+        bytes += record.key_bytes + record.value_bytes;
+    }
+    load_stats_record(worker->lane, records, bytes, due_ns, load_now_ns());
+    return PYR_OK;
 }
 
 /* Read existing records, for one pass or until the run ends. */
@@ -68,18 +57,8 @@ static enum pyr_err read_stored(struct load_worker *worker,
     enum pyr_err err = PYR_OK;
     uint64_t count = worker_claim_records(worker);
     while (err == PYR_OK && count > 0) {
-        uint64_t due_ns = worker_due_ns(worker);
-        worker_sleep_until(worker, due_ns);
-        uint64_t records = 0;
-        uint64_t bytes = 0;
-        if (is_random) {
-            err = read_seek(worker, reading, reterr);
-        }
+        err = read_some(worker, reading, count, reterr);
         if (err == PYR_OK) {
-            err = read_some(reading, count, &records, &bytes, reterr);
-        }
-        if (err == PYR_OK) {
-            load_stats_record(worker->lane, records, bytes, due_ns, load_now_ns());
             worker->round++;
             count = worker_claim_records(worker);
         } else if (err == PYR_ERR_TIMEOUT && !is_random && !is_one_pass) {

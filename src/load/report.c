@@ -2,7 +2,6 @@
 #include "load/report.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "admin/format.h"
 #include "base/assert.h"
@@ -18,15 +17,6 @@ enum {
 
 /* -- The workload -- */
 
-static struct formatted sizes_show(const struct load_options *options)
-{
-    struct formatted show;
-    (void)snprintf(show.text, sizeof show.text, "%s", options->sizes_text);
-    return options->sizes.count == 1 && options->sizes.parts[0].bytes.min == options->record_bytes
-               ? format_bytes((uint64_t)options->record_bytes)
-               : show;
-}
-
 void report_workload(const struct load_options *options, const struct target_description *words)
 {
     uint64_t threads = (uint64_t)options->threads;
@@ -37,8 +27,11 @@ void report_workload(const struct load_options *options, const struct target_des
             (void)printf(", measured in batches of %" PRId64 " records", options->batch);
         }
     } else {
+        bool is_fixed =
+            options->sizes.count == 1 && options->sizes.parts[0].bytes.min == options->record_bytes;
         (void)printf("append: %s, records of %s", plural(threads, "thread").text,
-                     sizes_show(options).text);
+                     is_fixed ? format_bytes((uint64_t)options->record_bytes).text
+                              : options->sizes_text);
         if (options->batch > 1) {
             (void)printf(", %" PRId64 " per append", options->batch);
         }
@@ -61,20 +54,20 @@ void report_workload(const struct load_options *options, const struct target_des
 
 /* -- Results -- */
 
-void report_tally(const struct load_totals *tally, const char *indent)
+void report_tally(const struct load_totals *tally)
 {
     double seconds = tally_seconds(tally);
     double rate = seconds > 0 ? (double)tally->records / seconds : 0;
     double bytes = seconds > 0 ? (double)tally->bytes / seconds : 0;
     const struct histogram *latency = &tally->latency;
 
-    (void)printf("%sthroughput %s records/s, %s/s  (%s records in %.1f s)\n", indent,
+    (void)printf("  throughput %s records/s, %s/s  (%s records in %.1f s)\n",
                  format_count((uint64_t)rate).text, format_bytes((uint64_t)bytes).text,
                  format_count(tally->records).text, seconds);
     if (latency->count == 0) {
         return;
     }
-    (void)printf("%slatency    p50 %s, p90 %s, p99 %s, p99.9 %s, p99.99 %s, max %s\n", indent,
+    (void)printf("  latency    p50 %s, p90 %s, p99 %s, p99.9 %s, p99.99 %s, max %s\n",
                  format_duration(histogram_percentile(latency, 50)).text,
                  format_duration(histogram_percentile(latency, 90)).text,
                  format_duration(histogram_percentile(latency, 99)).text,
@@ -92,7 +85,7 @@ static struct load_sample samples_join(const struct load_totals *tally,
 
     struct load_sample joined = {.end_ns = 0};
     for (uint64_t index = first; index < end; index++) {
-        const struct load_sample *sample = tally_sample(tally, index);
+        const struct load_sample *sample = &tally->samples[index];
         joined.end_ns = sample->end_ns;
         joined.duration_ns += sample->duration_ns;
         joined.records += sample->records;
@@ -101,9 +94,9 @@ static struct load_sample samples_join(const struct load_totals *tally,
     return joined;
 }
 
-void report_over_time(const struct load_totals *tally, const char *indent)
+void report_over_time(const struct load_totals *tally)
 {
-    uint64_t count = tally_sample_count(tally);
+    uint64_t count = tally->sample_count;
     if (count < 3) {
         return;
     }
@@ -117,81 +110,80 @@ void report_over_time(const struct load_totals *tally, const char *indent)
         }
         best = MAX(rate, best);
     }
-    (void)printf("%sover time\n", indent);
+    (void)printf("  over time\n");
     for (uint64_t first = 0; first < count; first += step) {
         struct load_sample row = samples_join(tally, first, MIN(first + step, count));
         double rate = (double)row.records / (double)row.duration_ns;
         if (row.duration_ns < SAMPLE_NS_MIN) {
             continue;
         }
-        (void)printf("%s  %5.0f s  %12s records/s  max %8s  %s\n", indent,
-                     (double)row.end_ns / NS_PER_S, format_count((uint64_t)(rate * NS_PER_S)).text,
+        (void)printf("    %5.0f s  %12s records/s  max %8s  %s\n", (double)row.end_ns / NS_PER_S,
+                     format_count((uint64_t)(rate * NS_PER_S)).text,
                      format_duration(row.max_ns).text, format_bar(rate, best, BAR_COLUMNS).text);
     }
 }
 
-void report_recovery(const struct pyr_recovery *recovery, const char *indent)
+void report_recovery(const struct pyr_recovery *recovery)
 {
-    (void)printf("%s%s; recovery took %s\n", indent,
+    (void)printf("  %s; recovery took %s\n",
                  recovery->was_clean ? "the last shutdown was clean"
                                      : "the last shutdown was a crash",
                  format_duration(recovery->duration_us * 1000).text);
-    (void)printf("%s%s, %s; %s read: replayed %s in %s from the WAL\n", indent,
+    (void)printf("  %s, %s; %s read: replayed %s in %s from the WAL\n",
                  plural(recovery->partitions, "log").text,
                  plural(recovery->segments, "segment").text,
                  format_bytes(recovery->bytes_scanned).text,
                  plural(recovery->records, "record").text, plural(recovery->batches, "batch").text);
     if (recovery->bytes_truncated > 0) {
-        (void)printf("%struncated %s of torn writes; none of it was acknowledged\n", indent,
+        (void)printf("  truncated %s of torn writes; none of it was acknowledged\n",
                      format_bytes(recovery->bytes_truncated).text);
     }
     if (recovery->truncate_reason[0]) {
-        (void)printf("%s(%s)\n", indent, recovery->truncate_reason);
+        (void)printf("  (%s)\n", recovery->truncate_reason);
     }
     if (recovery->indexes_rebuilt > 0) {
-        (void)printf("%s%s index%s rebuilt\n", indent, format_count(recovery->indexes_rebuilt).text,
+        (void)printf("  %s index%s rebuilt\n", format_count(recovery->indexes_rebuilt).text,
                      recovery->indexes_rebuilt == 1 ? " was" : "es were");
     }
     if (recovery->quarantined > 0) {
-        (void)printf("%smoved %s of unknown origin to quarantine/\n", indent,
+        (void)printf("  moved %s of unknown origin to quarantine/\n",
                      plural(recovery->quarantined, "file").text);
     }
 }
 
-static void verify_count(const char *indent, uint64_t count, const char *what)
+static void verify_count(uint64_t count, const char *what)
 {
     if (count > 0) {
-        (void)printf("%s%s %s\n", indent, format_count(count).text, what);
+        (void)printf("  %s %s\n", format_count(count).text, what);
     }
 }
 
-void report_verify(const struct verify_report *verify, const char *indent)
+void report_verify(const struct verify_report *verify)
 {
-    (void)printf("%s%s records, %s, read back in %s\n", indent, format_count(verify->records).text,
+    (void)printf("  %s records, %s, read back in %s\n", format_count(verify->records).text,
                  format_bytes(verify->bytes).text, format_duration(verify->duration_ns).text);
     if (verify->signal) {
-        (void)printf("%sinterrupted: the verification is incomplete\n", indent);
+        (void)printf("  interrupted: the verification is incomplete\n");
         return;
     }
     if (verify_has_passed(verify)) {
-        (void)printf("%s%s acknowledged: none missing, repeated, out of order or changed\n", indent,
+        (void)printf("  %s acknowledged: none missing, repeated, out of order or changed\n",
                      format_count(verify->acked).text);
-        verify_count(indent, verify->expired,
-                     "of them were NOT CHECKED: retention deleted them first");
-        verify_count(indent, verify->beyond,
+        verify_count(verify->expired, "of them were NOT CHECKED: retention deleted them first");
+        verify_count(verify->beyond,
                      "more records are intact and in order, but the run ended before they were "
                      "acknowledged");
-        verify_count(indent, verify->others,
+        verify_count(verify->others,
                      "records from other pyralog-load runs are intact and in order");
         return;
     }
-    verify_count(indent, verify->missing, "acknowledged records are MISSING");
-    verify_count(indent, verify->gaps, "gaps in a writer's sequence numbers");
-    verify_count(indent, verify->repeated, "records are repeated or out of order");
-    verify_count(indent, verify->misplaced, "records are not at their acknowledged offset");
-    verify_count(indent, verify->damaged, "records are corrupt");
-    verify_count(indent, verify->foreign, "records were not written by pyralog-load");
-    (void)printf("%sfirst problem: %s\n", indent, verify->first_problem);
+    verify_count(verify->missing, "acknowledged records are MISSING");
+    verify_count(verify->gaps, "gaps in a writer's sequence numbers");
+    verify_count(verify->repeated, "records are repeated or out of order");
+    verify_count(verify->misplaced, "records are not at their acknowledged offset");
+    verify_count(verify->damaged, "records are corrupt");
+    verify_count(verify->foreign, "records were not written by pyralog-load");
+    (void)printf("  first problem: %s\n", verify->first_problem);
 }
 
 static void report_interrupted(const struct load_report *report)
@@ -243,12 +235,12 @@ void report_print(const struct load_report *report)
         const struct load_totals *readers = &result->tallies[LANE_ROLE_READER];
         bool is_read = options->mode == LOAD_MODE_READ;
         report_workload(options, &report->stats->description);
-        report_tally(is_read ? readers : writers, "  ");
-        report_over_time(is_read ? readers : writers, "  ");
+        report_tally(is_read ? readers : writers);
+        report_over_time(is_read ? readers : writers);
         if (options->mode == LOAD_MODE_MIXED) {
             (void)printf("read: %s; latency is from append to arrival\n",
                          plural((uint64_t)options->readers, "thread").text);
-            report_tally(readers, "  ");
+            report_tally(readers);
         }
         if (result->was_interrupted) {
             report_interrupted(report);
@@ -256,11 +248,11 @@ void report_print(const struct load_report *report)
     }
     if (report->recovery && !report->result) {
         (void)printf("recovery:\n");
-        report_recovery(report->recovery, "  ");
+        report_recovery(report->recovery);
     }
     if (report->verify) {
         (void)printf("verify:\n");
-        report_verify(report->verify, "  ");
+        report_verify(report->verify);
     }
     if (report->soak) {
         report_soak(report->soak, options);

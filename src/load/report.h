@@ -32,18 +32,17 @@ void report_json(const struct load_report *report, FILE *out);
  * readers). */
 void report_csv(const struct load_report *report, FILE *out);
 
-/** Print the throughput and latency lines for the writers or the readers, each prefixed with
- * @indent. */
-void report_tally(const struct load_totals *tally, const char *indent);
+/** Print the throughput and latency lines for the writers or the readers. */
+void report_tally(const struct load_totals *tally);
 
 /** Print a bar chart of the throughput over time. */
-void report_over_time(const struct load_totals *tally, const char *indent);
+void report_over_time(const struct load_totals *tally);
 
-/** Print what a recovery found, after @indent. */
-void report_recovery(const struct pyr_recovery *recovery, const char *indent);
+/** Print what a recovery found. */
+void report_recovery(const struct pyr_recovery *recovery);
 
-/** Print what a verification found, after @indent. */
-void report_verify(const struct verify_report *verify, const char *indent);
+/** Print what a verification found. */
+void report_verify(const struct verify_report *verify);
 
 /** Print a description of the workload and its target. */
 void report_workload(const struct load_options *options, const struct target_description *words);

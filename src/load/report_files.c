@@ -16,8 +16,6 @@
 
 enum { WORSE_BYTES = 512 };
 
-/* -- The page -- */
-
 /* Print the HTML report for one result, or the comparison of two. */
 static void page_put(const struct saved_result *results, size_t count, FILE *out)
 {
@@ -50,8 +48,6 @@ static void page_put(const struct saved_result *results, size_t count, FILE *out
     free(text);
 }
 
-/* -- Files -- */
-
 /* Convert @report to the form in which saved results are read. */
 static enum pyr_err report_to_result(const struct load_report *report,
                                      const char *name,
@@ -69,59 +65,31 @@ static enum pyr_err report_to_result(const struct load_report *report,
     return saved_result_parse(name, text, ret_result, reterr); /* Rejects a truncated text. */
 }
 
-static enum pyr_err file_open(const char *path, FILE **ret_file, struct pyr_error *reterr)
+/* Write the files of --report. An HTML page shows the @count @results, and other kinds @report. */
+static enum pyr_err write_files(const struct load_report *report,
+                                const struct saved_result *results,
+                                size_t count,
+                                struct pyr_error *reterr)
 {
-    FILE *file = fopen(path, "we");
-    if (!file) {
-        return err_set_errno(reterr, errno, "--report: create '%s'", path);
+    for (size_t index = 0; index < report->options->reports.count; index++) {
+        const char *path = report->options->reports.texts[index];
+        FILE *file = fopen(path, "we");
+        if (!file) {
+            return err_set_errno(reterr, errno, "--report: create '%s'", path);
+        }
+        if (load_report_kind(path) == LOAD_REPORT_HTML) {
+            page_put(results, count, file);
+        } else if (load_report_kind(path) == LOAD_REPORT_JSON) {
+            report_json(report, file);
+        } else {
+            report_csv(report, file);
+        }
+        bool has_failed = ferror(file);
+        if (fclose(file) != 0 || has_failed) {
+            return err_set_errno(reterr, errno, "--report: write '%s'", path);
+        }
     }
-    *ret_file = file;
     return PYR_OK;
-}
-
-static enum pyr_err file_close(const char *path, FILE *file, struct pyr_error *reterr)
-{
-    bool is_written = fflush(file) == 0 && !ferror(file);
-    int error = errno;
-    if (fclose(file) != 0 && is_written) {
-        is_written = false;
-        error = errno;
-    }
-    return is_written ? PYR_OK : err_set_errno(reterr, error, "--report: write '%s'", path);
-}
-
-static enum pyr_err page_write(const char *path,
-                               const struct saved_result *results,
-                               size_t count,
-                               struct pyr_error *reterr)
-{
-    FILE *file = NULL;
-    TRY(file_open(path, &file, reterr));
-    page_put(results, count, file);
-    return file_close(path, file, reterr);
-}
-
-static enum pyr_err report_write(const struct load_report *report,
-                                 const char *path,
-                                 struct pyr_error *reterr)
-{
-    enum load_report_kind kind = load_report_kind(path);
-    ASSERT(kind != LOAD_REPORT_UNKNOWN);
-    if (kind == LOAD_REPORT_HTML) {
-        struct saved_result result = {0};
-        TRY(report_to_result(report, "", &result, reterr));
-        enum pyr_err err = page_write(path, &result, 1, reterr);
-        saved_result_free(&result);
-        return err;
-    }
-    FILE *file = NULL;
-    TRY(file_open(path, &file, reterr));
-    if (kind == LOAD_REPORT_JSON) {
-        report_json(report, file);
-    } else {
-        report_csv(report, file);
-    }
-    return file_close(path, file, reterr);
 }
 
 enum pyr_err results_prepare(const struct load_options *options, struct pyr_error *reterr)
@@ -150,14 +118,12 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
 
 enum pyr_err results_write(const struct load_report *report, struct pyr_error *reterr)
 {
-    const struct args_list *paths = &report->options->reports;
-    for (size_t index = 0; index < paths->count; index++) {
-        TRY(report_write(report, paths->texts[index], reterr));
-    }
-    return PYR_OK;
+    struct saved_result result = {0};
+    TRY(report_to_result(report, "", &result, reterr));
+    enum pyr_err err = write_files(report, &result, 1, reterr);
+    saved_result_free(&result);
+    return err;
 }
-
-/* -- Comparing -- */
 
 /* Print the regressions that exceed --fail-over, and return the exit status. */
 static int report_regressions(const struct load_options *options,
@@ -204,8 +170,8 @@ enum pyr_err results_compare(struct cli_session *session, struct pyr_error *rete
 
     TRY(saved_result_read(options->compared[0], &results[0], reterr));
     enum pyr_err err = saved_result_read(options->compared[1], &results[1], reterr);
-    for (size_t index = 0; index < options->reports.count && err == PYR_OK; index++) {
-        err = page_write(options->reports.texts[index], results, 2, reterr);
+    if (err == PYR_OK) {
+        err = write_files(&(struct load_report){.options = options}, results, 2, reterr);
     }
     if (err == PYR_OK) {
         saved_result_compare(&results[0], &results[1], stdout);

@@ -3,13 +3,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "admin/format.h"
 #include "cli/common/terminal.h"
 #include "load/progress.h"
 #include "load/report.h"
@@ -29,22 +27,21 @@ struct run {
     int ack_fd;
 };
 
-/* Open the acknowledgement log, and write its header if the file is new. */
+/* Open the acknowledgement log, and write its header if the file is new. The caller must close
+ * *@ret_fd, even after an error. */
 static enum pyr_err ack_file_open(const char *path, int *ret_fd, struct pyr_error *reterr)
 {
     int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (fd < 0) {
         return err_set_errno(reterr, errno, "--ack-file: open '%s'", path);
     }
+    *ret_fd = fd;
     struct stat stat;
     bool has_header = fstat(fd, &stat) == 0 && S_ISREG(stat.st_mode) && stat.st_size > 0;
-    size_t bytes = strlen(acks_header());
-    if (!has_header && write(fd, acks_header(), bytes) != (ssize_t)bytes) {
-        enum pyr_err err = err_set_errno(reterr, errno, "--ack-file: write '%s'", path);
-        (void)close(fd);
-        return err;
+    size_t bytes = strlen(ACKS_HEADER);
+    if (!has_header && write(fd, ACKS_HEADER, bytes) != (ssize_t)bytes) {
+        return err_set_errno(reterr, errno, "--ack-file: write '%s'", path);
     }
-    *ret_fd = fd;
     return PYR_OK;
 }
 
@@ -74,11 +71,11 @@ static enum pyr_err run_workers(struct run *run, struct pyr_error *reterr)
         is_soak = false;
     }
     int number = 0;
-    enum watch_end end = watch_run(&watch, &number, NULL);
+    enum watch_end end = watch_run(&watch, &number, &error);
     if (end == WATCH_END_SIGNAL) {
         run->result->was_interrupted = true;
         atomic_store(&run->stats->must_stop, true);
-        end = watch_run(&watch, &number, NULL);
+        end = watch_run(&watch, &number, &error);
     }
     if (end == WATCH_END_SIGNAL) {
         watch_signal_die(number); /* A second signal kills the process without cleanup. */
@@ -99,7 +96,8 @@ static enum pyr_err run_verify(struct run *run, struct pyr_error *reterr)
     struct soak *soak = run->soak;
     TRY(workers_acks(&run->workers, &run->acks, reterr));
     /* Sync first: records that were acknowledged before fsync may not be readable yet. */
-    for (uint32_t partition = 0; partition < options->partitions; partition++) {
+    for (uint32_t partition = 0; target->ops->sync && partition < options->partitions;
+         partition++) {
         TRY(target->ops->sync(target, partition, reterr));
     }
     /* A soak test completes its pass, and then rereads what retention has kept. */

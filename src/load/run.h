@@ -14,6 +14,9 @@ MUST_CHECK enum pyr_err load_run(struct cli_session *session, struct pyr_error *
  * acknowledgements. */
 MUST_CHECK enum pyr_err load_verify_against(struct cli_session *session, struct pyr_error *reterr);
 
+/** Fill a table with --keys keys, run a YCSB workload, and print the results. */
+MUST_CHECK enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr);
+
 /** Run the crash demo: append in a child process, kill it, recover and verify. */
 MUST_CHECK enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr);
 

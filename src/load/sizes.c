@@ -10,30 +10,7 @@ enum {
     WEIGHT_MAX = 1000000,
 };
 
-/* Parse "FIRST..LAST" or "BYTES". Modifies @text. */
-static enum pyr_err bytes_parse(char *text,
-                                struct parse_range range,
-                                struct parse_range *ret_bytes,
-                                struct pyr_error *reterr)
-{
-    struct parse_range bytes = range;
-    char *dots = strstr(text, "..");
-    if (dots) {
-        *dots = '\0';
-    }
-    TRY(parse_bytes(text, range, &bytes.min, reterr));
-    bytes.max = bytes.min;
-    enum pyr_err err = PYR_OK;
-    if (dots) {
-        range.min = bytes.min;
-        err = parse_bytes(dots + 2, range, &bytes.max, reterr);
-    }
-    ASSERT(err != PYR_OK || bytes.min <= bytes.max);
-    *ret_bytes = bytes;
-    return err;
-}
-
-/* Parse one record size or size range, with an optional ":WEIGHT", and add it to @sizes. */
+/* Add "BYTES" or "FIRST..LAST", with an optional ":WEIGHT", to @sizes. Modifies @text. */
 static enum pyr_err part_parse(char *text,
                                struct parse_range range,
                                struct load_sizes *sizes,
@@ -48,7 +25,12 @@ static enum pyr_err part_parse(char *text,
         TRY(parse_number(colon + 1, weights, &weight, reterr));
     }
     struct parse_range bytes = range;
-    TRY(bytes_parse(text, range, &bytes, reterr));
+    char *dots = strstr(text, "..");
+    if (dots) {
+        *dots = '\0';
+    }
+    TRY(parse_bytes(text, range, &bytes.min, reterr));
+    TRY(parse_bytes(dots ? dots + 2 : text, bytes, &bytes.max, reterr));
     uint64_t before = sizes->count > 0 ? sizes->parts[sizes->count - 1].weight_end : 0;
     sizes->parts[sizes->count].bytes = bytes;
     sizes->parts[sizes->count].weight_end = before + (uint64_t)weight;
@@ -63,9 +45,8 @@ enum pyr_err load_sizes_parse(const char *text,
                               struct pyr_error *reterr)
 {
     struct load_sizes sizes = {.count = 0};
-    enum pyr_err err = PYR_OK;
 
-    for (const char *at = text; at && err == PYR_OK; at = strchr(at, ',')) {
+    for (const char *at = text; at; at = strchr(at, ',')) {
         char part[PART_BYTES];
         at += *at == ',' ? 1 : 0;
         size_t bytes = strcspn(at, ",");
@@ -76,12 +57,10 @@ enum pyr_err load_sizes_parse(const char *text,
         }
         memcpy(part, at, bytes);
         part[bytes] = '\0';
-        err = part_parse(part, range, &sizes, reterr);
+        TRY(part_parse(part, range, &sizes, reterr));
     }
-    if (err == PYR_OK) {
-        *ret_sizes = sizes;
-    }
-    return err;
+    *ret_sizes = sizes;
+    return PYR_OK;
 }
 
 int64_t load_sizes_sample(const struct load_sizes *sizes, struct prng *prng)

@@ -2,19 +2,15 @@
 #include "load/stats.h"
 
 #include <errno.h>
-#include <string.h>
 #include <sys/mman.h>
-#include <time.h>
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/system.h"
 
 uint64_t load_now_ns(void)
 {
-    struct timespec now;
-    int result = clock_gettime(CLOCK_MONOTONIC, &now);
-    ASSERT(result == 0);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+    return kernel_now_mono_ns(NULL);
 }
 
 /* -- Shared memory -- */
@@ -44,9 +40,9 @@ static void locks_init(struct load_stats *stats)
 {
     pthread_mutexattr_t kind;
     int error = pthread_mutexattr_init(&kind);
-    error = error ? error : pthread_mutexattr_setpshared(&kind, PTHREAD_PROCESS_SHARED);
-    error = error ? error : pthread_mutexattr_setrobust(&kind, PTHREAD_MUTEX_ROBUST);
-    error = error ? error : pthread_mutex_init(&stats->error_lock, &kind);
+    error |= pthread_mutexattr_setpshared(&kind, PTHREAD_PROCESS_SHARED);
+    error |= pthread_mutexattr_setrobust(&kind, PTHREAD_MUTEX_ROBUST);
+    error |= pthread_mutex_init(&stats->error_lock, &kind);
     for (uint32_t index = 0; index < stats->lane_count && !error; index++) {
         error = pthread_mutex_init(&stats->lanes[index].lock, &kind);
     }
@@ -182,15 +178,7 @@ static void second_close(struct load_totals *tally, uint64_t now_ns)
     ASSERT(now_ns >= tally->second_begin_ns);
 
     const struct histogram *latency = &tally->second_latency;
-    tally->latest = (struct load_sample){
-        .end_ns = now_ns - tally->begin_ns,
-        .duration_ns = now_ns - tally->second_begin_ns,
-        .records = tally->second_records,
-        .bytes = tally->second_bytes,
-        .p50_ns = histogram_percentile(latency, 50),
-        .p99_ns = histogram_percentile(latency, 99),
-        .max_ns = latency->max,
-    };
+    tally->latest = tally_current_second(tally, now_ns);
     tally->current.end_ns = tally->latest.end_ns;
     tally->current.duration_ns += tally->latest.duration_ns;
     tally->current.records += tally->latest.records;
@@ -288,15 +276,17 @@ void load_stats_finish(struct load_stats *stats, struct load_result *result)
 
 /* -- Reading the totals -- */
 
-uint64_t tally_sample_count(const struct load_totals *tally)
+struct load_sample tally_current_second(const struct load_totals *tally, uint64_t now_ns)
 {
-    return tally->sample_count;
-}
-
-const struct load_sample *tally_sample(const struct load_totals *tally, uint64_t index)
-{
-    ASSERT(index < tally_sample_count(tally));
-    return &tally->samples[index];
+    return (struct load_sample){
+        .end_ns = now_ns - tally->begin_ns,
+        .duration_ns = now_ns - tally->second_begin_ns,
+        .records = tally->second_records,
+        .bytes = tally->second_bytes,
+        .p50_ns = histogram_percentile(&tally->second_latency, 50),
+        .p99_ns = histogram_percentile(&tally->second_latency, 99),
+        .max_ns = tally->second_latency.max,
+    };
 }
 
 double tally_seconds(const struct load_totals *tally)
@@ -304,6 +294,5 @@ double tally_seconds(const struct load_totals *tally)
     if (tally->end_ns <= tally->begin_ns) {
         return 0;
     }
-    double seconds = (double)(tally->end_ns - tally->begin_ns) / (double)NS_PER_S;
-    return seconds;
+    return (double)(tally->end_ns - tally->begin_ns) / (double)NS_PER_S;
 }

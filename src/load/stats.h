@@ -129,11 +129,8 @@ void load_stats_collect(struct load_stats *stats,
 /** Collect the final measurements and close the last sample. */
 void load_stats_finish(struct load_stats *stats, struct load_result *result);
 
-/** Return sample @index of @tally, 0 being the oldest. */
-const struct load_sample *tally_sample(const struct load_totals *tally, uint64_t index);
-
-/** Return how many samples @tally has. */
-uint64_t tally_sample_count(const struct load_totals *tally);
+/** Return the measurements of the second that is still in progress at @now_ns. */
+struct load_sample tally_current_second(const struct load_totals *tally, uint64_t now_ns);
 
 /** Return the measured duration of @tally in seconds. */
 double tally_seconds(const struct load_totals *tally);

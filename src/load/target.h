@@ -69,7 +69,7 @@ struct target_ops {
                          int64_t timeout_ns,
                          struct pyr_error *reterr);
 
-    /** Make all acknowledged records of @partition readable. */
+    /** Make all acknowledged records of @partition readable. NULL if they always are. */
     enum pyr_err (*sync)(struct load_target *target, uint32_t partition, struct pyr_error *reterr);
 
     /** Return the log start offset and the committed end offset of @partition. */
@@ -97,7 +97,7 @@ struct target_ops {
                                 int64_t offset,
                                 struct pyr_error *reterr);
 
-    /** Return the offset up to which @reader has read. */
+    /** Return the offset up to which @reader has read. NULL if it never skips an offset. */
     int64_t (*reader_offset)(const struct target_reader *reader);
 
     /** Close @reader (NULL does nothing). */
@@ -117,19 +117,13 @@ struct load_target {
     const atomic_bool *must_stop;
 };
 
-/** Open the embedded store and its logs as the target of the load test. @options must outlive
- * *@ret_target, which the caller frees with ops->close. */
-MUST_CHECK enum pyr_err target_store_open(const struct load_options *options,
-                                          struct load_target **ret_target,
-                                          struct pyr_error *reterr);
-
-/** Connect to the cluster and open the topic, creating it if needed. Sets the partition count in
- * @options. Otherwise like target_store_open(). */
+/** Like target_open(), for a cluster. Creates the topic if needed, and sets options->partitions. */
 MUST_CHECK enum pyr_err target_cluster_open(struct load_options *options,
                                             struct load_target **ret_target,
                                             struct pyr_error *reterr);
 
-/** Open the embedded store or the cluster, as @options select. */
+/** Open the embedded store or the cluster, as @options select. @options must outlive
+ * *@ret_target, which the caller frees with ops->close. */
 MUST_CHECK enum pyr_err target_open(struct load_options *options,
                                     struct load_target **ret_target,
                                     struct pyr_error *reterr);

@@ -13,10 +13,10 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "admin/describe.h"
 #include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
-#include "cli/common/topic_print.h"
 #include "client/consumer/fetcher.h"
 #include "client/producer/partition_producer.h"
 #include "io/io.h"
@@ -101,27 +101,6 @@ static enum pyr_err batch_make(struct cluster_target *cluster,
     return PYR_OK;
 }
 
-/* Return the producer that writer number @lane uses for @partition, creating it on first use. */
-static enum pyr_err get_producer(struct cluster_target *cluster,
-                                 uint32_t lane,
-                                 uint32_t partition,
-                                 struct client_producer **ret_producer,
-                                 struct pyr_error *reterr)
-{
-    struct client_producer **producer = &cluster->lanes[lane].producers[partition];
-    struct client *client = cluster->api->client;
-    const struct client_producer_options options = {
-        .partition = client_topic_partition(client, cluster->topic, partition),
-        .acks = (enum pyr_acks)cluster->options->acks,
-        .lane = lane};
-    ASSERT(lane < cluster->lane_count);
-    if (!*producer) {
-        TRY(client_producer_open(client, &options, producer, reterr));
-    }
-    *ret_producer = *producer;
-    return PYR_OK;
-}
-
 /* Wait up to @timeout_ns (negative: forever) for @append. Return whether it completed. */
 static bool lane_append_wait(struct lane_append *append, int64_t timeout_ns)
 {
@@ -155,6 +134,13 @@ static enum pyr_err convert_error(struct cluster_target *cluster,
         format_duration((uint64_t)cluster->options->timeout_ns).text);
 }
 
+static void lane_append_cancel(struct cluster_target *cluster, struct lane_append *append)
+{
+    client_call_cancel(cluster->api->client, &append->append.call);
+    bool has_ended = lane_append_wait(append, -1);
+    ASSERT(has_ended);
+}
+
 /* Wait for @append to complete, but abandon it soon after a stop request. */
 static void lane_append_end(struct cluster_target *cluster, struct lane_append *append)
 {
@@ -164,9 +150,7 @@ static void lane_append_end(struct cluster_target *cluster, struct lane_append *
         polls += must_stop && atomic_load(must_stop) ? 1 : 0;
     }
     if (polls == STOP_GRACE_POLLS) {
-        client_call_cancel(cluster->api->client, &append->append.call);
-        bool has_ended = lane_append_wait(append, -1);
-        ASSERT(has_ended);
+        lane_append_cancel(cluster, append);
     }
 }
 
@@ -200,11 +184,18 @@ static enum pyr_err cluster_append(struct load_target *target,
     struct cluster_target *cluster = cluster_of(target);
     struct lane *lane = &cluster->lanes[batch->lane];
     struct lane_append *next = &lane->appends[lane->started % cluster->appends_max];
-    struct client_producer *producer = NULL;
+    struct client_producer **producer = &lane->producers[batch->partition];
     struct client_batch made;
     ASSERT(batch->lane < cluster->lane_count);
 
-    TRY(get_producer(cluster, batch->lane, batch->partition, &producer, reterr));
+    if (!*producer) {
+        const struct client_producer_options options = {
+            .partition =
+                client_topic_partition(cluster->api->client, cluster->topic, batch->partition),
+            .acks = (enum pyr_acks)cluster->options->acks,
+            .lane = batch->lane};
+        TRY(client_producer_open(cluster->api->client, &options, producer, reterr));
+    }
     TRY(batch_make(cluster, batch, &made, reterr));
     if (lane->workspace.data) {
         client_batch_compress(cluster->api->client, &made, &lane->adaptive, lane->workspace);
@@ -214,18 +205,9 @@ static enum pyr_err cluster_append(struct load_target *target,
                                          .partition = batch->partition,
                                          .offset = -1,
                                          .state = next};
-    TRY(client_produce_start(producer, &made, &next->append, reterr));
+    TRY(client_produce_start(*producer, &made, &next->append, reterr));
     lane->started++;
     return batch->is_async ? PYR_OK : cluster_wait(target, ret_append, -1, reterr);
-}
-
-static enum pyr_err cluster_sync(struct load_target *target,
-                                 uint32_t partition,
-                                 struct pyr_error *reterr)
-{
-    (void)reterr; /* There is nothing to sync in a cluster, so this cannot fail. */
-    ASSERT(partition < (uint32_t)cluster_of(target)->options->partitions);
-    return PYR_OK;
 }
 
 /* -- Reading -- */
@@ -377,24 +359,16 @@ static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t 
 
 /* -- Opening and closing -- */
 
-/* Cancel one writer's appends that are still in flight after a failure. */
-static void lane_end(struct cluster_target *cluster, struct lane *lane)
-{
-    ASSERT(lane->completed <= lane->started);
-    for (; lane->completed < lane->started; lane->completed++) {
-        struct lane_append *append = &lane->appends[lane->completed % cluster->appends_max];
-        if (!lane_append_wait(append, 0)) {
-            client_call_cancel(cluster->api->client, &append->append.call);
-            bool has_ended = lane_append_wait(append, -1);
-            ASSERT(has_ended);
-        }
-    }
-}
-
 static void lane_close(struct cluster_target *cluster, struct lane *lane)
 {
     int64_t partitions = cluster->options->partitions;
-    lane_end(cluster, lane);
+    /* After a failure, appends may still be in flight. */
+    for (; lane->completed < lane->started; lane->completed++) {
+        struct lane_append *append = &lane->appends[lane->completed % cluster->appends_max];
+        if (!lane_append_wait(append, 0)) {
+            lane_append_cancel(cluster, append);
+        }
+    }
     for (int64_t index = 0; lane->producers && index < partitions; index++) {
         client_producer_close(lane->producers[index]);
     }
@@ -562,7 +536,6 @@ enum pyr_err target_cluster_open(struct load_options *options,
         .close = cluster_close,
         .append = cluster_append,
         .wait = cluster_wait,
-        .sync = cluster_sync,
         .bounds = cluster_bounds,
         .reader_open = cluster_reader_open,
         .reader_next = cluster_reader_next,

@@ -22,11 +22,6 @@ struct store_target {
     struct pyr_log **logs; /* One for each partition. */
 };
 
-struct target_reader {
-    struct pyr_reader *reader;
-    int64_t offset;
-};
-
 static struct store_target *store_of(struct load_target *target)
 {
     return (struct store_target *)target;
@@ -106,17 +101,9 @@ static enum pyr_err store_reader_open(struct load_target *target,
                                       struct target_reader **ret_reader,
                                       struct pyr_error *reterr)
 {
-    struct target_reader *reader = calloc(1, sizeof *reader);
-    if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
-    }
-    enum pyr_err err =
-        pyr_reader_open(store_of(target)->logs[partition], place, &reader->reader, reterr);
-    if (err != PYR_OK) {
-        free(reader);
-        return err;
-    }
-    *ret_reader = reader;
+    struct pyr_reader *reader = NULL;
+    TRY(pyr_reader_open(store_of(target)->logs[partition], place, &reader, reterr));
+    *ret_reader = (struct target_reader *)reader;
     return PYR_OK;
 }
 
@@ -125,29 +112,19 @@ static enum pyr_err store_reader_next(struct target_reader *reader,
                                       struct pyr_record *ret_record,
                                       struct pyr_error *reterr)
 {
-    TRY(pyr_reader_next(reader->reader, timeout_ms, ret_record, reterr));
-    reader->offset = ret_record->offset + 1;
-    return PYR_OK;
+    return pyr_reader_next((struct pyr_reader *)reader, timeout_ms, ret_record, reterr);
 }
 
 static enum pyr_err store_reader_seek(struct target_reader *reader,
                                       int64_t offset,
                                       struct pyr_error *reterr)
 {
-    return pyr_reader_seek(reader->reader, offset, reterr);
-}
-
-static int64_t store_reader_offset(const struct target_reader *reader)
-{
-    return reader->offset;
+    return pyr_reader_seek((struct pyr_reader *)reader, offset, reterr);
 }
 
 static void store_reader_close(struct target_reader *reader)
 {
-    if (reader) {
-        pyr_reader_close(reader->reader);
-        free(reader);
-    }
+    pyr_reader_close((struct pyr_reader *)reader);
 }
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature of target_ops.memory. */
@@ -216,9 +193,9 @@ static void store_describe(struct store_target *store)
     (void)snprintf(words->acknowledged, sizeof words->acknowledged, "%s", answered);
 }
 
-enum pyr_err target_store_open(const struct load_options *options,
-                               struct load_target **ret_target,
-                               struct pyr_error *reterr)
+static enum pyr_err target_store_open(const struct load_options *options,
+                                      struct load_target **ret_target,
+                                      struct pyr_error *reterr)
 {
     static const struct target_ops ops = {
         .close = store_close,
@@ -229,7 +206,6 @@ enum pyr_err target_store_open(const struct load_options *options,
         .reader_open = store_reader_open,
         .reader_next = store_reader_next,
         .reader_seek = store_reader_seek,
-        .reader_offset = store_reader_offset,
         .reader_close = store_reader_close,
         .memory = store_memory,
     };

@@ -2,6 +2,7 @@
 #include "load/verify.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
 
 #include "base/assert.h"
 #include "load/progress.h"
@@ -10,107 +11,89 @@
 /* Check for a signal once per this many records. */
 enum { SIGNAL_RECORDS = 4096 };
 
-/* Store the description of a verification problem in @report. Only the first problem is kept. */
-static void record_problem(struct verify_report *report,
-                           const struct load_options *options,
+/* Describe a problem at @offset of @partition in the report, unless it already has one. */
+ERR_PRINTF(4, 5)
+
+static void record_problem(const struct verify_scan *scan,
                            uint32_t partition,
                            int64_t offset,
-                           const char *what)
+                           const char *format,
+                           ...)
 {
+    struct verify_report *report = scan->report;
+    char what[160];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(what, sizeof what, format, arguments);
+    va_end(arguments);
     if (report->first_problem[0] == '\0') {
-        (void)snprintf(report->first_problem, sizeof report->first_problem,
-                       "log '%s-%u', offset %" PRId64 ": %s", options->topic, partition, offset,
-                       what);
+        struct strbuf text = strbuf_of(report->first_problem, sizeof report->first_problem);
+        strbuf_format(&text, "log '%s-%u', offset %" PRId64 ": %s", scan->options->topic, partition,
+                      offset, what);
     }
-}
-
-static void count_verdict(struct verify_report *report,
-                          const struct load_options *options,
-                          uint32_t partition,
-                          int64_t offset,
-                          enum acks_verdict verdict,
-                          int64_t detail)
-{
-    char what[96] = "";
-    switch (verdict) {
-    case ACKS_OK:
-        return;
-    case ACKS_GAP:
-        report->gaps++;
-        (void)snprintf(what, sizeof what,
-                       "%" PRId64 " earlier records from the same writer are missing", detail);
-        break;
-    case ACKS_REPEATED:
-        report->repeated++;
-        (void)snprintf(what, sizeof what, "the record is repeated or out of order");
-        break;
-    case ACKS_MISPLACED:
-        report->misplaced++;
-        (void)snprintf(what, sizeof what, "the record was acknowledged at offset %" PRId64, detail);
-        break;
-    }
-    record_problem(report, options, partition, offset, what);
 }
 
 /* Check one record. Return PYR_OK or PYR_ERR_NO_MEMORY. */
-static enum pyr_err check_record(const struct load_options *options,
+static enum pyr_err check_record(const struct verify_scan *scan,
                                  uint32_t partition,
                                  const struct pyr_record *record,
-                                 int64_t offset_start,
-                                 struct acks *acks,
-                                 struct verify_report *report)
+                                 int64_t offset_start)
 {
-    ASSERT(record->offset >= offset_start);
-
+    struct verify_report *report = scan->report;
     struct load_record view;
     struct bytes value = {record->value, record->value_bytes};
     enum acks_verdict verdict = ACKS_OK;
     int64_t detail = 0;
-    enum pyr_err err = PYR_OK;
     report->records++;
     report->bytes += record->key_bytes + record->value_bytes;
     switch (load_record_get(value, &view)) {
     case LOAD_RECORD_FOREIGN:
         report->foreign++;
-        record_problem(report, options, partition, record->offset,
+        record_problem(scan, partition, record->offset,
                        "the record was not written by pyralog-load");
         break;
     case LOAD_RECORD_DAMAGED:
         report->damaged++;
-        record_problem(report, options, partition, record->offset,
+        record_problem(scan, partition, record->offset,
                        "the record's value is not the one that was appended");
         break;
     case LOAD_RECORD_GOOD:
-        err = acks_check(acks, &view, record->offset, offset_start, &verdict, &detail);
-        count_verdict(report, options, partition, record->offset, verdict, detail);
+        TRY(acks_check(scan->acks, &view, record->offset, offset_start, &verdict, &detail));
         break;
     }
-    return err;
+    if (verdict == ACKS_GAP) {
+        report->gaps++;
+        record_problem(scan, partition, record->offset,
+                       "%" PRId64 " earlier records from the same writer are missing", detail);
+    } else if (verdict == ACKS_REPEATED) {
+        report->repeated++;
+        record_problem(scan, partition, record->offset, "the record is repeated or out of order");
+    } else if (verdict == ACKS_MISPLACED) {
+        report->misplaced++;
+        record_problem(scan, partition, record->offset,
+                       "the record was acknowledged at offset %" PRId64, detail);
+    }
+    return PYR_OK;
 }
 
 /* Count the acknowledged records of @partition that were not found. */
-static void missing_count(const struct load_options *options,
+static void missing_count(const struct verify_scan *scan,
                           uint32_t partition,
-                          const struct target_bounds *bounds,
-                          const struct acks *acks,
-                          struct verify_report *report)
+                          const struct target_bounds *bounds)
 {
-    ASSERT(options->partitions > 0);
-
-    for (size_t index = 0; index < acks->row_count; index++) {
-        const struct ack_stream *stream = &acks->rows[index];
-        if (stream->stream % (uint64_t)options->partitions != partition) {
+    struct verify_report *report = scan->report;
+    for (size_t index = 0; index < scan->acks->row_count; index++) {
+        const struct ack_stream *stream = &scan->acks->rows[index];
+        if (stream->stream % (uint64_t)scan->options->partitions != partition) {
             continue;
         }
         uint64_t missing = acks_missing(stream, bounds->first);
         if (missing > 0) {
-            char what[160];
-            (void)snprintf(what, sizeof what,
+            record_problem(scan, partition, bounds->committed,
                            "the log ends without %" PRIu64
                            " acknowledged records from writer stream %" PRIu32
                            " of pyralog-load run %" PRIu32,
                            missing, stream->stream, stream->run);
-            record_problem(report, options, partition, bounds->committed, what);
         }
         report->missing += missing;
         report->streams++;
@@ -146,12 +129,12 @@ static enum pyr_err scan_partition(const struct verify_scan *scan,
             break;
         }
         *next = record.offset + 1;
-        err = check_record(scan->options, partition, &record, bounds->first, scan->acks, report);
+        err = check_record(scan, partition, &record, bounds->first);
         if (report->records % SIGNAL_RECORDS == 0) {
             report->signal = watch_signal_read(scan->signal_fd);
         }
     }
-    int64_t end = ops->reader_offset(reader);
+    int64_t end = ops->reader_offset ? ops->reader_offset(reader) : *next;
     *next = err == PYR_ERR_TIMEOUT && end > *next ? end : *next;
     ops->reader_close(reader);
     return err;
@@ -166,9 +149,9 @@ enum pyr_err verify_log(const struct verify_scan *scan,
     int64_t *next = scan->positions ? &scan->positions[partition] : &start;
     enum pyr_err err = PYR_OK;
     do { /* Retention can overtake the reader. */
-        enum pyr_err failed = scan->target->ops->bounds(scan->target, partition, &bounds, reterr);
-        if (failed != PYR_OK || (err != PYR_OK && *next >= bounds.first)) {
-            return failed != PYR_OK ? failed : err;
+        TRY(scan->target->ops->bounds(scan->target, partition, &bounds, reterr));
+        if (err != PYR_OK && *next >= bounds.first) {
+            return err;
         }
         for (size_t index = 0; *next < bounds.first && index < scan->acks->row_count; index++) {
             struct ack_stream *stream = &scan->acks->rows[index];
@@ -191,7 +174,7 @@ enum pyr_err verify_log(const struct verify_scan *scan,
                        scan->options->topic, partition, *next, bounds.committed);
     }
     if (!scan->is_running) {
-        missing_count(scan->options, partition, &bounds, scan->acks, scan->report);
+        missing_count(scan, partition, &bounds);
     }
     return PYR_OK;
 }

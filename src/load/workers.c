@@ -10,10 +10,7 @@
 #include "base/assert.h"
 #include "base/time_units.h"
 
-enum {
-    KEY_BYTES = 16,
-    STREAM_FILLER = 0xf1,
-};
+enum { STREAM_FILLER = 0xf1 };
 
 /* How often a sleeping worker checks whether it should stop. */
 #define SLEEP_NS_MAX (NS_PER_S / 10)
@@ -92,7 +89,7 @@ static bool worker_allocate(struct load_worker *worker)
     worker->acked = calloc((size_t)options->partitions, sizeof *worker->acked);
     worker->values = malloc(batch * (size_t)options->record_bytes);
     worker->records = calloc(batch, sizeof *worker->records);
-    worker->keys = options->keys > 0 ? malloc(batch * KEY_BYTES) : NULL;
+    worker->keys = options->keys > 0 ? malloc(batch * WORKER_KEY_BYTES) : NULL;
     size_t slots = options->async_max > 0 ? (size_t)options->async_max : 1;
     worker->pending = calloc(slots, sizeof *worker->pending);
     return worker->sequences && worker->acked && worker->values && worker->records &&
@@ -106,7 +103,9 @@ static enum pyr_err workers_create(struct load_workers *workers, struct pyr_erro
     ASSERT(workers->stats->lane_count >= writers);
 
     workers->threads = calloc(workers->stats->lane_count, sizeof *workers->threads);
-    bool has_memory = workers->threads != NULL;
+    size_t filler_bytes = (size_t)options->record_bytes + (size_t)FILLER_STEPS * FILLER_STEP;
+    workers->filler = malloc(filler_bytes);
+    bool has_memory = workers->threads && workers->filler;
     workers->thread_count = has_memory ? workers->stats->lane_count : 0;
     for (uint32_t index = 0; index < workers->thread_count && has_memory; index++) {
         struct load_worker *worker = &workers->threads[index];
@@ -120,19 +119,8 @@ static enum pyr_err workers_create(struct load_workers *workers, struct pyr_erro
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %u threads",
                        workers->stats->lane_count);
     }
-    return PYR_OK;
-}
-
-static enum pyr_err filler_make(struct load_workers *workers, struct pyr_error *reterr)
-{
-    size_t bytes = WORKERS_FILLER_BYTES(workers->options->record_bytes);
-
-    workers->filler = malloc(bytes);
-    if (!workers->filler) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for records");
-    }
-    struct prng prng = prng_of((uint64_t)workers->options->seed, STREAM_FILLER);
-    prng_fill(&prng, (struct bytes_mut){workers->filler, bytes});
+    struct prng prng = prng_of((uint64_t)options->seed, STREAM_FILLER);
+    prng_fill(&prng, (struct bytes_mut){workers->filler, filler_bytes});
     return PYR_OK;
 }
 
@@ -160,9 +148,6 @@ enum pyr_err workers_open(struct load_options *options,
     stats->run = choose_run_id();
     TRY(target_open(options, &workers->target, reterr));
     enum pyr_err err = workers_create(workers, reterr);
-    if (err == PYR_OK) {
-        err = filler_make(workers, reterr);
-    }
     if (err != PYR_OK) {
         workers_close(workers);
         return err;
@@ -269,16 +254,14 @@ enum pyr_err workers_acks(const struct load_workers *workers,
     int64_t partitions = workers->options->partitions;
     ASSERT(workers->threads_started == 0);
 
-    for (uint32_t index = 0; index < load_writer_count(workers->options); index++) {
-        const struct load_worker *worker = &workers->threads[index];
-        for (int64_t partition = 0; partition < partitions; partition++) {
-            const struct ack ack = {.run = workers->stats->run,
-                                    .stream = (uint32_t)(worker->number * partitions + partition),
-                                    .count = worker->acked[partition],
-                                    .offset = -1};
-            if (ack.count > 0) {
-                TRY(acks_add(acks, &ack, reterr));
-            }
+    for (uint32_t stream = 0; stream < load_writer_count(workers->options) * partitions; stream++) {
+        const struct load_worker *worker = &workers->threads[stream / partitions];
+        const struct ack ack = {.run = workers->stats->run,
+                                .stream = stream,
+                                .count = worker->acked[stream % partitions],
+                                .offset = -1};
+        if (ack.count > 0) {
+            TRY(acks_add(acks, &ack, reterr));
         }
     }
     return PYR_OK;

@@ -113,7 +113,11 @@ void worker_fail(struct load_worker *worker,
                  uint32_t partition,
                  struct pyr_error *error);
 
-/* Size of the buffer of filler bytes from which record values are copied, at varying positions. */
-#define WORKERS_FILLER_BYTES(record_bytes) ((size_t)(record_bytes) + 65536)
+enum {
+    WORKER_KEY_BYTES = 16,
+    /* A value is copied from the filler, at one of FILLER_STEPS multiples of FILLER_STEP bytes. */
+    FILLER_STEP = 64,
+    FILLER_STEPS = 1024,
+};
 
 #endif /* LOAD_WORKERS_H */

@@ -11,12 +11,6 @@
 #include "base/assert.h"
 #include "load/workers.h"
 
-enum { KEY_BYTES = 16 };
-
-/* Record values are copied from a filler buffer, starting at a multiple of this many bytes. */
-#define FILLER_STEP  64
-#define FILLER_STEPS 1024
-
 /* Build @count records for @partition, scheduled at @begin_ns. Return the total size of their
  * values. */
 static uint64_t records_make(struct load_worker *worker,
@@ -44,9 +38,9 @@ static uint64_t records_make(struct load_worker *worker,
         load_record_put((struct bytes_mut){value, record_bytes}, &record);
         worker->records[index] = (struct pyr_record){.value = value, .value_bytes = record_bytes};
         if (worker->keys) {
-            char *key = worker->keys + index * KEY_BYTES;
+            char *key = worker->keys + index * WORKER_KEY_BYTES;
             uint64_t drawn = prng_below(&worker->prng, (uint64_t)options->keys);
-            int key_bytes = snprintf(key, KEY_BYTES, "key-%010" PRIu64, drawn);
+            int key_bytes = snprintf(key, WORKER_KEY_BYTES, "key-%010" PRIu64, drawn);
             worker->records[index].key = key;
             worker->records[index].key_bytes = (size_t)key_bytes;
         }
@@ -99,8 +93,6 @@ static void append_fail(struct load_worker *worker,
     worker_fail(worker, "append to", partition, error);
 }
 
-/* -- Appends in flight -- */
-
 static struct pending_append *pending_at(const struct load_worker *worker, uint64_t index)
 {
     uint64_t slots = (uint64_t)worker->workers->options->async_max;
@@ -149,8 +141,6 @@ static bool pending_wait_until(struct load_worker *worker, uint64_t due_ns)
     }
 }
 
-/* -- Appending -- */
-
 /* Append @count records to @partition. @begin_ns is the scheduled time. */
 static bool append_batch(struct load_worker *worker,
                          uint64_t count,
@@ -187,7 +177,7 @@ static bool append_batch(struct load_worker *worker,
     worker->pending_end++;
     bool is_full = worker->pending_end - worker->pending_first ==
                    (uint64_t)worker->workers->options->async_max;
-    return is_full ? pending_reap(worker, -1) : true;
+    return !is_full || pending_reap(worker, -1);
 }
 
 /* Wait until the next append is scheduled. Return false if the run is over or has failed. */

@@ -226,13 +226,17 @@ static int bind_parameters(sqlite3_stmt *query,
             status = sqlite3_bind_text64(query, number, data, bytes, sql_copy, SQLITE_UTF8);
         } else if (value->type == PYR_SQL_BLOB) {
             status = sqlite3_bind_blob64(query, number, data, bytes, sql_copy);
+        } else if (value->type == PYR_SQL_REAL) {
+            status = sqlite3_bind_double(query, number, value->real);
+            data = (const char *)&value->real;
+            bytes = sizeof value->real;
+        } else if (value->type == PYR_SQL_INTEGER) {
+            status = sqlite3_bind_int64(query, number, value->integer);
+            data = (const char *)&value->integer;
+            bytes = sizeof value->integer;
         } else {
-            status = value->type == PYR_SQL_REAL ? sqlite3_bind_double(query, number, value->real)
-                     : value->type == PYR_SQL_INTEGER
-                         ? sqlite3_bind_int64(query, number, value->integer)
-                         : sqlite3_bind_null(query, number);
-            data = value->type == PYR_SQL_REAL ? (const void *)&value->real : &value->integer;
-            bytes = sizeof(int64_t);
+            status = sqlite3_bind_null(query, number);
+            bytes = 0;
         }
         sqlite3_str_appendf(key, "%c%d,%d,", 0, value->type, (int)bytes);
         sqlite3_str_append(key, data, status == SQLITE_OK ? (int)bytes : 0);
@@ -430,10 +434,9 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
     (void)sqlite3_reset(statement->plan);
     result->next = sql->results; /* The next call frees it unless it can be cached. */
     sql->results = result;
-    if (err == PYR_OK) {
-        *ret_result = result_finish(result, cached != NULL);
-    }
-    return err;
+    TRY(err);
+    *ret_result = result_finish(result, cached != NULL);
+    return PYR_OK;
 }
 
 /* -- Statements -- */

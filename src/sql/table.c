@@ -200,14 +200,15 @@ static enum pyr_err table_next(struct sql_cursor *cursor, struct pyr_error *rete
 {
     struct table_scan *scan = cursor->state;
     struct pyr_kv_entry *entry = &scan->entry;
-    enum pyr_err err = PYR_OK;
 
     if (!scan->is_lookup && scan->rows > 0 && scan->rows == scan->bounds.range.limit) {
-        err = resume_scan(scan, reterr);
+        TRY(resume_scan(scan, reterr));
     }
-    cursor->is_end = scan->is_lookup ? !entry->value : err || !pyr_kv_next(scan->reader, entry);
-    if (cursor->is_end) {
-        return scan->is_lookup || err != PYR_OK ? err : pyr_kv_scan_error(scan->reader, reterr);
+    if (scan->is_lookup) {
+        cursor->is_end = !entry->value;
+    } else if (!pyr_kv_next(scan->reader, entry)) {
+        cursor->is_end = true;
+        return pyr_kv_scan_error(scan->reader, reterr);
     }
     cursor->key = (struct bytes){entry->key ? entry->key : "", entry->key_bytes};
     cursor->value = (struct bytes){entry->value, entry->value_bytes};

@@ -158,13 +158,15 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     struct interval offsets;
 
     pyr_consumer_unassign(scan->consumer, cursor->vtab->name, PYR_PARTITION_ALL);
-    enum pyr_err err = find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr);
+    TRY(find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr));
     cursor->integers[PARTITION] = number;
     scan->offset_last = offsets.last;
-    scan->has_more = err == PYR_OK && offsets.first <= offsets.last;
-    return scan->has_more ? pyr_consumer_assign(scan->consumer, cursor->vtab->name, (int32_t)number,
-                                                offsets.first, reterr)
-                          : err;
+    scan->has_more = offsets.first <= offsets.last;
+    if (!scan->has_more) {
+        return PYR_OK;
+    }
+    return pyr_consumer_assign(scan->consumer, cursor->vtab->name, (int32_t)number, offsets.first,
+                               reterr);
 }
 
 static enum pyr_err fetch_batch(struct sql_cursor *cursor, struct pyr_error *reterr)

@@ -9,7 +9,6 @@
 #include "admin/users.h"
 #include "base/assert.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 
 #define BIT(operation) (1U << (operation))
 
@@ -38,22 +37,18 @@ static enum pyr_err parse_operations(const struct args_list *list,
                                      uint32_t *ret_set,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < list->count; index++) {
-        for (const char *at = list->texts[index]; *at && err == PYR_OK; at += *at == ',') {
+        for (const char *at = list->texts[index]; *at; at += *at == ',') {
             char name[32];
             size_t choice = 0;
             (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(at, ","), at);
             at += strcspn(at, ",");
-            err = parse_choice(name, acl_operation_names + ACL_ALL, ACL_OPERATION_END - ACL_ALL,
-                               &choice, reterr);
+            TRY(parse_choice(name, acl_operation_names + ACL_ALL, ACL_OPERATION_END - ACL_ALL,
+                             &choice, reterr));
             *ret_set |= BIT(ACL_ALL + choice);
         }
     }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "--operation");
-    }
-    return err;
+    return PYR_OK;
 }
 
 /* Fill in options->operations for `acl add` or `acl remove`. */
@@ -64,6 +59,7 @@ static enum pyr_err choose_operations(struct acl_options *options,
     uint32_t *sets = options->operations;
     uint32_t named = 0;
     if (parse_operations(&options->operation_names, &named, reterr) != PYR_OK) {
+        err_wrap(reterr, "--operation");
         return PYR_ERR_INVALID;
     }
     bool has_role = options->is_producer || options->is_consumer;
@@ -156,11 +152,12 @@ static enum pyr_err change_acls(struct client *client,
                            WIRE_ACCESS_ENTRIES_MAX);
         }
     }
-    return selection->count > 0
-               ? client_access_alter(client, selection->acls, selection->count, reterr)
-               : err_set(reterr, PYR_ERR_NOT_FOUND,
-                         "no ACL matches; --prefix, --deny and --host must match too (see pyralog "
-                         "acl list)");
+    if (selection->count == 0) {
+        return err_set(
+            reterr, PYR_ERR_NOT_FOUND,
+            "no ACL matches; --prefix, --deny and --host must match too (see pyralog acl list)");
+    }
+    return client_access_alter(client, selection->acls, selection->count, reterr);
 }
 
 /* Return whether @acl applies to one of the users and to one of the resources in @options. */
@@ -195,7 +192,6 @@ static void print_changes(struct selection selection, const char *verb)
 static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct acl_options *options = session->options;
-    struct client_call call;
     struct access_table table;
     bool is_add = session->command == &acl_add_command;
     bool is_list = session->command == &acl_list_command;
@@ -207,16 +203,17 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
         TRY(choose_operations(options, is_add, reterr));
     }
     TRY(cli_connect(session, reterr));
+    TRY(users_read(session->client, &session->call, &table, reterr));
 
     struct selection selection = {.acls = calloc(WIRE_ACCESS_ENTRIES_MAX, sizeof *selection.acls)};
     ASSERT(selection.acls);
-    enum pyr_err err = users_read(session->client, &call, &table, reterr);
+    enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; is_list && index < table.count; index++) {
         if (is_listed(options, &table.entries[index])) {
             selection.acls[selection.count++] = table.entries[index];
         }
     }
-    if (err == PYR_OK && !is_list) {
+    if (!is_list) {
         err = change_acls(session->client, options, table, is_add, &selection, reterr);
     }
     if (err == PYR_OK && (is_list || session->is_json)) {
@@ -226,16 +223,15 @@ static enum pyr_err acl_run(struct cli_session *session, struct pyr_error *reter
         print_changes(selection, is_add ? "added" : "removed");
     }
     free(selection.acls);
-    client_call_release(session->client, &call);
     return err;
 }
 
 /* -- Tables -- */
 
 #define FIELD(name) .field = offsetof(struct acl_options, name)
-#define ACL_COMMAND(skipped, users_min)                                                \
-    .options = acl_table + (skipped), .option_count = COUNT_OF(acl_table) - (skipped), \
-    .operand = "USER", .operands_min = (users_min), .operands_max = ARGS_OPERANDS_MAX, \
+#define ACL_COMMAND(skipped, users_min)                                                            \
+    .options = acl_table + (skipped), .option_count = COUNT_OF(acl_table) - (skipped),             \
+    .operand = "USER", .is_operand_optional = (users_min) == 0, .operands_max = ARGS_OPERANDS_MAX, \
     .values_bytes = sizeof(struct acl_options), .run = acl_run
 
 enum { CHANGE_OPTION_COUNT = 6 }; /* `acl list` does not have the first rows of the table. */

@@ -8,7 +8,6 @@
 #include "admin/users.h"
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 
 struct user_options {
@@ -47,19 +46,16 @@ static enum pyr_err prompt_twice(const char *user,
 }
 
 /* Check that @user has no password yet if @is_new, or else that it exists. */
-static enum pyr_err check_user(struct client *client,
+static enum pyr_err check_user(struct cli_session *session,
                                const char *user,
                                bool is_new,
                                struct pyr_error *reterr)
 {
-    struct client_call call;
     struct access_table table;
-    enum pyr_err err = users_read(client, &call, &table, reterr);
+    TRY(users_read(session->client, &session->call, &table, reterr));
     bool exists = access_of_user(table, bytes_of_text(user)).count > 0;
     bool has_password = users_have_credential(table, user, CREDENTIAL_SHA_256, "") ||
                         users_have_credential(table, user, CREDENTIAL_SHA_512, "");
-    client_call_release(client, &call);
-    TRY(err);
     if (is_new && has_password) {
         return err_set(reterr, PYR_ERR_EXISTS,
                        "user '%s' already has a password; change it with pyralog user passwd",
@@ -80,7 +76,7 @@ static enum pyr_err password_run(struct cli_session *session, struct pyr_error *
     char password[SECRET_BYTES_MAX];
     enum pyr_err err;
     TRY(cli_connect(session, reterr));
-    TRY(check_user(session->client, user, is_new, reterr));
+    TRY(check_user(session, user, is_new, reterr));
     if (options->new_password_file) {
         err = secret_read_file(options->new_password_file, password, reterr);
     } else {
@@ -175,11 +171,14 @@ static void print_user(struct access_table user)
                  logins.count > 0 ? data : "-");
 }
 
-static void print_users(struct access_table table, struct json *json)
+static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    if (json) {
-        users_put_json(json, table);
-        return;
+    struct access_table table;
+    TRY(cli_connect(session, reterr));
+    TRY(users_read(session->client, &session->call, &table, reterr));
+    if (session->is_json) {
+        users_put_json(cli_json(session), table);
+        return PYR_OK;
     }
     (void)printf("%-20s %4s %10s %10s %10s  %s\n", "USER", "ACLS", "PRODUCE/S", "FETCH/S",
                  "REQUESTS/S", "CREDENTIALS");
@@ -189,28 +188,15 @@ static void print_users(struct access_table table, struct json *json)
             print_user(user);
         }
     }
-}
-
-static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    struct client_call call;
-    struct access_table table;
-    TRY(cli_connect(session, reterr));
-    enum pyr_err err = users_read(session->client, &call, &table, reterr);
-    if (err == PYR_OK) {
-        print_users(table, cli_json(session));
-    }
-    client_call_release(session->client, &call);
-    return err;
+    return PYR_OK;
 }
 
 /* -- Tables -- */
 
 #define FIELD(name) .field = offsetof(struct user_options, name)
-#define USER_COMMAND(table, placeholder, count, function)                                   \
-    OPTIONS(table, struct user_options), .initial_values = &initial_options,                \
-                                         .operand = (placeholder), .operands_min = (count), \
-                                         .operands_max = (count), .run = (function)
+#define USER_COMMAND(table, placeholder, function)                           \
+    OPTIONS(table, struct user_options), .initial_values = &initial_options, \
+                                         .operand = (placeholder), .run = (function)
 
 static const struct args_option user_table[] = {CONNECT_ROWS("print JSON")};
 
@@ -238,7 +224,7 @@ const struct args_command user_create_command = {
     .about = LINES("Stores a password for SCRAM-SHA-256 and SCRAM-SHA-512. To give the user",
                    "permissions, run pyralog acl add."),
     .examples = LINES("pyralog user create alice"),
-    USER_COMMAND(password_table, "USER", 1, password_run),
+    USER_COMMAND(password_table, "USER", password_run),
 };
 
 const struct args_command user_passwd_command = {
@@ -249,7 +235,7 @@ const struct args_command user_passwd_command = {
         LINES("Replaces a user's password, and ends the sessions that used the old one. A node",
               "with auth.admin_password_file takes the password of admin from that file instead."),
     .examples = LINES("pyralog user passwd --new-password-file=alice.password alice"),
-    USER_COMMAND(password_table, "USER", 1, password_run),
+    USER_COMMAND(password_table, "USER", password_run),
 };
 
 const struct args_command user_delete_command = {
@@ -260,7 +246,7 @@ const struct args_command user_delete_command = {
         LINES("Deletes a user's password, tokens, quotas and ACLs. This does not revoke a client",
               "certificate, which keeps what the ACLs of the user * allow."),
     .examples = LINES("pyralog user delete alice"),
-    USER_COMMAND(user_table, "USER", 1, delete_run),
+    USER_COMMAND(user_table, "USER", delete_run),
 };
 
 const struct args_command user_list_command = {
@@ -270,7 +256,7 @@ const struct args_command user_list_command = {
     .about =
         LINES("Lists every user that has a password, a token, a quota or an ACL in the cluster."),
     .examples = LINES("pyralog user list"),
-    USER_COMMAND(user_table, "argument", 0, list_run),
+    USER_COMMAND(user_table, NULL, list_run),
 };
 
 const struct args_command user_quota_command = {
@@ -281,7 +267,7 @@ const struct args_command user_quota_command = {
                    "the user * are the defaults for users who have none."),
     .examples = LINES("pyralog user quota --produce-bytes=10MiB alice",
                       "pyralog user quota --requests=0 '*'"),
-    USER_COMMAND(quota_table, "USER", 1, quota_run),
+    USER_COMMAND(quota_table, "USER", quota_run),
 };
 
 const struct args_command user_token_command = {
@@ -292,5 +278,5 @@ const struct args_command user_token_command = {
                    "cluster stores only its hash. NAME tells the tokens of a user apart."),
     .examples = LINES("(umask 077; pyralog user token create alice ci > ci.token)",
                       "pyralog user token delete alice ci"),
-    USER_COMMAND(user_table, "ACTION USER NAME", 3, token_run),
+    USER_COMMAND(user_table, "ACTION USER NAME", token_run),
 };

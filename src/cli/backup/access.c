@@ -5,7 +5,6 @@
  */
 #include "client/admin/access.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "cli/backup/backup.h"

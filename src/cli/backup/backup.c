@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/backup/backup.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "admin/format.h"
@@ -35,8 +34,6 @@ bool backup_is_selected(const struct backup *backup, const char *name)
     }
     return is_selected;
 }
-
-/* -- Output -- */
 
 void backup_progress(struct backup *backup, const char *verb, const char *topic, uint64_t done)
 {
@@ -85,8 +82,6 @@ void backup_warn(struct backup *backup, const struct pyr_error *error, bool is_f
     backup->session->status = is_failure ? status : backup->session->status;
 }
 
-/* -- Commands -- */
-
 static enum pyr_err check_options(struct backup *backup, struct pyr_error *reterr)
 {
     const char *until = backup->options.until;
@@ -129,14 +124,10 @@ static enum pyr_err backup_run(struct cli_session *session, struct pyr_error *re
 
 #define FIELD(name) .field = offsetof(struct backup_options, name)
 #define JSON_HELP   "print a JSON object for each topic"
-#define TOPIC_ROW(verb)                                                                         \
-    {                                                                                           \
-        .name = "topic", .short_name = 't', .value = "TOPIC", .kind = ARGS_LIST, FIELD(topics), \
-        .help = verb " only this topic or table; may be repeated"                               \
-    }
 
 static const struct args_option create_table[] = {
-    TOPIC_ROW("back up"),
+    {"topic", "TOPIC", NULL, "back up only this topic or table; may be repeated", ARGS_LIST,
+     FIELD(topics), .short_name = 't'},
     {"replace", NULL, NULL,
      "if a topic no longer continues its copy in the backup, for example because it was recreated, "
      "discard that copy and make a new one",
@@ -157,15 +148,14 @@ const struct args_command backup_create_command = {
         "backup also has the users, quotas and ACLs."),
     OPTIONS(create_table, struct backup_options),
     .operand = "DIR",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog backup create /mnt/backup",
                       "pyralog backup create --topic=orders /mnt/orders"),
     .run = backup_run,
 };
 
 static const struct args_option verify_table[] = {
-    TOPIC_ROW("verify"),
+    {"topic", "TOPIC", NULL, "verify only this topic or table; may be repeated", ARGS_LIST,
+     FIELD(topics), .short_name = 't'},
     JSON_ROW(JSON_HELP),
 };
 
@@ -178,14 +168,13 @@ const struct args_command backup_verify_command = {
               "It needs no cluster."),
     OPTIONS(verify_table, struct backup_options),
     .operand = "DIR",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog backup verify /mnt/backup"),
     .run = backup_run,
 };
 
 static const struct args_option restore_table[] = {
-    TOPIC_ROW("restore"),
+    {"topic", "TOPIC", NULL, "restore only this topic or table; may be repeated", ARGS_LIST,
+     FIELD(topics), .short_name = 't'},
     {"until", "TIME", NULL,
      "end each partition before its first batch with a timestamp after this time, such as "
      "2026-12-22T17:00:00Z",
@@ -212,8 +201,6 @@ const struct args_command backup_restore_command = {
               "Without --topic, it also restores the users, quotas and ACLs."),
     OPTIONS(restore_table, struct backup_options),
     .operand = "DIR",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog backup restore /mnt/backup",
                       "pyralog backup restore -t orders --until=2026-12-22T17:00:00Z /mnt/backup"),
     .run = backup_run,

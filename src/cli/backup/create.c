@@ -14,11 +14,9 @@
 #include <string.h>
 
 #include "admin/format.h"
-#include "base/time_units.h"
 #include "cli/backup/backup.h"
-#include "cli/common/topic_print.h"
-#include "client/admin/groups.h"
 #include "io/io.h"
+#include "metadata/topics.h"
 
 enum {
     READ_BYTES_MAX = 4 << 20,
@@ -187,7 +185,7 @@ static enum pyr_err copy_partition(struct creation *creation,
         .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
         .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
     creation->pending.count = 0;
-    while ((copy->target < 0 || copy->fetch.offset < copy->target)) {
+    while (copy->target < 0 || copy->fetch.offset < copy->target) {
         int64_t before = copy->fetch.offset;
         if (io_now_mono_ns(backup->session->io) > deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out fetching offset %" PRId64, before);
@@ -232,7 +230,6 @@ static enum pyr_err copy_topic(struct creation *creation,
 {
     struct backup *backup = creation->backup;
     struct client *client = backup->session->client;
-    struct client_topic *open = NULL;
     const char *name = topic->string;
 
     backup->records = backup->bytes = 0;
@@ -241,14 +238,16 @@ static enum pyr_err copy_topic(struct creation *creation,
         return err_set(reterr, PYR_ERR_CONDITION,
                        "topic '%s' was deleted and created again since it was backed up", name);
     }
-    enum pyr_err err = connect_open_topic(backup->session, name, &open, reterr);
+    enum pyr_err err = cli_open_topic(backup->session, name, reterr);
     creation->is_topic_gone = err == PYR_ERR_NOT_FOUND;
-    if (err == PYR_OK && client_topic_partitions(client, open) < row->partition_count) {
-        err = err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
-                      name);
+    TRY(err);
+    struct client_topic *open = backup->session->topic;
+    if (client_topic_partitions(client, open) < row->partition_count) {
+        return err_set(reterr, PYR_ERR_BUSY, "topic '%s' is being changed; run the command again",
+                       name);
     }
     cJSON *entry = manifest_first(topic, "partitions");
-    for (uint32_t number = 0; err == PYR_OK && number < row->partition_count; number++) {
+    for (uint32_t number = 0; number < row->partition_count; number++) {
         struct copy copy = {.topic = name,
                             .row = &row->partitions[number],
                             .partition = client_topic_partition(client, open, number),
@@ -257,20 +256,18 @@ static enum pyr_err copy_topic(struct creation *creation,
         err = copy_partition(creation, &copy, reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "%s-%" PRIu32, name, number);
+            return err;
         }
         entry = copy.entry->next;
     }
-    client_topic_close(client, open);
-    if (err == PYR_OK) {
-        cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
-        manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
-        manifest_set(topic, "settings", manifest_of_settings(&row->settings));
-        manifest_set(topic, "configs", manifest_of_configs(row));
-        manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
-        cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
-        backup_report(backup, "copied", topic);
-    }
-    return err;
+    cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);
+    manifest_set(topic, "groups", groups ? groups : cJSON_CreateArray());
+    manifest_set(topic, "settings", manifest_of_settings(&row->settings));
+    manifest_set(topic, "configs", manifest_of_configs(row));
+    manifest_set_number(topic, "time_ms", io_now_wall_ms(backup->session->io));
+    cJSON_DeleteItemFromObjectCaseSensitive(topic, "is_partial");
+    backup_report(backup, "copied", topic);
+    return PYR_OK;
 }
 
 static enum pyr_err update_topic(struct creation *creation,
@@ -435,7 +432,7 @@ static enum pyr_err list_topics(struct backup *backup,
         char name[TOPIC_NAME_BYTES_MAX + 1];
         (void)snprintf(name, sizeof name, "%.*s", (int)row->name.count,
                        (const char *)row->name.data);
-        if (!topic_is_internal(row)) {
+        if (!cluster_topic_is_internal(row->name)) {
             manifest_set_number(live, name, index);
             backup->progress_total += backup_is_selected(backup, name) ? row->partition_count : 0;
         }
@@ -449,11 +446,11 @@ static enum pyr_err list_topics(struct backup *backup,
     return PYR_OK;
 }
 
-static enum pyr_err copy_cluster(struct creation *creation,
-                                 const struct wire_metadata_response *cluster,
-                                 struct pyr_error *reterr)
+static enum pyr_err copy_cluster(struct creation *creation, struct pyr_error *reterr)
 {
     struct backup *backup = creation->backup;
+    TRY(cli_get_metadata(backup->session, NULL, reterr));
+    const struct wire_metadata_response *cluster = backup->session->metadata;
 
     TRY(list_topics(backup, cluster, creation->live, reterr));
     TRY(manifest_open(backup, cluster->cluster, &creation->previous, reterr));
@@ -473,7 +470,6 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
 {
     struct io *io = backup->session->io;
     struct io_file *lock = NULL;
-    struct client_call call;
     int64_t holder = 0;
 
     int error = io_create_dir(io, backup->dir);
@@ -492,15 +488,11 @@ enum pyr_err backup_create(struct backup *backup, struct pyr_error *reterr)
                                 .group_offsets = cJSON_CreateObject(),
                                 .live = cJSON_CreateObject()};
     ASSERT(creation.group_offsets && creation.live);
-    enum pyr_err err = connect_get_metadata(backup->session, NULL, &call, reterr);
-    if (err == PYR_OK) {
-        err = copy_cluster(&creation, &call.response.as.metadata_response, reterr);
-    }
+    enum pyr_err err = copy_cluster(&creation, reterr);
     free(creation.pending.data);
     cJSON_Delete(creation.group_offsets);
     cJSON_Delete(creation.previous);
     cJSON_Delete(creation.live);
-    client_call_release(backup->session->client, &call);
     io_close(io, lock);
     return err;
 }

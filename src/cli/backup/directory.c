@@ -379,13 +379,14 @@ static enum pyr_err load_complete(struct backup *backup, struct pyr_error *reter
             "; if a backup was interrupted, run pyralog backup create again to complete it",
             backup->dir);
     }
-    for (size_t index = 0; err == PYR_OK && index < names->count; index++) {
+    TRY(err);
+    for (size_t index = 0; index < names->count; index++) {
         if (!manifest_get(manifest_get(backup->manifest, "topics"), names->texts[index])) {
-            err = err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
-                          names->texts[index]);
+            return err_set(reterr, PYR_ERR_NOT_FOUND, "the backup has no topic '%s'",
+                           names->texts[index]);
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error *reterr)
@@ -415,8 +416,9 @@ enum pyr_err backup_verify(struct backup *backup, bool reports, struct pyr_error
         backup_warn(backup, reterr, false);
         damaged_count++;
     }
-    return damaged_count == 0
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_CORRUPT, "the backup in '%s' has %s", backup->dir,
-                         plural(damaged_count, "damaged or missing file").text);
+    if (damaged_count == 0) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_CORRUPT, "the backup in '%s' has %s", backup->dir,
+                   plural(damaged_count, "damaged or missing file").text);
 }

@@ -15,7 +15,6 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/time_units.h"
 #include "cli/backup/backup.h"
 #include "client/admin/groups.h"
 #include "client/admin/topics.h"
@@ -434,30 +433,30 @@ static enum pyr_err check_cluster(struct backup *backup,
                                   struct pyr_error *reterr)
 {
     /* Another node may still list a topic that was deleted a moment ago. */
-    struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .needs_controller = true,
-                               .is_idempotent = true};
+    struct client_call *call = &backup->session->call;
+    *call = (struct client_call){.target = CLIENT_CONTROLLER,
+                                 .needs_controller = true,
+                                 .is_idempotent = true};
     struct wire_message request = {.kind = WIRE_METADATA};
-    const struct wire_metadata_response *cluster = &call.response.as.metadata_response;
-    enum pyr_err err = client_call_list(backup->session->client, &call, &request, reterr);
+    const struct wire_metadata_response *cluster = &call->response.as.metadata_response;
+    TRY(client_call_list(backup->session->client, call, &request, reterr));
 
-    for (uint32_t index = 0; err == PYR_OK && index < cluster->node_count; index++) {
+    for (uint32_t index = 0; index < cluster->node_count; index++) {
         *ret_node_count += !cluster->nodes[index].is_leaving;
     }
-    for (uint32_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+    for (uint32_t index = 0; index < cluster->topic_count; index++) {
         char name[TOPIC_NAME_BYTES_MAX + 1];
         struct bytes text = cluster->topics[index].name;
         (void)snprintf(name, sizeof name, "%.*s", (int)text.count, (const char *)text.data);
         if (!backup->options.may_resume &&
             is_wanted(backup, manifest_get(manifest_get(backup->manifest, "topics"), name))) {
-            err = err_set(reterr, PYR_ERR_EXISTS,
-                          "topic '%s' already exists; delete it, or add --resume to continue an "
-                          "interrupted restore",
-                          name);
+            return err_set(reterr, PYR_ERR_EXISTS,
+                           "topic '%s' already exists; delete it, or add --resume to continue an "
+                           "interrupted restore",
+                           name);
         }
     }
-    client_call_release(backup->session->client, &call);
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err backup_restore(struct backup *backup, struct pyr_error *reterr)

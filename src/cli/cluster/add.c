@@ -6,15 +6,14 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <time.h>
+#include <unistd.h>
 
 #include "base/json.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "config/validate.h"
 #include "transport/address.h"
 
-#define POLL_NS 300000000
+#define POLL_US 300000
 
 struct add_options {
     bool is_async;
@@ -109,46 +108,56 @@ static enum pyr_err await_join(struct cli_session *session,
                                struct node_id node,
                                struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_nsec = POLL_NS};
-    enum pyr_err err = PYR_OK;
-    bool has_joined = false;
-
-    while (err == PYR_OK && !has_joined) {
-        struct client_call call;
-        const struct wire_metadata_response *response = &call.response.as.metadata_response;
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
-        err = connect_get_metadata(session, NULL, &call, reterr);
-        for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
-            has_joined |= node_id_equal(response->nodes[index].node, node);
+    for (bool has_joined = false; !has_joined;) {
+        (void)usleep(POLL_US);
+        TRY(cli_get_metadata(session, NULL, reterr));
+        for (uint32_t index = 0; index < session->metadata->node_count; index++) {
+            has_joined |= node_id_equal(session->metadata->nodes[index].node, node);
         }
-        client_call_release(session->client, &call);
     }
-    return err;
+    return PYR_OK;
 }
 
-static enum pyr_err node_add(struct cli_session *session,
-                             const struct add_options *options,
-                             struct pyr_error *reterr)
+/* Send the node and the address in the operands to the controller, as session->call. */
+static enum pyr_err send_node(struct cli_session *session,
+                              bool is_existing,
+                              struct pyr_error *reterr)
 {
-    struct client_call call;
+    /* The configuration must have valid ports for the other listeners too. */
+    static const struct parse_range ports = {2, UINT16_MAX - 2};
+    struct add_options *options = session->options;
+    struct address *address = &options->address;
+    int64_t number = 0;
+
+    TRY(cli_parse_node(session, &options->node, reterr));
+    if (address_parse(session->args.operands[1], address, NULL) != PYR_OK ||
+        address->host_bytes == 0 ||
+        parse_number(address->text + address->host_bytes + 1, ports, &number, NULL) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "ADDRESS: '%s' is not a host and a peer port, such as d.example:9193",
+                       session->args.operands[1]);
+    }
+    TRY(cli_connect(session, reterr));
     struct wire_message message = {.kind = WIRE_NODE_ADD,
                                    .as.node_add = {.node = options->node,
-                                                   .address = bytes_of_text(options->address.text),
-                                                   .timeout_ms = session->timeout_ms}};
-    enum pyr_err err = client_run(session->client, NULL, &message, &call, reterr);
-    if (err != PYR_OK) {
-        client_call_release(session->client, &call);
-        return err;
-    }
-    print_config(options, &call.response.as.node_add_response);
-    if (!session->is_json && call.response.as.node_add_response.node_count == 1) {
+                                                   .address = bytes_of_text(address->text),
+                                                   .timeout_ms = session->timeout_ms,
+                                                   .is_existing = is_existing}};
+    return client_run(session->client, NULL, &message, &session->call, reterr);
+}
+
+static enum pyr_err add_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct add_options *options = session->options;
+    TRY(send_node(session, false, reterr));
+    print_config(options, &session->call.response.as.node_add_response);
+    if (!session->is_json && session->call.response.as.node_add_response.node_count == 1) {
         (void)fprintf(stderr, "the cluster had one node: list the new nodes in its "
                               "node.cluster_nodes, so that it can rejoin if it loses its disk (no "
                               "restart is needed)\n"
                               "existing topics have one replica: raise that with pyralog topic "
                               "alter --replicas\n");
     }
-    client_call_release(session->client, &call);
     if (!session->is_json) {
         (void)fprintf(stderr, "node %" PRId32 " was added: start it with this configuration\n%s",
                       options->node.value, options->is_async ? "" : "waiting for it to join\n");
@@ -166,45 +175,10 @@ static enum pyr_err node_add(struct cli_session *session,
     return PYR_OK;
 }
 
-static enum pyr_err parse_operands(const struct cli_session *session,
-                                   struct add_options *options,
-                                   struct pyr_error *reterr)
-{
-    /* The configuration must have valid ports for the other listeners too. */
-    static const struct parse_range ports = {2, UINT16_MAX - 2};
-    int64_t number = 0;
-
-    TRY(cli_parse_node(session, &options->node, reterr));
-    if (address_parse(session->args.operands[1], &options->address, NULL) != PYR_OK ||
-        options->address.host_bytes == 0 ||
-        parse_number(options->address.text + options->address.host_bytes + 1, ports, &number,
-                     NULL) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_INVALID,
-                       "ADDRESS: '%s' is not a host and a peer port, such as d.example:9193",
-                       session->args.operands[1]);
-    }
-    return PYR_OK;
-}
-
-static enum pyr_err add_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    struct add_options *options = session->options;
-    TRY(parse_operands(session, options, reterr));
-    TRY(cli_connect(session, reterr));
-    return node_add(session, options, reterr);
-}
-
 static enum pyr_err set_address_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct add_options *options = session->options;
-    TRY(parse_operands(session, options, reterr));
-    TRY(cli_connect(session, reterr));
-    struct wire_message message = {.kind = WIRE_NODE_ADD,
-                                   .as.node_add = {.node = options->node,
-                                                   .address = bytes_of_text(options->address.text),
-                                                   .timeout_ms = session->timeout_ms,
-                                                   .is_existing = true}};
-    TRY(client_run(session->client, NULL, &message, NULL, reterr));
+    TRY(send_node(session, true, reterr));
     if (session->is_json) {
         json_put_int(cli_json(session), "node", options->node.value);
         json_put_text(cli_json(session), "address", options->address.text);
@@ -234,8 +208,6 @@ const struct args_command cluster_add_command = {
               "again, or undo it with pyralog cluster remove."),
     OPTIONS(add_table, struct add_options),
     .operand = "NODE ADDRESS",
-    .operands_min = 2,
-    .operands_max = 2,
     .examples = LINES("pyralog cluster add 4 d.example:9193 > node4.json"),
     .run = add_run,
 };
@@ -252,8 +224,6 @@ const struct args_command cluster_set_address_command = {
               "new address. It keeps its data, and no other node has to restart."),
     OPTIONS(set_address_table, struct add_options),
     .operand = "NODE ADDRESS",
-    .operands_min = 2,
-    .operands_max = 2,
     .examples = LINES("pyralog cluster set-address 3 f.example:9193"),
     .run = set_address_run,
 };

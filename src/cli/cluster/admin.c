@@ -5,7 +5,6 @@
 #include <stdlib.h>
 
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "wire/ops.h"
 #include "wire/schema.h"
 
@@ -75,6 +74,7 @@ const struct args_command admin_command = {
         "is zero or empty. Without an operation, it lists all operations and their arguments."),
     COMMON_OPTIONS(admin_table),
     .operand = "OPERATION",
+    .is_operand_optional = true,
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog admin", "pyralog admin list_offsets log=orders-0 at=1"),
     .run = admin_run,

@@ -10,10 +10,8 @@
 #include <inttypes.h>
 
 #include "admin/diagnosis.h"
-#include "admin/format.h"
 #include "base/assert.h"
 #include "base/json.h"
-#include "cli/cluster/view.h"
 #include "cli/commands.h"
 
 /* Exit status when a node is not safe to stop. */
@@ -51,26 +49,18 @@ static bool is_safe_to_stop(const struct stop_check *stop_check)
            0;
 }
 
-/* -- Text -- */
-
-/* Print one line about the partitions on which stopping the node would have one kind of impact,
- * such as leaving them without a leader. @impact selects the kind. The line has the first
- * partition's name, the number of others, and @what. Prints nothing if no partition is affected. */
+/* Name the partitions, if any, on which stopping the node has @impact, which @what describes. */
 static void reason_print(const struct stop_check *stop_check,
                          enum stop_impact impact,
                          const char *what)
 {
-    char text[2 * LOG_NAME_BYTES_MAX];
-    const struct snapshot_partition *first = stop_check->first[impact];
-    if (stop_check->counts[impact] == 0) {
-        return;
+    uint32_t count = stop_check->counts[impact];
+    if (count == 1) {
+        (void)printf("        %s %s\n", stop_check->first[impact]->name, what);
+    } else if (count > 1) {
+        (void)printf("        %s and %" PRIu32 " more %s\n", stop_check->first[impact]->name,
+                     count - 1, what);
     }
-    (void)snprintf(text, sizeof text, "%s", first->name);
-    if (stop_check->counts[impact] > 1) {
-        (void)snprintf(text, sizeof text, "%s and %" PRIu32 " more", first->name,
-                       stop_check->counts[impact] - 1);
-    }
-    (void)printf("        %s %s\n", text, what);
 }
 
 static void print_result(const struct view_node *node, const struct stop_check *stop_check)
@@ -92,8 +82,6 @@ static void print_result(const struct view_node *node, const struct stop_check *
     reason_print(stop_check, IMPACT_RECONFIGURING,
                  "could lose its leader: a membership change is in progress");
 }
-
-/* -- JSON -- */
 
 static void put_result(struct json *json,
                        const struct view_node *node,
@@ -138,8 +126,6 @@ static int check_print(const struct diagnosis *diagnosis, struct node_id node, s
     return status;
 }
 
-/* -- The command -- */
-
 static enum pyr_err check_run(struct cli_session *session, struct pyr_error *reterr)
 {
     struct diagnosis *diagnosis = &session->diagnosis;
@@ -170,7 +156,7 @@ const struct args_command cluster_check_command = {
                    "node. Run it before each step of a rolling restart."),
     COMMON_OPTIONS(check_table),
     .operand = "NODE",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples =
         LINES("pyralog cluster check",
               "until pyralog cluster check 2; do sleep 5; done; ssh b systemctl restart pyralog"),

@@ -11,7 +11,6 @@
 #include "base/assert.h"
 #include "cli/cluster/bundle.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 
 enum { STATUS_FINDINGS = 4 };
 

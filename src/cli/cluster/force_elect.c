@@ -10,12 +10,9 @@
  * itself, and requires --accept-loss.
  */
 #include <inttypes.h>
-#include <stdlib.h>
 
-#include "base/assert.h"
 #include "base/json.h"
 #include "base/parse.h"
-#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "partition/datadir/datadir.h"
 
@@ -47,20 +44,10 @@ static enum pyr_err nodes_parse(struct elect_options *options, struct pyr_error 
 {
     static const struct parse_range range = {1, EPOCH_NODES - 1};
     const char *text = options->without;
-    ASSERT(text != NULL);
     while (*text != '\0' && options->node_count < WIRE_REPLICAS_MAX) {
-        char number[16] = {0};
         int64_t node = 0;
-        size_t count = strcspn(text, ",");
-        bool is_short = count < sizeof number;
-        memcpy(number, text, is_short ? count : 0);
-        enum pyr_err err = parse_number(number, range, &node, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "--without");
-            return err;
-        }
+        TRY(args_next_number("--without", &text, range, &node, reterr));
         options->nodes[options->node_count++].node = (struct node_id){(int32_t)node};
-        text += count + (text[count] == ',');
     }
     return PYR_OK;
 }
@@ -244,7 +231,7 @@ const struct args_command cluster_elect_command = {
         "restarts, so replace the lost replicas right away with pyralog cluster remove."),
     OPTIONS(elect_table, struct elect_options),
     .operand = "TOPIC",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples = LINES("pyralog cluster elect --without=2,3",
                       "pyralog cluster elect --without=2,3 --accept-loss"),
     .run = elect_run,

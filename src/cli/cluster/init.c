@@ -14,7 +14,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "base/limits.h"
 #include "cli/cluster/setup.h"
 #include "cli/commands.h"
@@ -286,6 +285,7 @@ const struct args_command cluster_init_command = {
               "and each further node's ports are 10 higher."),
     OPTIONS(init_table, struct init),
     .operand = "HOST",
+    .is_operand_optional = true,
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog cluster init a.example b.example c.example",
                       "pyralog cluster init --update d.example",

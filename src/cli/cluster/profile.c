@@ -10,7 +10,6 @@
 #include "admin/snapshot.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 
 enum { SECONDS_DEFAULT = 10 };
 
@@ -174,8 +173,6 @@ const struct args_command profile_command = {
               "or every lookup as csv."),
     OPTIONS(profile_table, struct profile_options),
     .operand = "KIND",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog profile cpu",
                       "pyralog profile cpu --node=2 --duration=30s -o cpu.pb.gz",
                       "pyralog profile heap --duration=5m",

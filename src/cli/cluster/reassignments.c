@@ -120,38 +120,20 @@ void view_report_wait(struct client *client, const char *what, uint64_t *due_ns)
     }
 }
 
-/* -- Quarantine -- */
-
-/* Report that @node has quarantined (set aside as damaged or unrecognized) @count files of @log. If
- * @log is "", the files belong to the node itself. @line counts the earlier reports; only the first
- * NAMED_MAX are printed. */
-static void print_quarantine_line(struct node_id node,
-                                  const char *log,
-                                  uint64_t count,
-                                  uint32_t line)
+/* Report the @count files of @log, if any, that @node has quarantined. If @log is "", the files
+ * belong to the node itself. *@lines counts the reports; only the first NAMED_MAX are printed. */
+static void print_quarantined(struct node_id node, const char *log, uint64_t count, uint32_t *lines)
 {
-    if (line == 0) {
+    if (count == 0) {
+        return;
+    }
+    if (*lines == 0) {
         (void)printf("\nquarantined files (kept until you remove them):\n");
     }
-    if (line < NAMED_MAX) {
+    if (++*lines <= NAMED_MAX) {
         (void)printf("  node %" PRId32 ": %s in %s%squarantine/\n", node.value,
                      plural(count, "file").text, log, log[0] != '\0' ? "/" : "");
     }
-}
-
-/* Print a line for each replica of @partition that has files in quarantine/. @lines counts the
- * lines so far; return the new count. */
-static uint32_t print_partition_quarantine(const struct snapshot_partition *partition,
-                                           uint32_t lines)
-{
-    for (uint32_t copy = 0; copy < partition->all_replica_count; copy++) {
-        const struct view_replica *replica = &partition->replicas[copy];
-        if (replica->status.quarantined > 0) {
-            print_quarantine_line(replica->node, partition->name, replica->status.quarantined,
-                                  lines++);
-        }
-    }
-    return lines;
 }
 
 void view_print_quarantine(const struct view *view, uint32_t first, uint32_t count)
@@ -160,12 +142,14 @@ void view_print_quarantine(const struct view *view, uint32_t first, uint32_t cou
     ASSERT(first + count <= view->partition_count + 1);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        if (node->status.quarantined > 0) {
-            print_quarantine_line(node->row->node, "", node->status.quarantined, lines++);
-        }
+        print_quarantined(node->row->node, "", node->status.quarantined, &lines);
     }
     for (uint32_t index = first; index < first + count; index++) {
-        lines = print_partition_quarantine(&view->partitions[index], lines);
+        const struct snapshot_partition *partition = &view->partitions[index];
+        for (uint32_t place = 0; place < partition->all_replica_count; place++) {
+            const struct view_replica *replica = &partition->replicas[place];
+            print_quarantined(replica->node, partition->name, replica->status.quarantined, &lines);
+        }
     }
     if (lines > NAMED_MAX) {
         (void)printf("  and in %" PRIu32 " more places\n", lines - NAMED_MAX);

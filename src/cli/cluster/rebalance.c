@@ -8,7 +8,7 @@
  */
 #include <inttypes.h>
 #include <string.h>
-#include <time.h>
+#include <unistd.h>
 
 #include "admin/format.h"
 #include "base/assert.h"
@@ -22,7 +22,7 @@
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
 
-#define POLL_NS UINT64_C(300000000)
+#define POLL_US 300000
 
 /* How long to retry a reassignment that the controller rejects as busy. */
 #define BUSY_NS UINT64_C(60000000000)
@@ -153,7 +153,6 @@ static void progress_show(const struct plan *plan, uint32_t over)
 /* Poll the planned reassignments in @plan and start new ones. Return how many have finished. */
 static uint32_t plan_step(struct cli_session *session,
                           struct plan *plan,
-                          const struct wire_metadata_response *response,
                           int64_t concurrency,
                           bool *is_late)
 {
@@ -162,8 +161,8 @@ static uint32_t plan_step(struct cli_session *session,
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
         if (!row_is_finished(row, *is_late)) {
-            moving +=
-                row_step(session, row, row_find(response, row), moving < concurrency, *is_late);
+            moving += row_step(session, row, row_find(session->metadata, row), moving < concurrency,
+                               *is_late);
         }
         over += row_is_finished(row, *is_late);
     }
@@ -176,8 +175,7 @@ static uint32_t plan_step(struct cli_session *session,
 /* Divide the bandwidth limit among the replicas that can be copying at the same time. */
 static void share_bandwidth(struct plan *plan, const struct rebalance_options *options)
 {
-    uint64_t moves =
-        plan->copies < options->concurrency ? plan->copies : (uint64_t)options->concurrency;
+    uint64_t moves = MIN(plan->copies, (uint64_t)options->concurrency);
     for (uint32_t index = 0; index < plan->count; index++) {
         struct plan_row *row = &plan->rows[index];
         if (row->new_replicas > 0) {
@@ -208,31 +206,24 @@ static enum pyr_err plan_run(struct cli_session *session,
                              const struct rebalance_options *options,
                              struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_nsec = POLL_NS};
     const uint64_t start_ns = io_now_mono_ns(session->io);
     uint64_t progress_ns = start_ns;
     uint64_t report_ns = 0;
     uint32_t over = 0;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && over < plan->count) {
-        struct client_call call;
+    while (over < plan->count) {
         uint32_t before = over;
         int64_t concurrency = moves_allowed(plan, options, io_now_mono_ns(session->io) - start_ns);
         bool is_stuck = io_now_mono_ns(session->io) - progress_ns > BUSY_NS;
-        err = connect_get_metadata(session, NULL, &call, reterr);
-        if (err == PYR_OK) {
-            over = plan_step(session, plan, &call.response.as.metadata_response, concurrency,
-                             &is_stuck);
-        }
-        client_call_release(session->client, &call);
+        TRY(cli_get_metadata(session, NULL, reterr));
+        over = plan_step(session, plan, concurrency, &is_stuck);
         progress_ns = over > before || !is_stuck ? io_now_mono_ns(session->io) : progress_ns;
         progress_show(plan, over);
         if (over < plan->count) {
             view_report_wait(session->client, "replicas and leaders to move", &report_ns);
-            (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+            (void)usleep(POLL_US);
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Printing -- */

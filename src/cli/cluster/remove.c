@@ -6,18 +6,16 @@
  * for completion; interrupting it does not cancel the decommission.
  */
 #include <inttypes.h>
-#include <time.h>
+#include <unistd.h>
 
 #include "admin/format.h"
 #include "admin/snapshot.h"
 #include "base/assert.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "cli/common/terminal.h"
-#include "io/io.h"
 
-#define POLL_NS UINT64_C(300000000)
+#define POLL_US 300000
 
 struct remove_options {
     bool is_cancel;
@@ -29,18 +27,6 @@ struct remaining {
     uint32_t held;    /* Total. */
     uint32_t deleted; /* Replicas of deleted topics that can still be restored. */
 };
-
-/* Ask the controller to start or cancel the decommission of @node. */
-static enum pyr_err request_decommission(struct cli_session *session,
-                                         struct node_id node,
-                                         bool is_cancel,
-                                         struct pyr_error *reterr)
-{
-    struct wire_message message = {
-        .kind = WIRE_NODE_LEAVE,
-        .as.node_leave = {.node = node, .is_back = is_cancel, .timeout_ms = session->timeout_ms}};
-    return client_run(session->client, NULL, &message, NULL, reterr);
-}
 
 /* Return whether @partition still has a replica on @node. */
 static bool is_needed(const struct wire_partition *partition, struct node_id node)
@@ -61,24 +47,22 @@ static enum pyr_err count_remaining(struct cli_session *session,
                                     struct remaining *ret_remaining,
                                     struct pyr_error *reterr)
 {
-    struct client_call call;
     struct remaining remaining = {.held = 0};
     uint32_t alive = 0;
-    enum pyr_err err = connect_get_metadata(session, NULL, &call, reterr);
-    const struct wire_metadata_response *response = &call.response.as.metadata_response;
-    for (uint32_t index = 0; err == PYR_OK && index < response->node_count; index++) {
+    TRY(cli_get_metadata(session, NULL, reterr));
+    const struct wire_metadata_response *response = session->metadata;
+    for (uint32_t index = 0; index < response->node_count; index++) {
         remaining.held +=
             node_id_equal(response->nodes[index].node, node) ? response->nodes[index].held : 0;
     }
-    for (uint32_t topic = 0; err == PYR_OK && topic < response->topic_count; topic++) {
+    for (uint32_t topic = 0; topic < response->topic_count; topic++) {
         for (uint32_t index = 0; index < response->topics[topic].partition_count; index++) {
             alive += is_needed(&response->topics[topic].partitions[index], node);
         }
     }
-    client_call_release(session->client, &call);
     remaining.deleted = remaining.held > alive ? remaining.held - alive : 0;
     *ret_remaining = remaining;
-    return err;
+    return PYR_OK;
 }
 
 /* Wait until @node hosts only replicas of deleted topics. */
@@ -87,7 +71,6 @@ static enum pyr_err await_decommission(struct cli_session *session,
                                        struct remaining *ret_remaining,
                                        struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_nsec = POLL_NS};
     uint32_t most = 0;
     uint64_t report_ns = 0;
     bool is_live = terminal_can_redraw(stderr);
@@ -101,7 +84,7 @@ static enum pyr_err await_decommission(struct cli_session *session,
                           format_bar(most - left, most, 20).text, left,
                           plural(most, "partition").text);
         }
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        (void)usleep(POLL_US);
         err = count_remaining(session, node, ret_remaining, reterr);
     }
     if (is_live && most > 0) {
@@ -115,12 +98,11 @@ static enum pyr_err await_loss_of_vote(struct client *client,
                                        struct node_id node,
                                        struct pyr_error *reterr)
 {
-    const struct timespec pause = {.tv_nsec = POLL_NS};
     uint64_t report_ns = 0;
     for (bool may_vote = true; may_vote;) {
         struct view *view = NULL;
         view_report_wait(client, "the node to leave the metadata quorum", &report_ns);
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        (void)usleep(POLL_US);
         TRY(view_open(client, NULL, &view, reterr));
         may_vote = view_may_vote(view, node);
         view_close(client, view);
@@ -166,13 +148,15 @@ static enum pyr_err remove_run(struct cli_session *session, struct pyr_error *re
     TRY(cli_connect(session, reterr));
 
     struct remaining remaining = {.held = 0};
-    TRY(request_decommission(session, node, options->is_cancel, reterr));
+    struct wire_message message = {.kind = WIRE_NODE_LEAVE,
+                                   .as.node_leave = {.node = node,
+                                                     .is_back = options->is_cancel,
+                                                     .timeout_ms = session->timeout_ms}};
+    TRY(client_run(session->client, NULL, &message, NULL, reterr));
     if (options->is_cancel || options->is_async) {
         TRY(count_remaining(session, node, &remaining, reterr));
     } else {
         TRY(await_decommission(session, node, &remaining, reterr));
-    }
-    if (!options->is_cancel && !options->is_async) {
         TRY(await_loss_of_vote(session->client, node, reterr));
     }
     outcome_print(node, &remaining, session);
@@ -200,8 +184,6 @@ const struct args_command cluster_remove_command = {
               "command does not cancel the decommission."),
     OPTIONS(remove_table, struct remove_options),
     .operand = "NODE",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog cluster remove 3", "pyralog cluster remove --cancel 3"),
     .run = remove_run,
 };

@@ -4,8 +4,8 @@
  */
 #include <string.h>
 
+#include "admin/listing.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "wire/topic_config.h"
 
 static bool is_changed(const struct wire_cluster_setting *row,
@@ -20,59 +20,34 @@ static bool is_changed(const struct wire_cluster_setting *row,
     return false;
 }
 
-/* Print the settings that @alter has changed, or all of them if it is NULL. */
-static void print_settings(struct cli_session *session,
-                           const struct wire_config_response *response,
-                           const struct wire_config_alter *alter)
-{
-    static const char format[] = "%-39s %-19s %-8s %s\n";
-    struct json *json = cli_json(session);
-
-    if (json) {
-        json_begin_array(json, "settings");
-    } else {
-        (void)printf(format, "SETTING", "VALUE", "SOURCE", "APPLIES TO");
-    }
-    for (uint32_t index = 0; index < response->setting_count; index++) {
-        const struct wire_cluster_setting *row = &response->settings[index];
-        const char *source = row->is_set ? "cluster" : "node";
-        if (alter && !is_changed(row, alter)) {
-            continue;
-        }
-        if (!json) {
-            (void)printf(format, topic_config_text(row->name).text,
-                         topic_config_text(row->value).text, source,
-                         row->is_topic_default ? "new topics" : "all nodes");
-            continue;
-        }
-        json_begin_object(json, NULL);
-        json_put_string(json, "name", row->name);
-        json_put_string(json, "kafka_name", row->kafka_name);
-        json_put_string(json, "value", row->value);
-        json_put_text(json, "source", source);
-        json_end(json);
-    }
-}
-
-/* Send @alter, a CONFIG_ALTER request or NULL, and print the resulting settings. */
+/* Send the request @alter and print the settings that it changed, or print all if it is NULL. */
 static enum pyr_err alter_and_list(struct cli_session *session,
                                    struct wire_message *alter,
                                    struct pyr_error *reterr)
 {
+    static const struct listing_column columns[] = {
+        {"name", "SETTING", -39, CELL_TEXT}, {"kafka_name", NULL, 0, CELL_TEXT},
+        {"value", "VALUE", -19, CELL_TEXT},  {"source", "SOURCE", -8, CELL_TEXT},
+        {NULL, "APPLIES TO", 0, CELL_TEXT},  {0},
+    };
     struct wire_message list = {.kind = WIRE_CONFIG_LIST};
-    struct client_call call = {0};
 
     TRY(cli_connect(session, reterr));
     if (alter) {
         TRY(client_run(session->client, NULL, alter, NULL, reterr));
     }
-    enum pyr_err err = client_run(session->client, NULL, &list, &call, reterr);
-    if (err == PYR_OK) {
-        print_settings(session, &call.response.as.config_response,
-                       alter ? &alter->as.config_alter : NULL);
+    TRY(client_run(session->client, NULL, &list, &session->call, reterr));
+    const struct wire_config_response *response = &session->call.response.as.config_response;
+    const struct listing listing = listing_begin(stdout, cli_json(session), "settings", columns);
+    for (uint32_t index = 0; index < response->setting_count; index++) {
+        const struct wire_cluster_setting *row = &response->settings[index];
+        if (!alter || is_changed(row, &alter->as.config_alter)) {
+            LISTING_ROW(&listing, {.bytes = row->name}, {.bytes = row->kafka_name},
+                        {.bytes = row->value}, {.text = row->is_set ? "cluster" : "node"},
+                        {.text = row->is_topic_default ? "new topics" : "all nodes"});
+        }
     }
-    client_call_release(session->client, &call);
-    return err;
+    return PYR_OK;
 }
 
 static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
@@ -127,7 +102,6 @@ const struct args_command config_set_command = {
                    "node's configuration. A topic default does not change existing topics."),
     COMMON_OPTIONS(settings_table),
     .operand = "SETTING",
-    .operands_min = 1,
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog config set log.level=debug",
                       "pyralog config set topics.defaults.retention_ms=7d"),
@@ -141,7 +115,6 @@ const struct args_command config_unset_command = {
     .about = LINES("Removes the values that pyralog config set has stored in the cluster."),
     COMMON_OPTIONS(settings_table),
     .operand = "SETTING",
-    .operands_min = 1,
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("pyralog config unset log.level"),
     .run = alter_run,

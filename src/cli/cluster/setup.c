@@ -100,6 +100,15 @@ static bool file_begin(struct writer *writer, const char *name)
     return writer->error.code == PYR_OK && io_stat(writer->io, writer->path, &stat) != 0;
 }
 
+static int write_durably(const struct writer *writer, struct io_file **ret_file)
+{
+    TRY_ERRNO(io_open(writer->io, writer->path, IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE,
+                      ret_file));
+    TRY_ERRNO(io_write_whole(writer->io, *ret_file, bytes_of_text(writer->data), 0, false));
+    TRY_ERRNO(io_sync(writer->io, *ret_file));
+    return io_sync_dir(writer->io, writer->dir);
+}
+
 static void file_end(struct writer *writer)
 {
     struct io_file *file = NULL;
@@ -108,14 +117,8 @@ static void file_end(struct writer *writer)
         return;
     }
     ASSERT(!writer->text.is_truncated);
-    int error = io_open(writer->io, writer->path,
-                        IO_OPEN_WRITE | IO_OPEN_CREATE | IO_OPEN_EXCLUSIVE, &file);
-    error = error ? error : io_write_whole(writer->io, file, bytes_of_text(writer->data), 0, false);
-    error = error ? error : io_sync(writer->io, file);
-    error = error ? error : io_sync_dir(writer->io, writer->dir);
-    if (error != 0) {
-        (void)err_set_errno(&writer->error, error, "cannot write '%s'", writer->path);
-    }
+    int error = write_durably(writer, &file);
+    writer->error.code = err_check_errno(&writer->error, error, "cannot write '%s'", writer->path);
     if (error != 0 && file) {
         (void)remove(writer->path); /* The next run would keep a partial file. */
     }
@@ -322,10 +325,11 @@ static void write_parts(struct writer *writer, uint32_t parts)
         struct strbuf dir = strbuf_of(writer->dir, sizeof writer->dir);
         strbuf_format(&dir, "%s/node%zu", writer->root, index + 1);
         int error = io_create_dir(writer->io, writer->dir);
-        error = error && error != EEXIST ? error : io_sync_dir(writer->io, writer->root);
-        if (error != 0) {
-            (void)err_set_errno(&writer->error, error, "cannot create '%s'", writer->dir);
+        if (error == 0 || error == EEXIST) {
+            error = io_sync_dir(writer->io, writer->root);
         }
+        writer->error.code =
+            err_check_errno(&writer->error, error, "cannot create '%s'", writer->dir);
         if (parts & SETUP_CERTIFICATES) {
             write_node_secrets(writer, index);
         }

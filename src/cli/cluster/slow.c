@@ -8,8 +8,6 @@
 #include "admin/format.h"
 #include "admin/http_auth.h"
 #include "base/json.h"
-#include "base/time_units.h"
-#include "cli/cluster/view.h"
 #include "cli/commands.h"
 
 enum { TOP_MAX = 10 };

@@ -7,12 +7,9 @@
 #include "admin/format.h"
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
-#include "cli/log/datadir.h"
 
 /* The pause between two polls. A follower that keeps up needs less to reach its leader. */
 enum { PAUSE_MS = 100 };
-
-/* -- Text -- */
 
 static bool is_in_sync(const struct diagnosis *diagnosis,
                        const struct snapshot_partition *partition)
@@ -86,13 +83,9 @@ static void status_text(const struct diagnosis *diagnosis, const struct findings
     view_list_nodes(stdout, NULL, view);
     topics_print(diagnosis);
     verdict_print(findings);
-    if (view->partition_count > 0) {
-        view_print_reassignments(stdout, view, 0, view->partition_count);
-    }
+    view_print_reassignments(stdout, view, 0, view->partition_count);
     view_print_quarantine(view, 0, view->partition_count + 1);
 }
-
-/* -- JSON -- */
 
 static void status_json(struct json *json, const struct view *view, const struct findings *findings)
 {
@@ -104,8 +97,6 @@ static void status_json(struct json *json, const struct view *view, const struct
     }
     view_put_partitions(json, view);
 }
-
-/* -- The command -- */
 
 static enum pyr_err status_run(struct cli_session *session, struct pyr_error *reterr)
 {

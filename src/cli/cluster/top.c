@@ -12,12 +12,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
-#include "io/io.h"
 #include "server/signals.h"
 
 enum { KEY_MS = 50 }; /* Poll interval for new snapshots and resizes. */
@@ -44,8 +42,6 @@ struct sampler {
     struct view *fresh;     /* The latest snapshot, until the main thread takes it. */
     struct pyr_error error; /* Error of the latest attempt. */
 };
-
-/* -- Snapshots -- */
 
 static void sleep_ns(int64_t ns)
 {
@@ -94,8 +90,6 @@ static bool take_snapshot(struct sampler *sampler,
     return has_changed;
 }
 
-/* -- The screen -- */
-
 static void draw(struct view *const views[2],
                  const struct pyr_error *error,
                  struct terminal_extent extent)
@@ -105,7 +99,7 @@ static void draw(struct view *const views[2],
     FILE *out = open_memstream(&page, &bytes);
     ASSERT(out != NULL);
     if (views[0]) {
-        top_print(&(struct top){.before = views[0], .now = views[1]}, out);
+        top_print(&(struct diagnosis){.before = views[0], .now = views[1]}, out);
     } else {
         (void)fputs("loading...", out);
     }
@@ -163,8 +157,6 @@ static _Noreturn void live_run(struct cli_session *session,
     _exit(0);
 }
 
-/* -- The command -- */
-
 static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct top_options *options = session->options;
@@ -179,11 +171,10 @@ static enum pyr_err top_run(struct cli_session *session, struct pyr_error *reter
     TRY(read_cluster(session, &session->diagnosis.before, reterr));
     sleep_ns(options->interval_ns);
     TRY(read_cluster(session, &session->diagnosis.now, reterr));
-    const struct top top = {session->diagnosis.before, session->diagnosis.now};
     if (session->is_json) {
-        top_print_json(&top);
+        top_print_json(&session->diagnosis);
     } else {
-        top_print(&top, stdout);
+        top_print(&session->diagnosis, stdout);
     }
     return PYR_OK;
 }

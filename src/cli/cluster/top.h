@@ -11,16 +11,10 @@
 
 #include "cli/cluster/view.h"
 
-/* Two consecutive snapshots. */
-struct top {
-    const struct view *before;
-    const struct view *now;
-};
-
-/** Print the totals, nodes and partitions to @out. */
-void top_print(const struct top *top, FILE *out);
+/** Print the totals, nodes and partitions to @out. Only the two snapshots of @top are used. */
+void top_print(const struct diagnosis *top, FILE *out);
 
 /** Print the same data as one line of JSON. */
-void top_print_json(const struct top *top);
+void top_print_json(const struct diagnosis *top);
 
 #endif /* CLUSTER_TOP_H */

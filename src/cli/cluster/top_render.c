@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "admin/describe.h"
 #include "admin/format.h"
@@ -10,8 +9,6 @@
 #include "base/json.h"
 #include "base/time_units.h"
 #include "cli/cluster/top.h"
-
-/* -- Rates -- */
 
 /* Per-second rates and latencies of one node. */
 struct node_rates {
@@ -29,7 +26,7 @@ static uint64_t per_second(uint64_t before, uint64_t now, uint64_t span_ns)
     return (uint64_t)((double)counter_delta(before, now) * NS_PER_S / (double)span_ns);
 }
 
-static struct node_rates node_rates_of(const struct top *top, const struct view_node *node)
+static struct node_rates node_rates_of(const struct diagnosis *top, const struct view_node *node)
 {
     const struct view_node *before = view_same_node(top->before, node);
     struct node_rates rates = {.records = 0};
@@ -55,7 +52,7 @@ struct partition_rates {
     int64_t max_lag; /* Largest lag of any replica; -1 if unknown. */
 };
 
-static struct partition_rates partition_rates_of(const struct top *top,
+static struct partition_rates partition_rates_of(const struct diagnosis *top,
                                                  const struct snapshot_partition *partition)
 {
     const struct snapshot_partition *then = view_find_partition(top->before, partition->name);
@@ -88,10 +85,8 @@ static int compare_rates(const void *left, const void *right)
     return one->partition < other->partition ? -1 : one->partition > other->partition;
 }
 
-/* -- The frame -- */
-
 /* Append the cluster totals, and a warning line if a node is down or a partition has no leader. */
-static void put_totals(const struct top *top, FILE *out)
+static void put_totals(const struct diagnosis *top, FILE *out)
 {
     const struct view *view = top->now;
     uint32_t up = 0;
@@ -133,7 +128,7 @@ static int64_t if_up(const struct view_node *node, uint64_t value)
     return node->is_up ? (int64_t)value : -1;
 }
 
-static void list_nodes(const struct top *top, FILE *out, struct json *json)
+static void list_nodes(const struct diagnosis *top, FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
         {"node", "NODE", 4, CELL_NUMBER},
@@ -174,7 +169,7 @@ static void list_nodes(const struct top *top, FILE *out, struct json *json)
     listing_end(&listing);
 }
 
-static void list_partitions(const struct top *top, FILE *out, struct json *json)
+static void list_partitions(const struct diagnosis *top, FILE *out, struct json *json)
 {
     static const struct listing_column columns[] = {
         {"log", "PARTITION", -32, CELL_TEXT},
@@ -208,7 +203,7 @@ static void list_partitions(const struct top *top, FILE *out, struct json *json)
     free(rows);
 }
 
-void top_print(const struct top *top, FILE *out)
+void top_print(const struct diagnosis *top, FILE *out)
 {
     put_totals(top, out);
     (void)fputc('\n', out);
@@ -217,7 +212,7 @@ void top_print(const struct top *top, FILE *out)
     list_partitions(top, out, NULL);
 }
 
-void top_print_json(const struct top *top)
+void top_print_json(const struct diagnosis *top)
 {
     struct json json = json_start(stdout);
     json_put_uint(&json, "span_ms", (top->now->time_ns - top->before->time_ns) / NS_PER_MS);

@@ -8,17 +8,16 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <time.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/json.h"
-#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "client/admin/replicas.h"
 #include "io/io.h"
 #include "partition/datadir/datadir.h"
 
-#define POLL_NS UINT64_C(200000000)
+#define POLL_US 200000
 #define WAIT_NS UINT64_C(30000000000)
 
 struct transfer_options {
@@ -153,13 +152,12 @@ static bool poll_transfers(struct cli_session *session,
 
 static void moves_run(struct cli_session *session, const struct view *view, struct moves *moves)
 {
-    const struct timespec pause = {.tv_nsec = POLL_NS};
     uint64_t deadline_ns = io_now_mono_ns(session->io) + WAIT_NS;
     bool are_done = poll_transfers(session, view, moves);
     while (!are_done && io_now_mono_ns(session->io) < deadline_ns) {
         struct view *next = NULL;
         struct pyr_error error;
-        (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &pause, NULL);
+        (void)usleep(POLL_US);
         if (view_open(session->client, NULL, &next, &error) == PYR_OK) {
             are_done = poll_transfers(session, next, moves);
             view_close(session->client, next);
@@ -260,7 +258,7 @@ const struct args_command cluster_transfer_command = {
         "After 30 seconds, leadership returns to the preferred leader if it is in sync."),
     OPTIONS(transfer_table, struct transfer_options),
     .operand = "TOPIC",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples =
         LINES("pyralog cluster transfer --to=2 orders-0", "pyralog cluster transfer --from=3"),
     .run = transfer_run,

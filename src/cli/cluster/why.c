@@ -4,7 +4,6 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "admin/diagnosis.h"
 #include "admin/format.h"
@@ -12,18 +11,14 @@
 #include "cli/cluster/view.h"
 #include "cli/commands.h"
 
-/* -- Printing -- */
-
 static void finding_print(const struct finding *finding)
 {
     int column = printf("%s", finding->is_warning ? "Warning:" : "");
     format_wrapped(stdout, finding->what, column, 0);
     if (finding->why[0] != '\0') {
-        (void)printf("  ");
-        format_wrapped(stdout, finding->why, 2, 2);
+        format_wrapped(stdout, finding->why, printf("  "), 2);
     }
-    (void)printf("  Next: ");
-    format_wrapped(stdout, finding->next, 8, 8);
+    format_wrapped(stdout, finding->next, printf("  Next: "), 8);
     (void)printf("\n");
 }
 
@@ -86,8 +81,6 @@ static void why_text(const struct diagnosis *diagnosis,
     view_print_quarantine(diagnosis->now, diagnosis->first, diagnosis->count);
 }
 
-/* -- The command -- */
-
 /* Report that the cluster has not formed, as @error describes. Return the exit status. */
 static int report_not_formed(const struct pyr_error *error, bool is_json)
 {
@@ -142,7 +135,7 @@ const struct args_command why_command = {
               "for four if a problem may pass. Warnings do not change the exit status."),
     COMMON_OPTIONS(why_table),
     .operand = "TOPIC",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples = LINES("pyralog why", "pyralog why orders", "pyralog why --json orders-0"),
     .statuses = LINES("0  no problems found",
                       "1  failed: the cluster could not be queried",

@@ -98,6 +98,23 @@ size_t args_unescape(const char *text, uint8_t *ret_byte)
     return 2;
 }
 
+enum pyr_err args_next_number(const char *option,
+                              const char **text,
+                              struct parse_range range,
+                              int64_t *ret_number,
+                              struct pyr_error *reterr)
+{
+    char word[WORD_BYTES_MAX];
+    size_t bytes = strcspn(*text, ",");
+    (void)snprintf(word, sizeof word, "%.*s", (int)bytes, *text);
+    *text += (*text)[bytes] == ',' ? bytes + 1 : bytes;
+    enum pyr_err err = parse_number(word, range, ret_number, reterr);
+    if (err != PYR_OK) {
+        err_wrap(reterr, "%s", option);
+    }
+    return err;
+}
+
 static enum pyr_err delimiter_parse(const struct args_option *option,
                                     const char *text,
                                     struct args_delimiter *delimiter,
@@ -127,7 +144,6 @@ static enum pyr_err list_add(const struct args_option *option,
                              struct args_list *list,
                              struct pyr_error *reterr)
 {
-    ASSERT(list->count <= ARGS_LIST_MAX);
     if (list->count == ARGS_LIST_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "--%s: may be given at most %d times", option->name,
                        ARGS_LIST_MAX);
@@ -192,10 +208,8 @@ static enum pyr_err option_unknown(const struct args_command *command,
                                    int typed_bytes,
                                    struct pyr_error *reterr)
 {
-    const char *names[ARGS_OPTIONS_MAX + 2];
-    size_t count = 0;
-    names[count++] = "help";
-    names[count++] = "version";
+    const char *names[ARGS_OPTIONS_MAX + 2] = {"help", "version"};
+    size_t count = 2;
     ASSERT(command->option_count + count <= COUNT_OF(names));
     for (size_t index = 0; index < command->option_count; index++) {
         names[count++] = command->options[index].name;
@@ -271,6 +285,18 @@ static enum pyr_err parse_short_option(const struct args_command *command,
     return option_set(option, text, values, reterr);
 }
 
+/* Return the command's operand placeholders without the first @count, or NULL if none is left. For
+ * "GROUP TOPIC" and a @count of 1, this is "TOPIC". */
+static const char *operand_after(const struct args_command *command, size_t count)
+{
+    const char *name = command->operand;
+    for (size_t index = 0; index < count && name; index++) {
+        const char *blank = strchr(name, ' ');
+        name = blank ? blank + 1 : NULL;
+    }
+    return name;
+}
+
 static enum pyr_err add_operand(const struct args_command *command,
                                 const char *word,
                                 struct args_found *found,
@@ -278,7 +304,8 @@ static enum pyr_err add_operand(const struct args_command *command,
 {
     ASSERT(command->operands_max <= ARGS_OPERANDS_MAX);
 
-    if (found->operand_count == command->operands_max) {
+    if (!command->operand || (found->operand_count >= command->operands_max &&
+                              !operand_after(command, found->operand_count))) {
         return err_set(reterr, PYR_ERR_INVALID, "unexpected argument '%s'", word);
     }
     if (word[0] == '\0') {
@@ -289,9 +316,7 @@ static enum pyr_err add_operand(const struct args_command *command,
     return PYR_OK;
 }
 
-static enum pyr_err defaults_set(const struct args_command *command,
-                                 struct values values,
-                                 struct pyr_error *reterr)
+static void defaults_set(const struct args_command *command, struct values values)
 {
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
@@ -301,23 +326,11 @@ static enum pyr_err defaults_set(const struct args_command *command,
         if (!text || text[0] == '\0') {
             text = option->default_value;
         }
-        if (!text) {
-            continue;
+        if (text) {
+            enum pyr_err err = option_set(option, text, values, NULL);
+            ASSERT(err == PYR_OK); /* ARG-1: the defaults in the table are valid. */
         }
-        TRY(option_set(option, text, values, reterr));
     }
-    return PYR_OK;
-}
-
-/* Return the command's operand placeholders without the first @count. For "GROUP TOPIC" and a
- * @count of 1, this is "TOPIC". */
-static const char *operand_after(const struct args_command *command, size_t count)
-{
-    const char *name = command->operand;
-    for (size_t index = 0; index < count && strchr(name, ' '); index++) {
-        name = strchr(name, ' ') + 1;
-    }
-    return name;
 }
 
 enum pyr_err args_parse(const struct args_command *command,
@@ -338,8 +351,7 @@ enum pyr_err args_parse(const struct args_command *command,
     }
 
     const struct values destination = {values, &found.common};
-    enum pyr_err err = defaults_set(command, destination, reterr);
-    ASSERT(err == PYR_OK); /* ARG-1: the defaults in the table are valid. */
+    defaults_set(command, destination);
     bool is_options = true;
     for (int index = 0; index < argc; index++) {
         const char *word = argv[index];
@@ -353,9 +365,9 @@ enum pyr_err args_parse(const struct args_command *command,
             TRY(add_operand(command, word, &found, reterr));
         }
     }
-    if (found.operand_count < command->operands_min) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s is missing: %s %s",
-                       operand_after(command, found.operand_count), command->words,
+    const char *missing = operand_after(command, found.operand_count);
+    if (missing && !command->is_operand_optional) {
+        return err_set(reterr, PYR_ERR_INVALID, "%s is missing: %s %s", missing, command->words,
                        command->operand);
     }
     *ret_found = found;

@@ -53,11 +53,10 @@ struct args_list {
 
 /* A table row lists the first five fields in order, and names the others. */
 struct args_option {
-    const char *name;  /* Without the dashes. */
-    const char *value; /* Placeholder in the help; NULL for a flag. */
-    const char
-        *default_value; /* The default in command-line syntax; NULL leaves the field unchanged. */
-    const char *help;   /* Help text; the default is appended automatically. */
+    const char *name;          /* Without the dashes. */
+    const char *value;         /* Placeholder in the help; NULL for a flag. */
+    const char *default_value; /* In command-line syntax; NULL leaves the field unchanged. */
+    const char *help;          /* Help text; the default is appended automatically. */
     enum args_kind kind;
     size_t field;             /* offsetof the field in the command's struct. */
     struct parse_range range; /* ARGS_NUMBER, ARGS_BYTES, ARGS_DURATION. */
@@ -94,9 +93,9 @@ struct args_command {
     size_t option_count;
     size_t values_bytes;
     const void *initial_values; /* The options struct before parsing; NULL for all zeros. */
-    const char *operand;        /* Operand placeholder in messages, such as "DIR". */
-    size_t operands_min;
-    size_t operands_max;
+    const char *operand; /* One word for each operand, such as "GROUP TOPIC"; NULL for none. */
+    bool is_operand_optional;
+    size_t operands_max;         /* Needed only if the command takes more than `operand` names. */
     const char *const *examples; /* NULL-terminated lines. */
     const char *const *statuses; /* Exit status descriptions; NULL for the standard ones. */
     /* Called by cli_run (session.h). */
@@ -143,6 +142,14 @@ int args_count_leading(const struct args_command *command, int argc, const char 
 /** Decode the escape sequence at @text: \n, \t, \r, \\, \0 or \xNN. Return its length, or 0 if
  * @text does not start with one. */
 size_t args_unescape(const char *text, uint8_t *ret_byte);
+
+/** Parse the first number of the comma-separated list *@text, which is the value of @option, and
+ * advance *@text to the next one. */
+MUST_CHECK enum pyr_err args_next_number(const char *option,
+                                         const char **text,
+                                         struct parse_range range,
+                                         int64_t *ret_number,
+                                         struct pyr_error *reterr);
 
 /** Print the help of @command to @out. */
 void args_help(const struct args_command *command, FILE *out);

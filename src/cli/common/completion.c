@@ -5,7 +5,22 @@
 
 #include "base/assert.h"
 
-/* -- bash -- */
+static bool takes(const struct args_option *option, const char *placeholder)
+{
+    return option->value && strcmp(option->value, placeholder) == 0;
+}
+
+/* Print the allowed values of @option between @before and @after. */
+static void put_choices(const char *before,
+                        const struct args_option *option,
+                        const char *after,
+                        FILE *out)
+{
+    for (size_t index = 0; index < option->name_count; index++) {
+        (void)fprintf(out, "%s%s", index == 0 ? before : " ", option->names[index]);
+    }
+    (void)fputs(after, out);
+}
 
 void completion_bash_options(const struct args_command *command, FILE *out)
 {
@@ -16,27 +31,16 @@ void completion_bash_options(const struct args_command *command, FILE *out)
     (void)fprintf(out, "--help --version");
 }
 
-/* Print the shell `case` branch that completes the allowed values of @option. */
-static void print_choice(const struct args_option *option, FILE *out)
-{
-    (void)fprintf(out, "    --%s) words=\"", option->name);
-    for (size_t index = 0; index < option->name_count; index++) {
-        (void)fprintf(out, "%s%s", index > 0 ? " " : "", option->names[index]);
-    }
-    (void)fprintf(out, "\" ;;\n");
-}
-
 void completion_bash_values(const struct args_command *command, FILE *out)
 {
     for (size_t index = 0; index < command->option_count; index++) {
         const struct args_option *option = &command->options[index];
-        bool is_path = option->kind == ARGS_TEXT &&
-                       (strcmp(option->value, "DIR") == 0 || strcmp(option->value, "FILE") == 0);
         if (option->names) {
-            print_choice(option, out);
-        } else if (is_path) {
+            (void)fprintf(out, "    --%s) ", option->name);
+            put_choices("words=\"", option, "\" ;;\n", out);
+        } else if (option->kind == ARGS_TEXT && (takes(option, "DIR") || takes(option, "FILE"))) {
             (void)fprintf(out, "    --%s) files=%s ;;\n", option->name,
-                          strcmp(option->value, "DIR") == 0 ? "-d" : "-f");
+                          takes(option, "DIR") ? "-d" : "-f");
         }
     }
 }
@@ -72,8 +76,6 @@ void completion_bash_end(const char *function, const char *program, FILE *out)
                   function, program);
 }
 
-/* -- zsh -- */
-
 void completion_zsh_begin(const char *program, FILE *out)
 {
     (void)fprintf(out,
@@ -96,16 +98,6 @@ void completion_zsh_quote(const char *text, const char *escaped, FILE *out)
     }
 }
 
-/* Print the zsh file or directory completion for an option whose placeholder is @value. */
-static void put_files(const char *value, FILE *out)
-{
-    if (strcmp(value, "DIR") == 0) {
-        (void)fputs("_files -/", out);
-    } else if (strcmp(value, "FILE") == 0) {
-        (void)fputs("_files", out);
-    }
-}
-
 static void put_option(const struct args_option *option, FILE *out)
 {
     bool is_flag = option->kind == ARGS_FLAG;
@@ -120,12 +112,9 @@ static void put_option(const struct args_option *option, FILE *out)
         (void)fputc(':', out);
     }
     if (option->names) {
-        for (size_t index = 0; index < option->name_count; index++) {
-            (void)fprintf(out, "%s%s", index == 0 ? "(" : " ", option->names[index]);
-        }
-        (void)fputc(')', out);
-    } else if (!is_flag) {
-        put_files(option->value, out);
+        put_choices("(", option, ")", out);
+    } else if (takes(option, "DIR") || takes(option, "FILE")) {
+        (void)fputs(takes(option, "DIR") ? "_files -/" : "_files", out);
     }
     (void)fputs("' \\\n", out);
 }
@@ -138,8 +127,11 @@ static void put_operands(const char *kinds, FILE *out)
     while (*kinds && *kinds != '\'') {
         size_t bytes = strcspn(kinds, " ");
         bool is_last = kinds[bytes] == '\0';
-        (void)fprintf(out, " \\\n      '");
-        (void)(is_last ? fprintf(out, "*") : fprintf(out, "%d", ++number));
+        if (is_last) {
+            (void)fprintf(out, " \\\n      '*");
+        } else {
+            (void)fprintf(out, " \\\n      '%d", ++number);
+        }
         if (kinds[0] == '-') {
             (void)fprintf(out, ":%s'", kinds[1] == 'd' ? "DIR:_files -/" : "FILE:_files");
         } else {
@@ -160,14 +152,12 @@ void completion_zsh_arguments(const struct args_command *command, const char *op
     (void)fputc('\n', out);
 }
 
-/* -- Programs without subcommands -- */
-
 bool completion_print_if_requested(const struct args_command *command, int argc, char **argv)
 {
     const char *program = command->words;
     if (argc == 2 && strcmp(argv[1], "--completion=zsh") == 0) {
         completion_zsh_begin(program, stdout);
-        completion_zsh_arguments(command, command->operands_max > 0 ? "-f" : "", stdout);
+        completion_zsh_arguments(command, command->operand ? "-f" : "", stdout);
         return true;
     }
     if (argc != 2 || strcmp(argv[1], "--completion=bash") != 0) {

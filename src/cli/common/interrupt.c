@@ -10,8 +10,6 @@
 #include "base/assert.h"
 #include "io/system.h"
 
-/* -- The second signal -- */
-
 /* A signal that arrives this soon after the first is a duplicate: timeout(1) and some service
  * managers signal both the process and its group. */
 #define SAME_MS 100
@@ -48,8 +46,6 @@ void force_exit_disarm(struct force_exit *force_exit)
     }
 }
 
-/* -- Waiting for the first stop signal -- */
-
 static void *first_wait(void *ctx)
 {
     struct interrupt *interrupt = ctx;
@@ -74,9 +70,8 @@ enum pyr_err interrupt_begin(struct interrupt *interrupt,
     *interrupt = (struct interrupt){.message = message};
     TRY(signals_open(&interrupt->signals, reterr));
     interrupt->file = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    enum pyr_err err = PYR_OK;
     if (interrupt->file < 0) {
-        err = err_set_errno(reterr, errno, "set up signal handling");
+        enum pyr_err err = err_set_errno(reterr, errno, "set up signal handling");
         signals_close(&interrupt->signals);
         return err;
     }

@@ -28,6 +28,10 @@ int cli_run(const struct args_command *command, int argc, char **argv)
     } else if (session.json.depth > 0) {
         json_finish(&session.json);
     }
+    if (session.client) {
+        client_call_release(session.client, &session.call);
+        client_topic_close(session.client, session.topic);
+    }
     view_close(session.client, session.view);
     diagnosis_close(session.client, &session.diagnosis);
     pyr_client_close(session.api);
@@ -98,20 +102,20 @@ enum pyr_err cli_parse_node(const struct cli_session *session,
     return PYR_OK;
 }
 
-enum pyr_err connect_get_metadata(struct cli_session *session,
-                                  const char *name,
-                                  struct client_call *ret_call,
-                                  struct pyr_error *reterr)
+enum pyr_err cli_get_metadata(struct cli_session *session,
+                              const char *name,
+                              struct pyr_error *reterr)
 {
-    return view_get_metadata(session->client, CLIENT_CONTROLLER, 0, name, ret_call, reterr);
+    client_call_release(session->client, &session->call);
+    session->metadata = &session->call.response.as.metadata_response;
+    return view_get_metadata(session->client, CLIENT_CONTROLLER, 0, name, &session->call, reterr);
 }
 
-enum pyr_err connect_open_topic(struct cli_session *session,
-                                const char *name,
-                                struct client_topic **ret_topic,
-                                struct pyr_error *reterr)
+enum pyr_err cli_open_topic(struct cli_session *session, const char *name, struct pyr_error *reterr)
 {
-    enum pyr_err err = client_topic_open(session->client, name, 0, ret_topic, reterr);
+    client_topic_close(session->client, session->topic);
+    session->topic = NULL;
+    enum pyr_err err = client_topic_open(session->client, name, 0, &session->topic, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
         return err_set(reterr, err, "topic '%s' not found; see pyralog topic list", name);
     }

@@ -38,9 +38,12 @@ struct cli_session {
     struct client *client;
     struct io *io;
 
-    /* The driver closes these two. */
-    struct view *view;          /* Set by cli_open_view. */
-    struct diagnosis diagnosis; /* For commands that compare two snapshots. */
+    /* The driver releases these. */
+    struct client_call call; /* For a request whose response the command prints. */
+    const struct wire_metadata_response *metadata; /* Set by cli_get_metadata; part of `call`. */
+    struct client_topic *topic;                    /* Set by cli_open_topic. */
+    struct view *view;                             /* Set by cli_open_view. */
+    struct diagnosis diagnosis;                    /* For commands that compare two snapshots. */
 };
 
 /** Run @command with @argv, the arguments after its name. Returns the exit status. */
@@ -68,21 +71,15 @@ MUST_CHECK enum pyr_err cli_parse_node(const struct cli_session *session,
                                        struct node_id *ret_node,
                                        struct pyr_error *reterr);
 
-/**
- * Request the node list and the metadata of the topic @name (NULL for all) from the controller. The
- * response is in @ret_call->response. The caller must call client_call_release, even on failure.
- *
- * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request.
- */
-MUST_CHECK enum pyr_err connect_get_metadata(struct cli_session *session,
-                                             const char *name,
-                                             struct client_call *ret_call,
-                                             struct pyr_error *reterr);
+/** Replace session->metadata with the controller's nodes and its topic @name (NULL for all).
+ * Returns PYR_ERR_NOT_FOUND if the topic does not exist, or the error of the request. */
+MUST_CHECK enum pyr_err cli_get_metadata(struct cli_session *session,
+                                         const char *name,
+                                         struct pyr_error *reterr);
 
-/** Open the topic @name like client_topic_open, adding a hint if it does not exist. */
-MUST_CHECK enum pyr_err connect_open_topic(struct cli_session *session,
-                                           const char *name,
-                                           struct client_topic **ret_topic,
-                                           struct pyr_error *reterr);
+/** Replace session->topic with the topic @name. Errors are those of client_topic_open. */
+MUST_CHECK enum pyr_err cli_open_topic(struct cli_session *session,
+                                       const char *name,
+                                       struct pyr_error *reterr);
 
 #endif /* COMMON_SESSION_H */

@@ -9,7 +9,6 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "admin/format.h"
 #include "base/macros.h"
 
 /* Enter the alternate screen and hide the cursor, and the reverse. */

@@ -6,25 +6,12 @@
 
 #include "admin/format.h"
 #include "base/time_units.h"
-#include "cli/log/datadir.h"
-#include "metadata/topics.h"
 #include "record/batch.h"
 #include "record/partitioner.h"
 #include "wire/topic_fields.h"
 
-/* Print how durable a record is when it is acknowledged, such as "on stable storage". */
-static void put_durability(const struct wire_settings *settings)
-{
-    struct formatted interval = format_duration(settings->sync_interval_ms * NS_PER_MS);
-    if (settings->sync == 0) {
-        (void)printf("on stable storage");
-    } else {
-        (void)printf("in memory, synced within %s", interval.text);
-    }
-}
-
-/* Print @span_ms in the largest unit that divides it evenly. */
-static void put_span(uint64_t span_ms)
+/* Print @prefix, and @span_ms in the largest unit that divides it evenly. */
+static void put_span(const char *prefix, uint64_t span_ms)
 {
     static const struct {
         uint64_t span_ms;
@@ -36,7 +23,7 @@ static void put_span(uint64_t span_ms)
     while (span_ms % units[index].span_ms != 0) {
         index++;
     }
-    (void)printf("%" PRIu64 " %s", span_ms / units[index].span_ms, units[index].unit);
+    (void)printf("%s%" PRIu64 " %s", prefix, span_ms / units[index].span_ms, units[index].unit);
 }
 
 static void put_compaction(const struct wire_settings *settings)
@@ -44,15 +31,12 @@ static void put_compaction(const struct wire_settings *settings)
     (void)printf("  compaction    when %" PRIu32 "%% of a partition is uncompacted",
                  settings->dirty_percent);
     if (settings->max_compaction_lag_ms > 0) {
-        (void)printf(" or after ");
-        put_span(settings->max_compaction_lag_ms);
+        put_span(" or after ", settings->max_compaction_lag_ms);
     }
     if (settings->min_compaction_lag_ms > 0) {
-        (void)printf(", but not before ");
-        put_span(settings->min_compaction_lag_ms);
+        put_span(", but not before ", settings->min_compaction_lag_ms);
     }
-    (void)printf("\n  tombstones    kept for ");
-    put_span(settings->tombstone_retention_ms);
+    put_span("\n  tombstones    kept for ", settings->tombstone_retention_ms);
     (void)printf("\n");
 }
 
@@ -66,8 +50,7 @@ static void put_retention(const struct wire_settings *settings)
     }
     (void)printf("  retention    ");
     if (settings->retention_ms > 0) {
-        (void)printf(" ");
-        put_span(settings->retention_ms);
+        put_span(" ", settings->retention_ms);
     }
     if (settings->retention_bytes > 0) {
         (void)printf("%s %s per partition", settings->retention_ms > 0 ? " or" : "",
@@ -115,7 +98,12 @@ void topic_put_text(const struct wire_topic *topic)
                  "\n  write quorum  %" PRIu32 " ",
                  (int)topic->name.count, (const char *)topic->name.data, topic->partition_count,
                  settings->replication_factor, settings->write_quorum);
-    put_durability(settings);
+    if (settings->sync == PYR_SYNC_ALWAYS) {
+        (void)printf("on stable storage");
+    } else {
+        (void)printf("in memory, synced within %s",
+                     format_duration(settings->sync_interval_ms * NS_PER_MS).text);
+    }
     (void)printf(
         "\n  segment size  %s\n",
         format_bytes(settings->segment_bytes > 0 ? settings->segment_bytes : SEGMENT_BYTES_DEFAULT)
@@ -136,9 +124,4 @@ void topic_put_text(const struct wire_topic *topic)
             put_setting("  config        ", topic, key);
         }
     }
-}
-
-bool topic_is_internal(const struct wire_topic *topic)
-{
-    return cluster_topic_is_internal(topic->name);
 }

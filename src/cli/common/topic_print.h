@@ -13,7 +13,4 @@ void topic_put_text(const struct wire_topic *topic);
 /** Print every setting of @topic as a line NAME=VALUE. */
 void topic_put_all_settings(const struct wire_topic *topic);
 
-/** Return whether the cluster created @topic for its own use. */
-bool topic_is_internal(const struct wire_topic *topic);
-
 #endif /* COMMON_TOPIC_PRINT_H */

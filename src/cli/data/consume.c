@@ -16,6 +16,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "admin/format.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
@@ -23,14 +24,12 @@
 
 enum {
     IDLE_MS = 50, /* While no records arrive, check this often for signals and new partitions. */
-    NUMBER_BYTES = 16,
 };
 
 struct consume {
     struct cli_session *session;
     const struct consume_options *options;
     const char *name; /* The topic's name. */
-    struct client_topic *topic;
     struct pyr_consumer *consumer;
     int64_t left; /* Records left to print. */
     uint32_t partition_count;
@@ -101,24 +100,17 @@ enum pyr_err positions_resolve(struct cli_session *session,
                                struct positions *positions,
                                struct pyr_error *reterr)
 {
-    struct view *view = NULL;
-    char topic[TOPIC_NAME_BYTES_MAX + 1] = "";
     uint32_t first = 0;
-    TRY(view_open(session->client, NULL, &view, reterr));
-    enum pyr_err err = view_scope(view, name, &first, &positions->count, reterr);
-    if (err == PYR_OK) {
-        struct bytes text = view->partitions[first].topic->name;
-        (void)snprintf(topic, sizeof topic, "%.*s", (int)text.count, (const char *)text.data);
-        positions->first = view->partitions[first].row->number;
-    }
-    view_close(session->client, view);
-    TRY(err);
-    TRY(connect_open_topic(session, topic, &positions->topic, reterr));
+    TRY(view_open(session->client, NULL, &session->view, reterr));
+    TRY(view_scope(session->view, name, &first, &positions->count, reterr));
+    const struct snapshot_partition *start = &session->view->partitions[first];
+    positions->first = start->row->number;
+    TRY(cli_open_topic(session, format_printable(start->topic->name).text, reterr));
     positions->offsets = calloc(positions->count, sizeof *positions->offsets);
     ASSERT(positions->offsets);
     for (uint32_t index = 0; index < positions->count; index++) {
         struct client_partition *partition =
-            client_topic_partition(session->client, positions->topic, positions->first + index);
+            client_topic_partition(session->client, session->topic, positions->first + index);
         TRY(resolve_offset(session, partition, option, position, &positions->offsets[index],
                            reterr));
     }
@@ -131,7 +123,7 @@ void positions_print(const struct cli_session *session,
                      const char *key,
                      const char *text)
 {
-    const char *topic = client_topic_name(positions->topic);
+    const char *topic = client_topic_name(session->topic);
     uint32_t number = positions->first + index;
     if (session->is_json) {
         struct json json = json_start(stdout);
@@ -144,12 +136,6 @@ void positions_print(const struct cli_session *session,
     }
 }
 
-void positions_free(struct cli_session *session, struct positions *positions)
-{
-    client_topic_close(session->client, positions->topic);
-    free(positions->offsets);
-}
-
 /* Resolve @position in partition @number. */
 static enum pyr_err find_offset(const struct consume *consume,
                                 uint32_t number,
@@ -158,7 +144,7 @@ static enum pyr_err find_offset(const struct consume *consume,
                                 struct pyr_error *reterr)
 {
     struct client_partition *partition =
-        client_topic_partition(consume->session->client, consume->topic, number);
+        client_topic_partition(consume->session->client, consume->session->topic, number);
     return resolve_offset(consume->session, partition, "--from", position, ret_offset, reterr);
 }
 
@@ -345,22 +331,14 @@ static enum pyr_err select_listed(struct consume *consume,
 {
     static const struct parse_range numbers = {0, WIRE_PARTITIONS_MAX - 1};
     while (*text) {
-        char word[NUMBER_BYTES];
-        size_t bytes = strcspn(text, ",");
         int64_t number = 0;
-        (void)snprintf(word, sizeof word, "%.*s", (int)bytes, text);
-        enum pyr_err err = parse_number(word, numbers, &number, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "--partition");
-            return err;
-        }
+        TRY(args_next_number("--partition", &text, numbers, &number, reterr));
         if (number >= consume->partition_count) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "--partition: topic '%s' has partitions 0 to %" PRIu32, consume->name,
                            consume->partition_count - 1);
         }
         consume->is_selected[number] = true;
-        text += bytes + (text[bytes] == ',' ? 1 : 0);
     }
     return PYR_OK;
 }
@@ -372,7 +350,7 @@ static enum pyr_err follow(struct consume *consume, struct pyr_error *reterr)
         TRY(print_next(consume, reterr));
         while (consume->options->partitions.count == 0 &&
                consume->partition_count <
-                   client_topic_partitions(consume->session->client, consume->topic)) {
+                   client_topic_partitions(consume->session->client, consume->session->topic)) {
             uint32_t number = consume->partition_count++;
             TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, 0, reterr));
             TRY(start_partition(consume, number, 0, reterr));
@@ -385,7 +363,8 @@ static enum pyr_err consume_partitions(struct consume *consume, struct pyr_error
 {
     const struct args_list *lists = &consume->options->partitions;
     bool is_following = consume->options->is_following;
-    consume->partition_count = client_topic_partitions(consume->session->client, consume->topic);
+    consume->partition_count =
+        client_topic_partitions(consume->session->client, consume->session->topic);
     for (size_t index = 0; index < lists->count; index++) {
         TRY(select_listed(consume, lists->texts[index], reterr));
     }
@@ -435,7 +414,7 @@ static enum pyr_err consume_topic(struct consume *consume, struct pyr_error *ret
     if (options.level == PYR_LEVEL_LOCAL) {
         consume->session->end = CLIENT_POSITION_END_LOCAL;
     }
-    TRY(connect_open_topic(consume->session, consume->name, &consume->topic, reterr));
+    TRY(cli_open_topic(consume->session, consume->name, reterr));
     TRY(pyr_consumer_open(consume->session->api, &options, &consume->consumer, reterr));
     if (consume->options->group) {
         return consume_group(consume, reterr);
@@ -458,7 +437,6 @@ static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *r
 
     enum pyr_err err = consume_topic(consume, reterr);
     pyr_consumer_close(consume->consumer);
-    client_topic_close(session->client, consume->topic);
     signals_close(&consume->signals);
     free(consume);
     return err;
@@ -513,8 +491,6 @@ const struct args_command consume_command = {
         "Verifies checksums, and warns if records were deleted before they could be read."),
     OPTIONS(consume_table, struct consume_options),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog consume orders",
                       "pyralog consume --last=10 orders",
                       "pyralog consume -p 0,2 --from=4000 --count=10 --json orders",

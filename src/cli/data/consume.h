@@ -24,9 +24,8 @@ struct consume_options {
     bool is_from_beginning;
 };
 
-/* An offset in each of `count` consecutive partitions of a topic. */
+/* An offset in each of `count` consecutive partitions of session->topic. */
 struct positions {
-    struct client_topic *topic;
     uint32_t first;
     uint32_t count;
     int64_t *offsets;
@@ -34,7 +33,7 @@ struct positions {
 
 /** Resolve @position, the value of @option, in each partition of @name, which is a topic or one
  * partition. A position is "start", "end", an offset, an age or a timestamp.
- * The caller zeroes @positions, and must call positions_free even after an error. */
+ * The caller zeroes @positions, and must free its offsets even after an error. */
 MUST_CHECK enum pyr_err positions_resolve(struct cli_session *session,
                                           const char *name,
                                           const char *option,
@@ -48,9 +47,6 @@ void positions_print(const struct cli_session *session,
                      uint32_t index,
                      const char *key,
                      const char *text);
-
-/** Release what positions_resolve has stored in @positions. */
-void positions_free(struct cli_session *session, struct positions *positions);
 
 /** Parse @text as an RFC 3339 timestamp or a UTC date. Return false if it is neither. */
 bool consume_parse_time(const char *text, int64_t *ret_time_ms);

@@ -19,8 +19,6 @@ static void put_bytes(const void *data, size_t count)
     }
 }
 
-/* -- Formats -- */
-
 enum pyr_err format_check(const char *format, struct pyr_error *reterr)
 {
     for (const char *at = format; *at; at++) {
@@ -109,8 +107,6 @@ static void put_formatted(const char *format,
         }
     }
 }
-
-/* -- Entry points -- */
 
 void record_print(const struct cli_session *session,
                   const struct pyr_batch *batch,

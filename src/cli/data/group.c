@@ -2,13 +2,9 @@
 /*
  * `pyralog group list`, `describe`, `reset` and `delete`, built on client/admin/groups.h.
  */
-#include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "admin/describe.h"
-#include "admin/format.h"
-#include "base/assert.h"
 #include "base/json.h"
 #include "cli/commands.h"
 #include "cli/data/consume.h"
@@ -36,8 +32,6 @@ static enum pyr_err with_hint(const struct cli_session *session,
     return err;
 }
 
-/* -- List -- */
-
 static void groups_print(const struct pyr_groups *groups, struct json *json)
 {
     if (!json && groups->group_count == 0) {
@@ -60,8 +54,6 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
     return PYR_OK;
 }
 
-/* -- Describe -- */
-
 static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *name = session->args.operands[0];
@@ -73,8 +65,6 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     return PYR_OK;
 }
 
-/* -- Reset -- */
-
 static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct group_options *options = session->options;
@@ -83,7 +73,7 @@ static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *ret
     enum pyr_err err =
         positions_resolve(session, session->args.operands[1], "--to", options->to, &to, reterr);
     if (err == PYR_OK) {
-        const struct client_group_offsets offsets = {.topic = to.topic,
+        const struct client_group_offsets offsets = {.topic = session->topic,
                                                      .first = to.first,
                                                      .count = to.count,
                                                      .offsets = to.offsets};
@@ -92,11 +82,9 @@ static enum pyr_err reset_run(struct cli_session *session, struct pyr_error *ret
     for (uint32_t index = 0; index < to.count && err == PYR_OK; index++) {
         positions_print(session, &to, index, "offset", "reset to offset");
     }
-    positions_free(session, &to);
+    free(to.offsets);
     return with_hint(session, err, reterr);
 }
-
-/* -- Delete -- */
 
 static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
 {
@@ -111,8 +99,6 @@ static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *re
     return PYR_OK;
 }
 
-/* -- Tables -- */
-
 #define FIELD(name) .field = offsetof(struct group_options, name)
 
 static const struct args_option group_table[] = {CONNECT_ROWS("print JSON")};
@@ -122,7 +108,7 @@ const struct args_command group_list_command = {
     .summary = "list consumer groups",
     .usage = LINES("pyralog group list"),
     .about = LINES("Lists the consumer groups."),
-    OPTIONS(group_table, struct group_options),
+    COMMON_OPTIONS(group_table),
     .examples = LINES("pyralog group list"),
     .run = list_run,
 };
@@ -132,10 +118,8 @@ const struct args_command group_describe_command = {
     .summary = "show a group's members, offsets and lag",
     .usage = LINES("pyralog group describe GROUP"),
     .about = LINES("Shows a group's members, and its committed offset and lag in each partition."),
-    OPTIONS(group_table, struct group_options),
+    COMMON_OPTIONS(group_table),
     .operand = "GROUP",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog group describe billing"),
     .run = describe_run,
 };
@@ -155,8 +139,6 @@ const struct args_command group_reset_command = {
               "first: the reset is rejected while the group has members."),
     OPTIONS(reset_table, struct group_options),
     .operand = "GROUP TOPIC",
-    .operands_min = 2,
-    .operands_max = 2,
     .examples =
         LINES("pyralog group reset billing orders", "pyralog group reset --to=1h billing orders-0"),
     .run = reset_run,
@@ -167,10 +149,8 @@ const struct args_command group_delete_command = {
     .summary = "delete a consumer group",
     .usage = LINES("pyralog group delete GROUP"),
     .about = LINES("Deletes a group and its committed offsets. The group must have no members."),
-    OPTIONS(group_table, struct group_options),
+    COMMON_OPTIONS(group_table),
     .operand = "GROUP",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog group delete billing"),
     .run = delete_run,
 };

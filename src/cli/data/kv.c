@@ -13,7 +13,6 @@
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/interrupt.h"
-#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "cli/common/topic_print.h"
 #include "cli/data/produce_input.h"
@@ -124,9 +123,7 @@ static enum pyr_err print_entry(const struct kv_cli *cli,
     return has_value ? print_value(cli, entry, reterr) : PYR_OK;
 }
 
-static enum pyr_err describe_partitions(struct kv_cli *cli,
-                                        const struct wire_topic *topic,
-                                        struct pyr_error *reterr)
+static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
 {
     static const struct listing_column columns[] = {
         {"partition", "PARTITION", 9, CELL_NUMBER},
@@ -139,6 +136,8 @@ static enum pyr_err describe_partitions(struct kv_cli *cli,
         {"misses", NULL, 0, CELL_COUNT},
         {0},
     };
+    TRY(api_fetch_metadata(cli->client->client, cli->name, &cli->session->call, reterr));
+    const struct wire_topic *topic = cli->session->call.response.as.metadata_response.topics;
     struct json *json = cli_json(cli->session);
     if (json) {
         topic_put_json(json, topic);
@@ -156,17 +155,6 @@ static enum pyr_err describe_partitions(struct kv_cli *cli,
                     {.number = (int64_t)stat.hits}, {.number = (int64_t)stat.misses});
     }
     return PYR_OK;
-}
-
-static enum pyr_err describe_table(struct kv_cli *cli, struct pyr_error *reterr)
-{
-    struct client_call call;
-    enum pyr_err err = api_fetch_metadata(cli->client->client, cli->name, &call, reterr);
-    if (err == PYR_OK) {
-        err = describe_partitions(cli, call.response.as.metadata_response.topics, reterr);
-    }
-    client_call_release(cli->client->client, &call);
-    return err;
 }
 
 static enum pyr_err get_keys(struct kv_cli *cli, struct pyr_error *reterr)
@@ -583,7 +571,7 @@ static const char *const levels[] =
     {"end", "KEY", NULL, "only keys before this one", ARGS_TEXT, FIELD(end)}
 
 /* Define `pyralog kv @verb`, which has the options in <verb>_rows and runs @action. */
-#define KV_COMMAND(verb, action, operands, least, most, ...)                                      \
+#define KV_COMMAND(verb, action, operands, most, ...)                                             \
     static enum pyr_err verb##_run(struct cli_session *session, struct pyr_error *reterr)         \
     {                                                                                             \
         return kv_run(session, action, reterr);                                                   \
@@ -591,10 +579,10 @@ static const char *const levels[] =
     const struct args_command kv_##verb##_command = {                                             \
         .words = "pyralog kv " #verb, OPTIONS(verb##_rows, struct kv_options),                    \
         .initial_values = &initial_options, .operand = (operands),                                \
-        .operands_min = (least), .operands_max = (most), .run = verb##_run, __VA_ARGS__}
+        .operands_max = (most), .run = verb##_run, __VA_ARGS__}
 
 static const struct args_option describe_rows[] = {CONNECT_ROWS("print one JSON object")};
-KV_COMMAND(describe, describe_table, "TABLE", 1, 1,
+KV_COMMAND(describe, describe_table, "TABLE", 1,
     .summary = "show a table's settings, key counts and memory use",
     .usage = LINES("pyralog kv describe [options] TABLE"),
     .about = LINES("Shows a table's settings, and the statistics of each partition's leader."),
@@ -605,7 +593,7 @@ static const struct args_option get_rows[] = {
     NUMBER_ROW("min-version", min_version, 0,
                "with --level=local, wait for the write that gave the first KEY this version"),
     COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
-KV_COMMAND(get, get_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
+KV_COMMAND(get, get_keys, "TABLE KEY", ARGS_OPERANDS_MAX,
     .summary = "print the values of keys",
     .usage = LINES("pyralog kv get [options] TABLE KEY..."),
     .about = LINES("Prints the value of a key. With several keys, prints a line for each, with the",
@@ -616,7 +604,7 @@ static const struct args_option put_rows[] = {
     TTL_ROW, {"if-absent", NULL, NULL, "fail and write nothing if a key already exists", ARGS_FLAG,
      FIELD(if_absent)},
     CONNECT_ROWS("print the receipt as a JSON object")};
-KV_COMMAND(put, put_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
+KV_COMMAND(put, put_keys, "TABLE KEY", ARGS_OPERANDS_MAX,
     .summary = "set keys to values",
     .usage = LINES("pyralog kv put [options] TABLE KEY VALUE [KEY VALUE]...",
                    "pyralog kv put [options] TABLE KEY < FILE"),
@@ -630,7 +618,7 @@ KV_COMMAND(put, put_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
 static const struct args_option del_rows[] = {
     NUMBER_ROW("if-version", if_version, 0, "fail unless the key has this version"),
     CONNECT_ROWS("print the receipt as a JSON object")};
-KV_COMMAND(del, delete_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
+KV_COMMAND(del, delete_keys, "TABLE KEY", ARGS_OPERANDS_MAX,
     .summary = "delete keys",
     .usage = LINES("pyralog kv del [options] TABLE KEY..."),
     .about = LINES("Deletes keys. A key that does not exist is skipped. Several keys are deleted",
@@ -639,7 +627,7 @@ KV_COMMAND(del, delete_keys, "TABLE KEY", 2, ARGS_OPERANDS_MAX,
 
 static const struct args_option cas_rows[] = {
     TTL_ROW, CONNECT_ROWS("print the receipt as a JSON object")};
-KV_COMMAND(cas, compare_and_swap, "TABLE KEY VERSION", 3, 4,
+KV_COMMAND(cas, compare_and_swap, "TABLE KEY VERSION", 4,
     .summary = "set a key if it still has a given version",
     .usage = LINES("pyralog kv cas [options] TABLE KEY VERSION VALUE",
                    "pyralog kv cas [options] TABLE KEY VERSION < FILE"),
@@ -651,7 +639,7 @@ static const struct args_option incr_rows[] = {
     {.name = "by", .value = "N", .default_value = "1", .kind = ARGS_NUMBER, FIELD(amount),
      .range = {-INT64_MAX, INT64_MAX}, .help = "the amount to add, which may be negative"},
     CONNECT_ROWS("print one JSON object")};
-KV_COMMAND(incr, increment_counter, "TABLE KEY", 2, 2,
+KV_COMMAND(incr, increment_counter, "TABLE KEY", 2,
     .summary = "add to a counter",
     .usage = LINES("pyralog kv incr [options] TABLE KEY"),
     .about = LINES("Adds to a counter and prints its new value. A missing key counts as 0.",
@@ -667,7 +655,7 @@ static const struct args_option scan_rows[] = {
     NUMBER_ROW("limit", limit, 1, "stop after N keys"),
     {"keys-only", NULL, NULL, "do not read or print the values", ARGS_FLAG, FIELD(is_keys_only)},
     LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per key, with its version")};
-KV_COMMAND(scan, scan_table, "TABLE", 1, 1,
+KV_COMMAND(scan, scan_table, "TABLE", 1,
     .summary = "print keys and values in order",
     .usage = LINES("pyralog kv scan [options] TABLE"),
     .about = LINES("Prints a line with the key, a tab and the value for each key, in byte order."),
@@ -681,7 +669,7 @@ static const struct args_option watch_rows[] = {
              "partition"},
     NUMBER_ROW("limit", limit, 1, "stop after N changes"),
     LEVEL_ROW, COUNTER_ROW, CONNECT_ROWS("print one JSON object per change")};
-KV_COMMAND(watch, watch_table, "TABLE", 1, 1,
+KV_COMMAND(watch, watch_table, "TABLE", 1,
     .summary = "print a table's changes as they happen",
     .usage = LINES("pyralog kv watch [options] TABLE"),
     .about = LINES("Prints a line for each change, with put or del, the key and the value,",
@@ -695,7 +683,7 @@ static const struct args_option import_rows[] = {
      "store each whole line as a value, under the key in this top-level field",
      ARGS_TEXT, FIELD(key_field)},
     TTL_ROW, CONNECT_ROWS("print one JSON object")};
-KV_COMMAND(import, import_files, "TABLE", 1, ARGS_OPERANDS_MAX,
+KV_COMMAND(import, import_files, "TABLE", ARGS_OPERANDS_MAX,
     .summary = "load keys and values from JSON lines",
     .usage = LINES("pyralog kv import [options] TABLE [FILE...]"),
     .about = LINES("Reads one JSON object per line from the files or the standard input, with the",
@@ -706,7 +694,7 @@ KV_COMMAND(import, import_files, "TABLE", 1, ARGS_OPERANDS_MAX,
 
 static const struct args_option export_rows[] = {
     RANGE_ROWS, LEVEL_ROW, CONNECT_ROWS("has no effect, because the output is always JSON")};
-KV_COMMAND(export, export_table, "TABLE", 1, 1,
+KV_COMMAND(export, export_table, "TABLE", 1,
     .summary = "write keys and values as JSON lines",
     .usage = LINES("pyralog kv export [options] TABLE"),
     .about = LINES("Prints one JSON object per key, for pyralog kv import. Binary data is encoded",

@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/format.h"
 #include "base/assert.h"
 #include "cli/commands.h"
 #include "cli/common/terminal.h"
@@ -61,7 +60,6 @@ struct produce {
     const struct produce_options *options;
     struct pyr_record shared; /* The key and the headers that every record gets. */
     struct pyr_header headers[ARGS_LIST_MAX];
-    struct client_topic *topic;
     struct pyr_producer *producer;
     struct input input;
 
@@ -181,10 +179,11 @@ static enum pyr_err finish(struct produce *produce, struct pyr_error *reterr)
             tally_print(produce->session, total);
         }
         /* With --acks=0 a batch is done once it is queued on its connection, and exiting then would
- * discard it. A round trip on that connection empties the queue. */
+         * discard it. A round trip on that connection empties the queue. */
         if (total->receipt.offset < 0 && err == PYR_OK) {
-            err = client_find_offset(client, client_topic_partition(client, produce->topic, number),
-                                     CLIENT_POSITION_END, 0, &end, reterr);
+            err = client_find_offset(
+                client, client_topic_partition(client, produce->session->topic, number),
+                CLIENT_POSITION_END, 0, &end, reterr);
         }
     }
     return err;
@@ -269,8 +268,9 @@ static enum pyr_err parse_shared(struct produce *produce, struct pyr_error *rete
 static enum pyr_err open_producer(struct produce *produce, struct pyr_error *reterr)
 {
     const struct produce_options *given = produce->options;
-    const char *name = client_topic_name(produce->topic);
-    uint32_t partitions = client_topic_partitions(produce->session->client, produce->topic);
+    const char *name = client_topic_name(produce->session->topic);
+    uint32_t partitions =
+        client_topic_partitions(produce->session->client, produce->session->topic);
     struct pyr_producer_options options;
     if (given->partition >= partitions) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -297,7 +297,7 @@ static enum pyr_err produce_topic(struct cli_session *session,
     struct pyr_error error;
     TRY(parse_shared(produce, reterr));
     TRY(cli_connect(session, reterr));
-    TRY(connect_open_topic(session, session->args.operands[0], &produce->topic, reterr));
+    TRY(cli_open_topic(session, session->args.operands[0], reterr));
     TRY(open_producer(produce, reterr));
     pyr_producer_observe(produce->producer, on_delivery, produce);
     enum pyr_err err = produce_input(produce, &error);
@@ -339,7 +339,6 @@ static enum pyr_err produce_run(struct cli_session *session, struct pyr_error *r
 
     enum pyr_err err = produce_topic(session, produce, reterr);
     pyr_producer_close(produce->producer);
-    client_topic_close(session->client, produce->topic);
     (void)pthread_mutex_destroy(&produce->lock);
     free(produce);
     return err;
@@ -396,7 +395,6 @@ const struct args_command produce_command = {
               "appends are retried on the new leader without duplicates."),
     OPTIONS(produce_table, struct produce_options),
     .operand = "TOPIC",
-    .operands_min = 1,
     .operands_max = ARGS_OPERANDS_MAX,
     .examples = LINES("echo hello | pyralog produce orders",
                       "pyralog produce -K : orders pairs.txt",

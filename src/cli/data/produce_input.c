@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "admin/format.h"
-#include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/common/terminal.h"
 
@@ -26,7 +25,6 @@ static void input_show_progress(struct input *input)
 {
     uint64_t now_ns = io_now_mono_ns(input->session->io);
     uint64_t since_ns = now_ns - input->start_ns;
-    ASSERT(now_ns >= input->start_ns);
     if (!input->is_live || since_ns < PROGRESS_DELAY_NS || now_ns - input->shown_ns < SHOW_NS) {
         return;
     }
@@ -77,7 +75,6 @@ enum pyr_err input_open(struct input *input, struct pyr_error *reterr)
 
 void input_close(struct input *input)
 {
-    ASSERT(input->file_count <= ARGS_OPERANDS_MAX);
     if (input->shown_ns > 0) {
         (void)fputs("\r\x1b[K", stderr);
     }
@@ -150,7 +147,6 @@ bool input_next(struct input *input, struct bytes *ret_line)
 
 bool input_is_over(const struct input *input)
 {
-    ASSERT(input->file <= input->file_count);
     return input->file == input->file_count || interrupt_is_requested(&input->session->interrupt);
 }
 
@@ -163,7 +159,6 @@ bool input_is_ready(const struct input *input)
 
 uint64_t input_throttle_ns(const struct input *input, int64_t rate)
 {
-    ASSERT(rate >= 0);
     if (rate == 0) {
         return 0;
     }

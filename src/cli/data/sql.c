@@ -13,7 +13,6 @@
 #include "base/json.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "cli/common/terminal.h"
 #include "client/api.h"
 #include "io/io.h"
@@ -251,9 +250,8 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
 static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
 {
     struct pyr_cluster *cluster = NULL;
-    enum pyr_err err = pyr_cluster_read(shell->client, NULL, &cluster, reterr);
-
-    for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
+    TRY(pyr_cluster_read(shell->client, NULL, &cluster, reterr));
+    for (size_t index = 0; index < cluster->topic_count; index++) {
         const struct pyr_topic *topic = &cluster->topics[index];
         if (strncmp(topic->name, "__", 2) != 0) {
             (void)printf("%s  %s\n", topic->options.table.is_enabled ? "table" : "topic",
@@ -261,7 +259,7 @@ static enum pyr_err list_tables(struct shell *shell, struct pyr_error *reterr)
         }
     }
     pyr_cluster_free(cluster);
-    return err;
+    return PYR_OK;
 }
 
 /* Return the character that will end the open quotes or comment, or 0 if none is open, once @next
@@ -336,8 +334,7 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
             err = run_statement(shell, buffer, reterr);
         }
         if (err != PYR_OK && shell->is_interactive) {
-            const struct printable message = format_printable(bytes_of_text(reterr->message));
-            (void)fprintf(stderr, "error: %s\n", message.text);
+            (void)fprintf(stderr, "error: %s\n", PRINTABLE(reterr->message));
             err = PYR_OK;
         }
     }
@@ -412,7 +409,7 @@ const struct args_command sql_command = {
                    "and shows its plan, with estimated and actual rows and times."),
     OPTIONS(sql_table, struct sql_options),
     .operand = "STATEMENTS",
-    .operands_max = 1,
+    .is_operand_optional = true,
     .examples = LINES("pyralog sql 'SELECT city, count(*) FROM users GROUP BY city'",
                       "pyralog sql -f csv -p 30 'SELECT * FROM users WHERE age > ?'"),
     .run = sql_run,

@@ -6,7 +6,6 @@
 
 #include "base/time_units.h"
 #include "cli/commands.h"
-#include "cli/common/session.h"
 #include "cli/common/topic_print.h"
 #include "client/admin/topics.h"
 #include "quorum/sizes.h"
@@ -166,30 +165,25 @@ static enum pyr_err print_result(struct cli_session *session,
                                  const struct client_topic_change *change,
                                  struct pyr_error *reterr)
 {
-    struct client_call call;
-
     for (uint32_t index = 0; index < change->config_count; index++) {
         if (topic_config_is_ignored(&change->configs[index])) {
             (void)fprintf(stderr, "pyralog: warning: %s has no effect in Pyralog\n",
                           topic_config_text(change->configs[index].name).text);
         }
     }
-    enum pyr_err err = connect_get_metadata(session, change->name, &call, reterr);
-    if (err == PYR_OK) {
-        const struct wire_topic *topic = call.response.as.metadata_response.topics;
-        warn_about_quorums(change->name, &topic->settings);
-        if (session->is_json) {
-            topic_put_json(cli_json(session), topic);
-        } else {
-            topic_put_text(topic);
-        }
-    }
-    client_call_release(session->client, &call);
+    enum pyr_err err = cli_get_metadata(session, change->name, reterr);
     if (err == PYR_ERR_DENIED) { /* The user may create the topic, but not describe it. */
         print_state(session, "created");
         return PYR_OK;
     }
-    return err;
+    TRY(err);
+    warn_about_quorums(change->name, &session->metadata->topics->settings);
+    if (session->is_json) {
+        topic_put_json(cli_json(session), session->metadata->topics);
+    } else {
+        topic_put_text(session->metadata->topics);
+    }
+    return PYR_OK;
 }
 
 /* -- Commands -- */
@@ -212,7 +206,6 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
 {
     const struct topic_options *options = session->options;
     struct client_topic_change change = {0};
-    struct client_call call;
 
     TRY(take_options(session, &change, reterr));
     if (change.config_count == 0 && options->partitions == 0 && options->replicas == 0 &&
@@ -221,12 +214,10 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
                        "no setting to change; see pyralog topic alter --help");
     }
     TRY(cli_connect(session, reterr));
-    enum pyr_err err = connect_get_metadata(session, change.name, &call, reterr);
-    if (err == PYR_OK && options->is_compacted) {
-        take_compact(&change, &call.response.as.metadata_response.topics->settings);
+    TRY(cli_get_metadata(session, change.name, reterr));
+    if (options->is_compacted) {
+        take_compact(&change, &session->metadata->topics->settings);
     }
-    client_call_release(session->client, &call);
-    TRY(err);
     TRY(client_topic_alter(session->client, &change, reterr));
     return print_result(session, &change, reterr);
 }
@@ -316,8 +307,6 @@ const struct args_command topic_create_command = {
               "on 2 of them, and unlimited retention."),
     CHANGE_OPTIONS(0, ALTER_ONLY_ROWS),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog topic create orders",
                       "pyralog topic create --partitions=12 --replicas=3 --write-quorum=2 orders"),
     .run = create_run,
@@ -332,8 +321,6 @@ const struct args_command kv_create_command = {
               "pyralog topic create --table. Change or delete a table with pyralog topic."),
     CHANGE_OPTIONS(0, ALTER_ONLY_ROWS),
     .operand = "TABLE",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog kv create settings",
                       "pyralog kv create --partitions=4 --indexes=city:text,born:number users"),
     .run = create_run,
@@ -349,8 +336,6 @@ const struct args_command topic_alter_command = {
               "seconds."),
     CHANGE_OPTIONS(CREATE_ONLY_ROWS, CREATE_ONLY_ROWS),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog topic alter --segment-size=64MiB orders",
                       "pyralog topic alter --partitions=12 orders",
                       "pyralog topic alter --write-quorum=3 orders",
@@ -371,8 +356,6 @@ const struct args_command topic_delete_command = {
               "pyralog topic restore can undo the deletion, unless a node is low on disk space."),
     COMMON_OPTIONS(connect_table),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog topic delete orders"),
     .run = delete_run,
 };
@@ -384,8 +367,6 @@ const struct args_command topic_restore_command = {
     .about = LINES("Restores a recently deleted topic with all of its records."),
     COMMON_OPTIONS(connect_table),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog topic restore orders"),
     .run = restore_run,
 };

@@ -6,24 +6,23 @@
 
 #include "admin/format.h"
 #include "base/json.h"
-#include "cli/cluster/view.h"
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
+#include "metadata/topics.h"
 
-/* -- List -- */
-
-static void list_print(const struct wire_metadata_response *response,
-                       struct cli_session *session,
-                       bool only_tables)
+static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
 {
+    bool only_tables = session->command == &kv_list_command;
     uint32_t listed = 0;
+    TRY(cli_connect(session, reterr));
+    TRY(cli_get_metadata(session, NULL, reterr));
     struct json *json = cli_json(session);
     if (json) {
         json_begin_array(json, "topics");
     }
-    for (uint32_t index = 0; index < response->topic_count; index++) {
-        const struct wire_topic *topic = &response->topics[index];
-        if ((topic_is_internal(topic) && !session->args.common.lists_internal) ||
+    for (uint32_t index = 0; index < session->metadata->topic_count; index++) {
+        const struct wire_topic *topic = &session->metadata->topics[index];
+        if ((cluster_topic_is_internal(topic->name) && !session->args.common.lists_internal) ||
             (only_tables && topic->settings.table != WIRE_TABLE_ON)) {
             continue;
         }
@@ -46,22 +45,8 @@ static void list_print(const struct wire_metadata_response *response,
         (void)printf(only_tables ? "no tables; create one with pyralog kv create\n"
                                  : "no topics; create one with pyralog topic create\n");
     }
+    return PYR_OK;
 }
-
-static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
-{
-    struct client_call call;
-    TRY(cli_connect(session, reterr));
-    enum pyr_err err = connect_get_metadata(session, NULL, &call, reterr);
-    if (err == PYR_OK) {
-        list_print(&call.response.as.metadata_response, session,
-                   session->command == &kv_list_command);
-    }
-    client_call_release(session->client, &call);
-    return err;
-}
-
-/* -- Describe -- */
 
 struct describe_options {
     bool lists_settings;
@@ -108,9 +93,8 @@ static void describe_text(const struct view *view)
 static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct describe_options *options = session->options;
-    struct view *view = NULL;
-    TRY(cli_connect(session, reterr));
-    TRY(view_open(session->client, session->args.operands[0], &view, reterr));
+    TRY(cli_open_view(session, session->args.operands[0], reterr));
+    const struct view *view = session->view;
     if (session->is_json) {
         view_put_topic(cli_json(session), view);
     } else if (options->lists_settings) {
@@ -118,11 +102,8 @@ static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *
     } else {
         describe_text(view);
     }
-    view_close(session->client, view);
     return PYR_OK;
 }
-
-/* -- Tables -- */
 
 static const struct args_option list_table[] = {
     INTERNAL_ROW,
@@ -167,8 +148,6 @@ const struct args_command topic_describe_command = {
               "high watermark, replicas and replica lag in records."),
     OPTIONS(describe_table, struct describe_options),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog topic describe orders"),
     .run = describe_run,
 };

@@ -5,6 +5,8 @@
  * A numeric offset requires a single partition; "end" and times apply to a whole topic. All offsets
  * are resolved before anything is deleted.
  */
+#include <stdlib.h>
+
 #include "base/parse.h"
 #include "cli/commands.h"
 #include "cli/data/consume.h"
@@ -25,11 +27,11 @@ static enum pyr_err trim(struct cli_session *session,
         parse_number(before, (struct parse_range){0, INT64_MAX}, &offset, NULL) == PYR_OK) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--before: a numeric offset requires a single partition, such as %s-0",
-                       client_topic_name(starts->topic));
+                       client_topic_name(session->topic));
     }
     for (uint32_t index = 0; index < starts->count; index++) {
         struct client_partition *partition =
-            client_topic_partition(client, starts->topic, starts->first + index);
+            client_topic_partition(client, session->topic, starts->first + index);
         TRY(client_find_offset(client, partition, CLIENT_POSITION_START, 0, &offset, reterr));
         starts->offsets[index] = MAX(starts->offsets[index], offset); /* Never move it back. */
         TRY(client_trim(client, partition, starts->offsets[index], reterr));
@@ -49,7 +51,7 @@ static enum pyr_err trim_run(struct cli_session *session, struct pyr_error *rete
     TRY(cli_connect(session, reterr));
 
     enum pyr_err err = trim(session, options->before, &starts, reterr);
-    positions_free(session, &starts);
+    free(starts.offsets);
     return err;
 }
 
@@ -73,8 +75,6 @@ const struct args_command topic_trim_command = {
         "deletion, see pyralog topic alter --retention."),
     OPTIONS(trim_table, struct trim_options),
     .operand = "TOPIC",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog topic trim --before=24h orders",
                       "pyralog topic trim --before=4000 orders-0"),
     .run = trim_run,

@@ -328,11 +328,10 @@ static void summary_print(struct comparison *comparison)
         return;
     }
     if (comparison->alone > 0) {
-        (void)printf("%s log%s in only one directory\n", format_count(comparison->alone).text,
-                     comparison->alone == 1 ? "" : "s");
+        (void)printf("%s in only one directory\n", plural(comparison->alone, "log").text);
     }
-    (void)printf("%s log%s in both: %s\n", format_count(comparison->logs).text,
-                 comparison->logs == 1 ? "" : "s", is_passed ? "they agree" : "DIFFERENT");
+    (void)printf("%s in both: %s\n", plural(comparison->logs, "log").text,
+                 is_passed ? "they agree" : "DIFFERENT");
 }
 
 /* -- Logs -- */

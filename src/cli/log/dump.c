@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "admin/format.h"
 #include "base/assert.h"
 #include "base/endian.h"
 #include "base/json.h"
@@ -461,8 +460,6 @@ const struct args_command log_dump_command = {
         "must not be in use, and is not modified."),
     OPTIONS(dump_table, struct dump_options),
     .operand = "DIR",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog log dump --log=orders-0 --from=1000 --limit=10 --records ./data",
                       "pyralog log dump --wal ./data"),
     .run = dump_run,

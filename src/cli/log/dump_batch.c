@@ -24,8 +24,6 @@ bool dump_is_full(const struct dump *dump)
     return dump->options->limit > 0 && dump->printed >= (uint64_t)dump->options->limit;
 }
 
-/* -- Records -- */
-
 static void field_print(struct bytes field)
 {
     if (record_is_null(field)) {
@@ -143,8 +141,6 @@ static enum pyr_err records_print(struct dump *dump,
     }
     return dump_is_full(dump) ? PYR_OK : record_iter_end(&walk, reterr);
 }
-
-/* -- Batches -- */
 
 void dump_heading(const struct dump *dump, const char *log, const char *file)
 {

@@ -19,7 +19,6 @@
  */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "admin/format.h"
 #include "base/assert.h"
@@ -32,7 +31,6 @@ struct repair_options {
     bool is_dry_run;
     bool is_confirmed;
     bool accepts_loss;
-    bool is_json;
 };
 
 struct outcome {
@@ -94,15 +92,14 @@ static void loss_count(struct loss *loss, const struct wal_inspect_entry *view)
 static enum pyr_err losses_read(const struct offline *offline,
                                 const struct offline_wal *wal,
                                 struct loss *losses,
-                                uint64_t *ret_flushes,
+                                uint64_t *flushes,
                                 struct pyr_error *reterr)
 {
     const struct wal_flush_header *header = NULL;
-    uint64_t flushes = 0;
     TRY(wal_inspect_next_lost(wal->inspect, &header, reterr));
     while (header) {
         struct wal_inspect_entry entry;
-        flushes++;
+        ++*flushes;
         while (wal_inspect_entry(wal->inspect, &entry)) {
             const struct offline_log *log = offline_log_find(offline, NULL, &entry.entry.log);
             /* The extra last element collects entries of unknown logs. */
@@ -111,7 +108,6 @@ static enum pyr_err losses_read(const struct offline *offline,
         }
         TRY(wal_inspect_next_lost(wal->inspect, &header, reterr));
     }
-    *ret_flushes = flushes;
     return PYR_OK;
 }
 
@@ -207,8 +203,7 @@ static bool has_peers(const struct offline *offline)
 }
 
 /* Print what truncating the WAL of shard @index would lose. */
-static enum pyr_err report_losses(const struct repair_options *options,
-                                  const struct offline *offline,
+static enum pyr_err report_losses(const struct offline *offline,
                                   uint32_t index,
                                   struct json *json,
                                   struct pyr_error *reterr)
@@ -223,7 +218,7 @@ static enum pyr_err report_losses(const struct repair_options *options,
         losses[log] = (struct loss){.log = &offline->logs[log], .offset_end = -1};
     }
     enum pyr_err err = losses_read(offline, wal, losses, &flushes, reterr);
-    if (err == PYR_OK && options->is_json) {
+    if (err == PYR_OK && json) {
         losses_json(json, offline, index, losses);
     } else if (err == PYR_OK) {
         losses_print(offline, index, losses, flushes);
@@ -281,23 +276,22 @@ static void outcome_print(const struct outcome *outcome)
     }
 }
 
-static enum pyr_err repair_all(const struct repair_options *options,
+static enum pyr_err repair_all(struct cli_session *session,
                                struct offline *offline,
-                               uint32_t *ret_damaged,
                                struct pyr_error *reterr)
 {
+    const struct repair_options *options = session->options;
     struct outcome outcome = {.moves_aside = !options->accepts_loss && has_peers(offline)};
     enum pyr_err err = PYR_OK;
-    struct json json = json_to_file(stdout);
-    if (options->is_json) {
-        json_begin_object(&json, NULL);
-        json_put_text(&json, "program", "pyralog log repair");
-        json_put_int(&json, "format", 1);
-        json_begin_array(&json, "wals");
+    struct json *json = cli_json(session);
+    if (json) {
+        json_put_text(json, "program", "pyralog log repair");
+        json_put_int(json, "format", 1);
+        json_begin_array(json, "wals");
     }
     for (uint32_t index = 0; index < offline->wal_count && err == PYR_OK; index++) {
         if (offline->wals[index].end.is_corrupt) {
-            err = report_losses(options, offline, index, &json, reterr);
+            err = report_losses(offline, index, json, reterr);
             outcome.damaged++;
         }
     }
@@ -305,31 +299,30 @@ static enum pyr_err repair_all(const struct repair_options *options,
         err = repair_do(options, offline, &outcome, reterr);
         outcome.is_done = err == PYR_OK;
     }
-    if (options->is_json) {
-        json_end(&json);
+    if (json) {
+        json_end(json);
         if (outcome.is_done && outcome.moves_aside) {
-            json_put_text(&json, "set_aside", outcome.aside);
+            json_put_text(json, "set_aside", outcome.aside);
         }
-        json_put_bool(&json, "is_repaired", outcome.is_done);
-        json_finish(&json);
+        json_put_bool(json, "is_repaired", outcome.is_done);
+        json_finish(json);
     } else if (err == PYR_OK) {
         outcome_print(&outcome);
     }
-    *ret_damaged = outcome.damaged;
+    session->status =
+        outcome.damaged > 0 && !options->is_confirmed ? err_exit_status(PYR_ERR_CORRUPT) : 0;
     return err;
 }
 
 static enum pyr_err repair_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const struct repair_options *options = session->options;
-    uint32_t damaged = 0;
     if (options->is_confirmed && options->is_dry_run) {
         return err_set(reterr, PYR_ERR_INVALID, "use either --dry-run or --yes, not both");
     }
     struct offline offline;
     TRY(offline_open(session->args.operands[0], &offline, reterr));
-    enum pyr_err err = repair_all(options, &offline, &damaged, reterr);
-    session->status = damaged > 0 && !options->is_confirmed ? err_exit_status(PYR_ERR_CORRUPT) : 0;
+    enum pyr_err err = repair_all(session, &offline, reterr);
     offline_close(&offline);
     return err;
 }
@@ -343,7 +336,7 @@ static const struct args_option repair_table[] = {
     {"accept-loss", NULL, NULL,
      "truncate the WAL even on a cluster node; the cluster may lose acknowledged records",
      ARGS_FLAG, FIELD(accepts_loss)},
-    {"json", NULL, NULL, "print one JSON object", ARGS_FLAG, FIELD(is_json)},
+    JSON_ROW("print one JSON object"),
 };
 
 const struct args_command log_repair_command = {
@@ -358,8 +351,6 @@ const struct args_command log_repair_command = {
         "segment files; check those with pyralog log verify."),
     OPTIONS(repair_table, struct repair_options),
     .operand = "DIR",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog log repair ./data", "pyralog log repair --yes ./data"),
     .run = repair_run,
 };

@@ -9,20 +9,14 @@
 #include "cli/commands.h"
 #include "cli/log/datadir.h"
 
-struct stat_options {
-    bool is_json;
-};
-
 static void stat_json(const struct offline *offline)
 {
-    char id[2 * DIR_STORAGE_ID_BYTES + 1];
-
-    format_hex(offline->dir.storage_id, DIR_STORAGE_ID_BYTES, id);
     struct json json = json_start(stdout);
     json_put_text(&json, "program", "pyralog log stat");
     json_put_int(&json, "format", 1);
     json_put_text(&json, "directory", offline->dir.path);
-    json_put_text(&json, "storage_id", id);
+    json_put_hex(&json, "storage_id",
+                 (struct bytes){offline->dir.storage_id, DIR_STORAGE_ID_BYTES});
     json_put_text(&json, "backend", io_describe(offline->io));
     json_put_uint(&json, "shards", offline->dir.shards);
     json_put_uint(&json, "quarantined", offline->quarantined);
@@ -48,10 +42,9 @@ static void stat_json(const struct offline *offline)
     json_begin_array(&json, "logs");
     for (size_t index = 0; index < offline->log_count; index++) {
         const struct offline_log *log = &offline->logs[index];
-        format_hex(log->id.value, LOG_ID_BYTES, id);
         json_begin_object(&json, NULL);
         json_put_text(&json, "name", log->name);
-        json_put_text(&json, "log_id", id);
+        json_put_hex(&json, "log_id", (struct bytes){log->id.value, LOG_ID_BYTES});
         json_put_uint(&json, "shard", log->shard);
         json_put_int(&json, "offset_first", log->record_start);
         json_put_int(&json, "offset_end", offline_record_offset(log, log->offset_end));
@@ -147,10 +140,9 @@ static void stat_text(const struct offline *offline)
 
 static enum pyr_err stat_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct stat_options *options = session->options;
     struct offline offline;
     TRY(offline_open(session->args.operands[0], &offline, reterr));
-    if (options->is_json) {
+    if (session->is_json) {
         stat_json(&offline);
     } else {
         stat_text(&offline);
@@ -159,11 +151,7 @@ static enum pyr_err stat_run(struct cli_session *session, struct pyr_error *rete
     return PYR_OK;
 }
 
-#define FIELD(name) .field = offsetof(struct stat_options, name)
-
-static const struct args_option stat_table[] = {
-    {"json", NULL, NULL, "print one JSON object", ARGS_FLAG, FIELD(is_json)},
-};
+static const struct args_option stat_table[] = {JSON_ROW("print one JSON object")};
 
 const struct args_command log_stat_command = {
     .words = "pyralog log stat",
@@ -172,10 +160,8 @@ const struct args_command log_stat_command = {
     .about =
         LINES("Shows the logs and WALs in the data directory DIR, and what recovery would replay.",
               "The directory must not be in use, and is not modified."),
-    OPTIONS(stat_table, struct stat_options),
+    COMMON_OPTIONS(stat_table),
     .operand = "DIR",
-    .operands_min = 1,
-    .operands_max = 1,
     .examples = LINES("pyralog log stat ./data", "pyralog log stat --json ./data"),
     .run = stat_run,
 };

@@ -9,6 +9,7 @@
 #include "segment/verify.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
@@ -18,15 +19,9 @@
 #include "cli/log/compare.h"
 #include "cli/log/datadir.h"
 
-struct verify_options {
-    bool is_json;
-};
-
 struct verification {
-    const struct verify_options *options;
     struct offline *offline;
-    struct segment_verify_result
-        *verdict; /* Result for the current log; too large for the stack. */
+    struct segment_verify_result *verdict; /* For the current log; too large for the stack. */
     uint64_t findings;
     uint64_t logs;
     uint64_t segments;
@@ -35,17 +30,24 @@ struct verification {
     uint64_t bytes;
     uint64_t unexplained;
     bool has_heading;
-    struct json json;
+    struct json *json; /* NULL for text output. */
 };
 
 /* Report one finding. @log is NULL for a finding in the WAL. */
-static void report_finding(struct verification *verification, const char *log, const char *text)
+ERR_PRINTF(3, 4)
+
+static void report(struct verification *verification, const char *log, const char *format, ...)
 {
-    if (verification->options->is_json) {
-        json_begin_object(&verification->json, NULL);
-        json_put_text(&verification->json, "log", log ? log : "");
-        json_put_text(&verification->json, "text", text);
-        json_end(&verification->json);
+    char text[2 * PATH_BYTES_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    if (verification->json) {
+        json_begin_object(verification->json, NULL);
+        json_put_text(verification->json, "log", log ? log : "");
+        json_put_text(verification->json, "text", text);
+        json_end(verification->json);
     } else {
         (void)printf("DAMAGED  %s%s%s\n", log ? log : "", log ? ": " : "", text);
     }
@@ -59,15 +61,12 @@ static void wals_verify(struct verification *verification)
     for (uint32_t index = 0; index < offline->wal_count; index++) {
         const struct offline_wal *wal = &offline->wals[index];
         if (wal->end.is_corrupt) {
-            report_finding(verification, NULL, wal->end.reason);
+            report(verification, NULL, "%s", wal->end.reason);
         }
         if (wal->info.checkpoint_copies_bad > 0) {
-            char text[PATH_BYTES_MAX + 96];
-            (void)snprintf(
-                text, sizeof text,
-                "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
-                wal->dir);
-            report_finding(verification, NULL, text);
+            report(verification, NULL,
+                   "'%s/checkpoint': one of its two copies is damaged; recovery will use the other",
+                   wal->dir);
         }
     }
 }
@@ -75,28 +74,23 @@ static void wals_verify(struct verification *verification)
 /* Report inconsistencies between the checkpoint, the WAL and the directory name of @log. */
 static void verify_placement(struct verification *verification, const struct offline_log *log)
 {
-    char text[2 * PATH_BYTES_MAX];
     const struct offline *offline = verification->offline;
     ASSERT(log->shard < offline->dir.shards);
     const char *wal = offline->wals[log->shard].dir;
     if (log->name_wanted[0] != '\0') {
-        (void)snprintf(
-            text, sizeof text,
-            "directory '%s/%s' has the wrong name: the checkpoint in '%s' lists its log as '%s'",
-            offline->dir.path, log->name, wal, log->name_wanted);
-        report_finding(verification, log->name, text);
+        report(verification, log->name,
+               "directory '%s/%s' has the wrong name: the checkpoint in '%s' lists its log as '%s'",
+               offline->dir.path, log->name, wal, log->name_wanted);
     }
     if (log->is_misplaced) {
-        (void)snprintf(text, sizeof text,
-                       "this log is listed in the checkpoint file of the WAL in '%s', but belongs "
-                       "to another shard's WAL",
-                       wal);
-        report_finding(verification, log->name, text);
+        report(verification, log->name,
+               "this log is listed in the checkpoint file of the WAL in '%s', but belongs "
+               "to another shard's WAL",
+               wal);
     }
     if (log->has_gap) {
-        (void)snprintf(text, sizeof text,
-                       "some of this log's entries are missing from the WAL in '%s'", wal);
-        report_finding(verification, log->name, text);
+        report(verification, log->name,
+               "some of this log's entries are missing from the WAL in '%s'", wal);
     }
 }
 
@@ -115,23 +109,20 @@ static enum pyr_err log_verify(struct verification *verification,
     }
     enum pyr_err err = offline_log_verify(verification->offline, log, verdict, reterr);
     if (err == PYR_ERR_NOT_FOUND && !log->has_dir) {
-        report_finding(verification, log->name, reterr->message);
+        report(verification, log->name, "%s", reterr->message);
         return PYR_OK;
     }
     TRY(err);
     if (!log_id_equal(&verdict->metadata.log, &log->id) && verdict->finding_count == 0) {
-        report_finding(verification, log->name, "its directory contains a different log");
+        report(verification, log->name, "its directory contains a different log");
         return PYR_OK;
     }
     uint64_t reported = MIN(verdict->finding_count, SEGMENT_FINDINGS_MAX);
     for (uint64_t index = 0; index < reported; index++) {
-        report_finding(verification, log->name, verdict->findings[index].text);
+        report(verification, log->name, "%s", verdict->findings[index].text);
     }
     if (verdict->finding_count > reported) {
-        char text[64];
-        (void)snprintf(text, sizeof text, "and %" PRIu64 " more",
-                       verdict->finding_count - reported);
-        report_finding(verification, log->name, text);
+        report(verification, log->name, "and %" PRIu64 " more", verdict->finding_count - reported);
     }
     verification->logs++;
     verification->segments += verdict->segments;
@@ -139,7 +130,7 @@ static enum pyr_err log_verify(struct verification *verification,
     verification->records += verdict->records;
     verification->bytes += verdict->bytes;
     verification->unexplained += verdict->unknown;
-    if (!verification->options->is_json) {
+    if (!verification->json) {
         if (!verification->has_heading) {
             verification->has_heading = true;
             (void)printf("%-24s %8s %12s %13s %10s\n", "LOG", "SEGMENTS", "BATCHES", "RECORDS",
@@ -161,25 +152,24 @@ static void summary_print(struct verification *verification, bool is_complete)
     for (size_t index = 0; index < verification->offline->log_count; index++) {
         wal_batches += verification->offline->logs[index].wal_batches;
     }
-    if (verification->options->is_json) {
-        json_end(&verification->json);
-        json_put_uint(&verification->json, "logs", verification->logs);
-        json_put_uint(&verification->json, "segments", verification->segments);
-        json_put_uint(&verification->json, "batches", verification->batches);
-        json_put_uint(&verification->json, "records", verification->records);
-        json_put_uint(&verification->json, "bytes", verification->bytes);
-        json_put_uint(&verification->json, "wal_batches", wal_batches);
-        json_put_uint(&verification->json, "unexplained_files", verification->unexplained);
-        json_put_bool(&verification->json, "passed", is_complete && verification->findings == 0);
-        json_finish(&verification->json);
+    if (verification->json) {
+        json_end(verification->json);
+        json_put_uint(verification->json, "logs", verification->logs);
+        json_put_uint(verification->json, "segments", verification->segments);
+        json_put_uint(verification->json, "batches", verification->batches);
+        json_put_uint(verification->json, "records", verification->records);
+        json_put_uint(verification->json, "bytes", verification->bytes);
+        json_put_uint(verification->json, "wal_batches", wal_batches);
+        json_put_uint(verification->json, "unexplained_files", verification->unexplained);
+        json_put_bool(verification->json, "passed", is_complete && verification->findings == 0);
+        json_finish(verification->json);
         return;
     }
     if (verification->unexplained > 0) {
         (void)printf("%s; recovery will move them to quarantine/\n",
                      plural(verification->unexplained, "unrecognized file").text);
     }
-    (void)printf("%s log%s, %s in segments, %s in the WAL: %s\n",
-                 format_count(verification->logs).text, verification->logs == 1 ? "" : "s",
+    (void)printf("%s, %s in segments, %s in the WAL: %s\n", plural(verification->logs, "log").text,
                  format_bytes(verification->bytes).text, plural(wal_batches, "batch").text,
                  verification->findings > 0 ? "DAMAGED"
                  : is_complete              ? "no damage found"
@@ -190,11 +180,10 @@ static enum pyr_err verify_all(struct verification *verification, struct pyr_err
 {
     const struct offline *offline = verification->offline;
     enum pyr_err err = PYR_OK;
-    if (verification->options->is_json) {
-        verification->json = json_start(stdout);
-        json_put_text(&verification->json, "program", "pyralog log verify");
-        json_put_int(&verification->json, "format", 1);
-        json_begin_array(&verification->json, "findings");
+    if (verification->json) {
+        json_put_text(verification->json, "program", "pyralog log verify");
+        json_put_int(verification->json, "format", 1);
+        json_begin_array(verification->json, "findings");
     }
     wals_verify(verification);
     for (size_t index = 0; index < offline->log_count && err == PYR_OK; index++) {
@@ -206,16 +195,15 @@ static enum pyr_err verify_all(struct verification *verification, struct pyr_err
 
 static enum pyr_err verify_run(struct cli_session *session, struct pyr_error *reterr)
 {
-    const struct verify_options *options = session->options;
     if (session->args.operand_count == 2) {
         bool differ = false;
-        TRY(log_compare_run(session->args.operands, options->is_json, &differ, reterr));
+        TRY(log_compare_run(session->args.operands, session->is_json, &differ, reterr));
         session->status = differ ? err_exit_status(PYR_ERR_CORRUPT) : 0;
         return PYR_OK;
     }
     struct offline offline;
     TRY(offline_open(session->args.operands[0], &offline, reterr));
-    struct verification verification = {.options = options,
+    struct verification verification = {.json = cli_json(session),
                                         .offline = &offline,
                                         .verdict = calloc(1, sizeof *verification.verdict)};
     ASSERT(verification.verdict);
@@ -226,29 +214,22 @@ static enum pyr_err verify_run(struct cli_session *session, struct pyr_error *re
     return err;
 }
 
-#define FIELD(name) .field = offsetof(struct verify_options, name)
-
-static const struct args_option verify_table[] = {
-    {"json", NULL, NULL, "print one JSON object", ARGS_FLAG, FIELD(is_json)},
-};
+static const struct args_option verify_table[] = {JSON_ROW("print one JSON object")};
 
 const struct args_command log_verify_command = {
     .words = "pyralog log verify",
     .summary = "check a data directory for corruption",
     .usage = LINES("pyralog log verify [--json] DIR", "pyralog log verify [--json] DIR OTHER"),
     .about = LINES(
-        "Verifies the data directory DIR: batch checksums, running checksums of logs, indexes and "
-        "the",
-        "WAL. Reports each problem with its file and position, and exits with status 3 if there",
-        "are any. The directory must not be in use, and is not modified.",
+        "Verifies the data directory DIR: batch checksums, running checksums of logs, indexes and",
+        "the WAL. Reports each problem with its file and position, and exits with status 3 if",
+        "there are any. The directory must not be in use, and is not modified.",
         "With OTHER, compares the replicas in two data directories. Batches present in both must",
-        "be identical, as must the checksums of earlier data. The logs may start or end at "
-        "different",
-        "offsets, and uncommitted batches may differ. Compacted replicas must agree on the records",
-        "that both still have, and on the newest record of each key."),
-    OPTIONS(verify_table, struct verify_options),
+        "be identical, as must the checksums of earlier data. The logs may start or end at",
+        "different offsets, and uncommitted batches may differ. Compacted replicas must agree on",
+        "the records that both still have, and on the newest record of each key."),
+    COMMON_OPTIONS(verify_table),
     .operand = "DIR",
-    .operands_min = 1,
     .operands_max = 2,
     .examples = LINES("pyralog log verify ./data",
                       "pyralog log verify --json ./data",

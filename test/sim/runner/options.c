@@ -181,7 +181,6 @@ static const struct args_command sim_program = {
     .usage = sim_usage,
     .about = sim_about,
     .option_count = OPTION_COUNT,
-    .operand = "argument",
     .examples = sim_examples,
     .statuses = sim_statuses,
 };

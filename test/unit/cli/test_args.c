@@ -63,8 +63,6 @@ static const struct args_command command = {.words = "tool",
                                             .options = table,
                                             .option_count = sizeof table / sizeof *table,
                                             .operand = "DIR",
-                                            .operands_min = 1,
-                                            .operands_max = 1,
                                             .examples = no_lines};
 
 /* -- Helpers -- */

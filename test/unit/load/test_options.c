@@ -15,7 +15,7 @@ static enum pyr_err settle(const char *const *words,
         count++;
     }
     *options = (struct load_options){.dir = NULL};
-    enum pyr_err err = args_parse(load_command(), count, words, options, &found, reterr);
+    enum pyr_err err = args_parse(&load_command, count, words, options, &found, reterr);
     return err == PYR_OK ? load_options_validate(options, &found, reterr) : err;
 }
 

@@ -52,9 +52,9 @@ TEST(load_stats, puts_each_operation_into_one_second_of_its_role)
     CHECK_INT(writes->bytes, 1100);
     CHECK_INT(writes->latency.count, 2);
     CHECK_INT(writes->latency.max, 7);
-    CHECK_INT(tally_sample_count(writes), 2);
-    CHECK_INT(tally_sample(writes, 0)->records, 10);
-    CHECK_INT(tally_sample(writes, 1)->records, 1);
+    CHECK_INT(writes->sample_count, 2);
+    CHECK_INT(writes->samples[0].records, 10);
+    CHECK_INT(writes->samples[1].records, 1);
     CHECK_INT(reads->records, 2);
     tear_down(&fixture);
 }
@@ -79,8 +79,8 @@ TEST(load_stats, keeps_a_long_run_as_a_whole)
     load_stats_finish(fixture.stats, fixture.result);
 
     uint64_t end_ns = 0;
-    for (uint64_t index = 0; index < tally_sample_count(writes); index++) {
-        const struct load_sample *sample = tally_sample(writes, index);
+    for (uint64_t index = 0; index < writes->sample_count; index++) {
+        const struct load_sample *sample = &writes->samples[index];
         CHECK_INT(sample->end_ns, end_ns + sample->duration_ns);
         end_ns = sample->end_ns;
         records += sample->records;
@@ -89,8 +89,8 @@ TEST(load_stats, keeps_a_long_run_as_a_whole)
     CHECK_INT(records, SECONDS);
     CHECK_INT(end_ns, SECONDS * SECOND);
     CHECK_INT(worst, 5000);
-    CHECK(tally_sample_count(writes) > LOAD_SAMPLES_MAX / 3);
-    CHECK(tally_sample_count(writes) < LOAD_SAMPLES_MAX);
+    CHECK(writes->sample_count > LOAD_SAMPLES_MAX / 3);
+    CHECK(writes->sample_count < LOAD_SAMPLES_MAX);
     tear_down(&fixture);
 }
 
