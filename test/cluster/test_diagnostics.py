@@ -229,6 +229,7 @@ class Diagnostics(unittest.TestCase):
             "top", "consume orders", "consume --group=care orders", "group list", "group describe care",
             "group reset care orders-0")]
         names = set(re.findall(r'"(\w+)":', json.dumps(printed)))
+        page += (pathlib.Path(__file__).parents[2] / "docs/reference/topic-configuration.md").read_text("utf-8")
         self.assertGreater(len(names), 40)
         self.assertEqual([name for name in sorted(names) if f"`{name}`" not in page], [])
 
