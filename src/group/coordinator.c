@@ -1,8 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Request handling: each call finds the member, checks its generation, and leaves state changes to
- * rebalance.c.
- */
 #include "group/coordinator.h"
 
 #include <string.h>
@@ -233,8 +229,11 @@ static enum group_result group_admits(const struct group *group,
 {
     struct bytes type = {group->type, group->type_bytes};
     bool is_alone = group->member_count == (member != NULL);
-    if (!is_alone &&
-        !(bytes_equal(type, request->type) && protocol_is_common(group, request, member))) {
+    bool is_common = false;
+    for (uint32_t index = 0; index < request->protocol_count && !is_common; index++) {
+        is_common = protocol_is_supported(group, request->protocols[index].name, member);
+    }
+    if (!is_alone && !(bytes_equal(type, request->type) && is_common)) {
         return GROUP_NO_COMMON_PROTOCOL;
     }
     size_t freed = member ? group_member_join_bytes(member) : 0;
@@ -247,7 +246,6 @@ static enum group_result group_admits(const struct group *group,
 /* Hold the join request @wait until the group's state has been saved to `__offsets`. */
 static void park_join(struct group_member *member, struct group_wait *wait, uint64_t now_ns)
 {
-    ASSERT(wait->result == GROUP_PENDING);
     /* The new request supersedes an earlier one. */
     group_wait_complete(&member->joining, GROUP_REBALANCING);
     member->joining = wait;
@@ -358,8 +356,9 @@ bool coordinator_join(struct coordinator *coordinator,
     }
     bool is_restarted = wait->result == GROUP_FENCED;
     member = is_restarted ? instance_find(group, caller->instance) : member;
-    group =
-        group ? group : group_create(coordinator, caller->group, request->owner, caller->now_ns);
+    if (!group) {
+        group = group_create(coordinator, caller->group, request->owner, caller->now_ns);
+    }
     wait->result = group ? group_admits(group, request, member) : GROUP_FULL;
     if (wait->result != GROUP_OK) {
         return true;
@@ -426,8 +425,9 @@ bool coordinator_sync(struct coordinator *coordinator,
     if (group->state == GROUP_STATE_PREPARING_REBALANCE) {
         wait->result = GROUP_REBALANCING;
     } else if (group->state == GROUP_STATE_COMPLETING_REBALANCE) {
-        wait->result =
-            group->leader == member ? store_assignments(group, assignments, count) : GROUP_OK;
+        if (group->leader == member) {
+            wait->result = store_assignments(group, assignments, count);
+        }
         if (wait->result == GROUP_OK) {
             wait->result = GROUP_PENDING;
             wait->member = member;
@@ -553,12 +553,7 @@ uint64_t coordinator_step(struct coordinator *coordinator, uint64_t now_ns)
         }
         next_ns = MIN(group->deadline_ns, next_ns);
     }
-    if (next_ns == UINT64_MAX) {
-        coordinator->due_ns = next_ns;
-        return next_ns;
-    }
-    uint64_t least_ns = now_ns + GROUP_POLL_NS;
-    coordinator->due_ns = MAX(next_ns, least_ns);
+    coordinator->due_ns = MAX(next_ns, now_ns + GROUP_POLL_NS);
     return coordinator->due_ns;
 }
 
@@ -629,7 +624,6 @@ static struct group_member_view member_describe(const struct group_member *membe
 {
     const struct group *group = member->group;
     struct bytes metadata = {0};
-    ASSERT(group->protocol_bytes <= sizeof group->protocol);
     (void)protocol_find(member, (struct bytes){group->protocol, group->protocol_bytes}, &metadata);
     return (struct group_member_view){.member = member->id,
                                       .instance = member->instance,
@@ -661,7 +655,6 @@ bool group_member_find(const struct group *group,
 
 uint32_t coordinator_group_count(const struct coordinator *coordinator)
 {
-    ASSERT(coordinator->names.count <= UINT32_MAX);
     return (uint32_t)coordinator->names.count;
 }
 

@@ -97,7 +97,7 @@ struct group_join_request {
     bool only_reserves_id;
     struct bytes client; /* The client's name and host, for display. */
     struct bytes host;
-    uint32_t owner; /* Of the group, if this request creates it; see share.h. */
+    uint32_t owner; /* The group's owner, if this request creates it; see share.h. */
     uint32_t session_ms;
     uint32_t rebalance_ms;
     struct bytes type;

@@ -160,7 +160,6 @@ static enum pyr_err member_get(struct group *group,
     struct bytes protocols;
     struct bytes assignment;
     struct bytes chosen = {group->protocol, group->protocol_bytes};
-    ASSERT(group->member_count < GROUP_MEMBERS_MAX);
     if (rest->count < MEMBER_HEAD_BYTES) {
         return PYR_ERR_CORRUPT;
     }
@@ -231,8 +230,7 @@ enum pyr_err coordinator_load(struct coordinator *coordinator,
     group->generation = MUTANT(generations_forgotten) ? 0 : head.generation; /* GRP-3 */
     group->state = (enum group_state)head.state;
     size_t at = (size_t)(head.type.data - record.data) + head.type.count;
-    struct bytes rest = {record.data + at, record.count - at};
-    enum pyr_err err = body_get(group, &head, rest, now_ns);
+    enum pyr_err err = body_get(group, &head, bytes_after(record, at), now_ns);
     if (err != PYR_OK) {
         group_destroy(group);
         return err_set(reterr, err, "cannot load the record of group '%.*s'", (int)name.count,

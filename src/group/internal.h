@@ -152,11 +152,10 @@ bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol)
  * support it. */
 bool protocol_find(const struct group_member *member, struct bytes name, struct bytes *ret_data);
 
-/** Return whether some protocol of @request is supported by all members of @group other than
- * @except. */
-bool protocol_is_common(const struct group *group,
-                        const struct group_join_request *request,
-                        const struct group_member *except);
+/** Return whether all members of @group other than @except support the protocol @name. */
+bool protocol_is_supported(const struct group *group,
+                           struct bytes name,
+                           const struct group_member *except);
 
 /** Return a hash of the set of topics that @member subscribes to; 0 unless it is a consumer. */
 uint64_t group_member_topics_hash(const struct group_member *member);

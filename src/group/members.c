@@ -10,6 +10,7 @@
 #include "base/checksum.h"
 #include "base/endian.h"
 #include "group/internal.h"
+#include "kv/entry.h"
 #include "record/consumer_protocol.h"
 
 /* -- Pending requests -- */
@@ -35,19 +36,14 @@ bool coordinator_has_completions(struct coordinator *coordinator)
 
 void group_member_touch(struct group_member *member, uint64_t now_ns)
 {
-    struct group *group = member->group;
-    struct coordinator *coordinator = group->coordinator;
-    ASSERT(member->session_ms > 0);
     member->deadline_ns = now_ns + member->session_ms * NS_PER_MS;
-    group_schedule(group, member->deadline_ns);
-    ASSERT(coordinator->due_ns <= member->deadline_ns);
+    group_schedule(member->group, member->deadline_ns);
 }
 
 /* -- Protocols -- */
 
 bool protocol_next(struct bytes *rest, struct wire_group_protocol *ret_protocol)
 {
-    ASSERT(rest->data || rest->count == 0);
     struct bytes left = *rest;
     if (left.count < sizeof(uint16_t)) {
         return false;
@@ -80,24 +76,18 @@ bool protocol_find(const struct group_member *member, struct bytes name, struct 
     return false;
 }
 
-bool protocol_is_common(const struct group *group,
-                        const struct group_join_request *request,
-                        const struct group_member *except)
+bool protocol_is_supported(const struct group *group,
+                           struct bytes name,
+                           const struct group_member *except)
 {
-    ASSERT(request->protocols || request->protocol_count == 0);
-    for (uint32_t index = 0; index < request->protocol_count; index++) {
-        uint32_t supporters = except != NULL;
-        LIST_FOREACH (node, &group->members) {
-            const struct group_member *member = container_of(node, struct group_member, node);
-            struct bytes metadata;
-            supporters += member != except &&
-                          protocol_find(member, request->protocols[index].name, &metadata);
-        }
-        if (supporters == group->member_count) {
-            return true;
+    LIST_FOREACH (node, &group->members) {
+        const struct group_member *member = container_of(node, struct group_member, node);
+        struct bytes metadata;
+        if (member != except && !protocol_find(member, name, &metadata)) {
+            return false;
         }
     }
-    return false;
+    return true;
 }
 
 static size_t protocols_bytes(const struct group_join_request *request)
@@ -185,13 +175,8 @@ uint64_t group_member_topics_hash(const struct group_member *member)
 
 static int compare_topics(const void *left, const void *right)
 {
-    struct bytes one = ((const struct group_topic *)left)->name;
-    struct bytes other = ((const struct group_topic *)right)->name;
-
-    if (one.count != other.count) {
-        return one.count < other.count ? -1 : 1;
-    }
-    return one.count > 0 ? memcmp(one.data, other.data, one.count) : 0;
+    return kv_compare(((const struct group_topic *)left)->name,
+                      ((const struct group_topic *)right)->name);
 }
 
 /* Return one of the @count sorted @topics that has @name, always the same one, or NULL. */
@@ -293,7 +278,6 @@ bool group_member_set_assignment(struct group_member *member, struct bytes assig
 {
     struct io *io = member->group->coordinator->io;
     uint8_t *assignment_copy = NULL;
-    ASSERT(assignment.data || assignment.count == 0);
     if (assignment.count > 0) {
         assignment_copy = io_alloc(io, assignment.count, 1);
         if (!assignment_copy) {

@@ -69,7 +69,7 @@ struct group_summary {
     uint32_t rows;
     uint32_t owner;
     uint64_t bytes;
-    int64_t time_ms; /* Of the last write. */
+    int64_t time_ms; /* The time of the group's last write. */
 };
 
 static struct bytes key_bytes(const struct row_key *key)
@@ -193,9 +193,7 @@ enum pyr_err offsets_create(struct io *io,
 void offsets_destroy(struct offsets *offsets)
 {
     if (offsets) {
-        kv_local_table_clear(&offsets->rows);
-        kv_map_clear(&offsets->groups);
-        kv_map_clear(&offsets->idle);
+        offsets_reset(offsets, 0);
         io_free(offsets->io, offsets);
     }
 }
@@ -342,8 +340,7 @@ static void read_row(const struct kv_entry *entry, struct wire_group_offset *ret
     ret_row->partition = (int32_t)get_be32(tail + TOPIC_ID_BYTES);
     ret_row->offset = (int64_t)get_le64(value.data + 1);
     ret_row->epoch = (int32_t)get_le32(value.data + ROW_EPOCH_POSITION);
-    ret_row->metadata = (struct bytes){.data = value.data + ROW_VALUE_BYTES_MIN,
-                                       .count = value.count - ROW_VALUE_BYTES_MIN};
+    ret_row->metadata = bytes_after(value, ROW_VALUE_BYTES_MIN);
 }
 
 bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row)
@@ -631,8 +628,7 @@ enum pyr_err offsets_expire(const struct offsets *offsets,
         *ret_batch = (struct offsets_batch){.expected_end = offsets->offset_end};
         return PYR_OK;
     }
-    struct bytes group = {.data = oldest.key.data + IDLE_TIME_BYTES,
-                          .count = oldest.key.count - IDLE_TIME_BYTES};
+    struct bytes group = bytes_after(oldest.key, IDLE_TIME_BYTES);
     struct bytes members = {0};
     if (!offsets_members(offsets, group, &members) || !offsets_has_members(offsets, group)) {
         TRY(offsets_delete_group(offsets, group, now_ms, memory, ret_batch, reterr));

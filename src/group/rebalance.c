@@ -59,7 +59,6 @@ void group_rebalance_start(struct group *group, uint64_t now_ns)
 static bool remove_late_members(struct group *group)
 {
     bool has_any = false;
-    ASSERT(group->state == GROUP_STATE_PREPARING_REBALANCE);
     LIST_FOREACH (node, &group->members) {
         struct group_member *member = container_of(node, struct group_member, node);
         if (!member->has_joined && member->instance.count == 0) {
@@ -71,28 +70,6 @@ static bool remove_late_members(struct group *group)
     return has_any;
 }
 
-static bool is_supported_by_all(const struct group *group, struct bytes name)
-{
-    LIST_FOREACH (node, &group->members) {
-        const struct group_member *member = container_of(node, struct group_member, node);
-        struct bytes metadata;
-        if (!protocol_find(member, name, &metadata)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Return the index of @name among the @count @names, or @count if it is absent. */
-static uint32_t name_find(const struct bytes *names, uint32_t count, struct bytes name)
-{
-    uint32_t index = 0;
-    while (index < count && !bytes_equal(names[index], name)) {
-        index++;
-    }
-    return index;
-}
-
 /* Return the index of the protocol that @member prefers among the @count @names. */
 static uint32_t preferred_protocol(const struct group_member *member,
                                    const struct bytes *names,
@@ -101,7 +78,10 @@ static uint32_t preferred_protocol(const struct group_member *member,
     struct bytes rest = member->protocols;
     struct wire_group_protocol protocol;
     while (protocol_next(&rest, &protocol)) {
-        uint32_t index = name_find(names, count, protocol.name);
+        uint32_t index = 0;
+        while (index < count && !bytes_equal(names[index], protocol.name)) {
+            index++;
+        }
         if (index < count) {
             return index;
         }
@@ -119,7 +99,7 @@ struct bytes group_elect_protocol(const struct group *group)
     struct bytes rest = first->protocols;
     struct wire_group_protocol protocol;
     while (name_count < GROUP_PROTOCOLS_MAX && protocol_next(&rest, &protocol)) {
-        if (is_supported_by_all(group, protocol.name)) {
+        if (protocol_is_supported(group, protocol.name, NULL)) {
             names[name_count++] = protocol.name;
         }
     }
@@ -203,7 +183,6 @@ void group_rebalance_try_complete(struct group *group, uint64_t now_ns)
 static bool has_timed_out(const struct group_member *member, uint64_t now_ns)
 {
     const struct group *group = member->group;
-    ASSERT(!group->is_saving);
     if (member->joining || member->syncing) {
         return false;
     }

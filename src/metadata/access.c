@@ -8,10 +8,8 @@ enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                   struct pyr_error *reterr)
 {
     uint32_t count = metadata_image_counts(ctx->meta).access_entries;
-    bool is_retry = false;
-
-    TRY(cluster_begin_alteration(ctx, id, &is_retry, ret_result, reterr));
-    if (is_retry) {
+    TRY(cluster_begin_alteration(ctx, id, ret_result, reterr));
+    if (ret_result->is_retry) {
         return PYR_OK;
     }
     for (uint32_t index = 0; index < changes.count; index++) {

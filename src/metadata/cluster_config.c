@@ -248,10 +248,8 @@ enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
                                   struct pyr_error *reterr)
 {
     struct cluster_config config = cluster_config_load(ctx->meta);
-    bool is_retry = false;
-
-    TRY(cluster_begin_alteration(ctx, id, &is_retry, ret_result, reterr));
-    if (is_retry) {
+    TRY(cluster_begin_alteration(ctx, id, ret_result, reterr));
+    if (ret_result->is_retry) {
         return PYR_OK;
     }
     for (enum cluster_config_key key = 0; key < CLUSTER_CONFIG_COUNT; key++) {

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "base/strbuf.h"
 
 /* Decommissioning starts no new reassignment while this many are in progress. */
@@ -47,8 +46,6 @@ enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
                                        struct pyr_error *reterr)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_NODE};
-    struct controller_result result;
-
     if (!metadata_image_node(ctx->meta, node, &record.as.node)) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the cluster has no node %" PRId32, node.value);
     }
@@ -58,14 +55,8 @@ enum pyr_err cluster_node_decommission(const struct controller_ctx *ctx,
         err_wrap(reterr, "node %" PRId32 " cannot be decommissioned", node.value); /* DRN-1 */
         return PYR_ERR_CONDITION;
     }
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    if (!is_same) {
-        record.as.node.is_decommissioning = !cancel;
-        TRY(controller_result_add(&result, &record, reterr));
-    }
-    controller_result_finish(&result);
-    *ret_result = result;
-    return PYR_OK;
+    record.as.node.is_decommissioning = !cancel;
+    return cluster_write_record(ctx, is_same ? NULL : &record, ret_result, reterr);
 }
 
 /* -- Moving replicas off a node -- */
@@ -269,7 +260,6 @@ static enum pyr_err partition_resize(struct drain *drain,
     /* A working copy; only the node ids of its replicas are used. */
     struct cluster_partition next = *partition;
     struct node_id nodes[REPLICATION_FACTOR_MAX];
-    ASSERT(count >= 1);
 
     while (next.replica_count > count ||
            count_lost(drain->ctx->meta, next.replicas, next.replica_count) > 0) {

@@ -77,7 +77,6 @@ static void count_partition(struct metadata_image *meta,
 /* Add @record to the counters (@change is 1) or remove it from them (-1). */
 static void count(struct metadata_image *meta, const struct metadata_record *record, int32_t change)
 {
-    ASSERT(!record->is_tombstone);
     uint32_t step = (uint32_t)change; /* Unsigned wraparound makes -1 work. */
     switch (record->kind) {
     case METADATA_RECORD_NODE:
@@ -101,9 +100,7 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
         meta->counts.access_entries += step;
         break;
     case METADATA_RECORD_PRODUCER_BLOCK: /* These records are never deleted. */
-        if (record->as.block.end > meta->producer_ids_end) {
-            meta->producer_ids_end = record->as.block.end;
-        }
+        meta->producer_ids_end = MAX(meta->producer_ids_end, record->as.block.end);
         break;
     case METADATA_RECORD_SETTING:
     case METADATA_RECORD_UNKNOWN:
@@ -139,7 +136,6 @@ static enum pyr_err replace(struct metadata_image *meta,
                             struct bytes value,
                             struct pyr_error *reterr)
 {
-    ASSERT(!meta->has_failed);
     const struct kv_change change = {.key = key,
                                      .value = value,
                                      .is_deletion = record->is_tombstone};

@@ -52,7 +52,7 @@ static struct index_key hosted_key(const struct cluster_partition *partition, in
     return key;
 }
 
-struct index_key index_copyset_key(const struct cluster_partition *partition)
+static struct index_key copyset_key(const struct cluster_partition *partition)
 {
     ASSERT(partition->replica_count >= 1);
     ASSERT(partition->replica_count <= REPLICATION_FACTOR_MAX);
@@ -94,14 +94,14 @@ static struct index_key inactive_key(const struct cluster_topic *topic)
     return key;
 }
 
-static struct index_key name_key(const struct cluster_topic *topic)
+struct index_key index_name_key(const char *name)
 {
     struct index_key key = index_key(INDEX_NAME);
-    index_key_add(&key, topic->name, strlen(topic->name));
+    index_key_add(&key, name, strlen(name));
     return key;
 }
 
-static struct index_key request_key(const struct cluster_request *request)
+struct index_key index_request_key(const struct cluster_request *request)
 {
     ASSERT(request->time_ms >= 0);
     struct index_key key = index_key(INDEX_REQUEST);
@@ -117,7 +117,7 @@ static enum pyr_err count_copyset(struct kv_map *index,
                                   int32_t change,
                                   struct pyr_error *reterr)
 {
-    struct index_key key = index_copyset_key(partition);
+    struct index_key key = copyset_key(partition);
     struct kv_view view;
     bool is_found = kv_map_get(index, index_key_bytes(&key), &view);
     uint32_t count = is_found ? get_le32(view.value.data) : 0;
@@ -143,7 +143,7 @@ static enum pyr_err put_topic(struct kv_map *index,
                               struct pyr_error *reterr)
 {
     if (topic->state == CLUSTER_TOPIC_ACTIVE) {
-        struct index_key key = name_key(topic);
+        struct index_key key = index_name_key(topic->name);
         return kv_map_put(index, index_key_bytes(&key),
                           (struct bytes){topic->id.value, TOPIC_ID_BYTES}, 0, reterr);
     }
@@ -170,23 +170,16 @@ enum pyr_err index_put(struct kv_map *index,
                        struct pyr_error *reterr)
 {
     ASSERT(!record->is_tombstone);
-    switch (record->kind) {
+    switch ((int)record->kind) {
     case METADATA_RECORD_TOPIC:
         return put_topic(index, &record->as.topic, reterr);
     case METADATA_RECORD_PARTITION:
         return put_partition(index, &record->as.partition, reterr);
     case METADATA_RECORD_REQUEST:
-        return put_row(index, request_key(&record->as.request), reterr);
-    case METADATA_RECORD_PRODUCER_BLOCK:
-    case METADATA_RECORD_ACCESS:
-    case METADATA_RECORD_SETTING:
-    case METADATA_RECORD_UNKNOWN:
-    case METADATA_RECORD_CLUSTER:
-    case METADATA_RECORD_NODE:
-    case METADATA_RECORD_PEER:
-        break;
+        return put_row(index, index_request_key(&record->as.request), reterr);
+    default:
+        return PYR_OK;
     }
-    return PYR_OK;
 }
 
 static void delete_row(struct kv_map *index, struct index_key key)
@@ -198,7 +191,7 @@ static void delete_row(struct kv_map *index, struct index_key key)
 
 static void delete_topic(struct kv_map *index, const struct cluster_topic *topic)
 {
-    struct index_key name = name_key(topic);
+    struct index_key name = index_name_key(topic->name);
     struct kv_view view;
     if (topic->state != CLUSTER_TOPIC_ACTIVE) {
         delete_row(index, deleted_key(topic));
@@ -212,7 +205,7 @@ static void delete_topic(struct kv_map *index, const struct cluster_topic *topic
 void index_delete(struct kv_map *index, const struct metadata_record *record)
 {
     ASSERT(!record->is_tombstone);
-    switch (record->kind) {
+    switch ((int)record->kind) {
     case METADATA_RECORD_TOPIC:
         delete_topic(index, &record->as.topic);
         break;
@@ -224,15 +217,9 @@ void index_delete(struct kv_map *index, const struct metadata_record *record)
         }
         break;
     case METADATA_RECORD_REQUEST:
-        delete_row(index, request_key(&record->as.request));
+        delete_row(index, index_request_key(&record->as.request));
         break;
-    case METADATA_RECORD_PRODUCER_BLOCK:
-    case METADATA_RECORD_ACCESS:
-    case METADATA_RECORD_SETTING:
-    case METADATA_RECORD_UNKNOWN:
-    case METADATA_RECORD_CLUSTER:
-    case METADATA_RECORD_NODE:
-    case METADATA_RECORD_PEER:
+    default:
         break;
     }
 }

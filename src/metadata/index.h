@@ -53,8 +53,11 @@ void index_key_add_number(struct index_key *key, uint64_t value, size_t count);
 /** Return the bytes of @key. The result points into @key. */
 struct bytes index_key_bytes(const struct index_key *key);
 
-/** Return the index key that identifies the set of nodes that host @partition's replicas. */
-struct index_key index_copyset_key(const struct cluster_partition *partition);
+/** Return the key of the active topic @name. */
+struct index_key index_name_key(const char *name);
+
+/** Return the key that orders @request by its age. */
+struct index_key index_request_key(const struct cluster_request *request);
 
 /** Add the index entries for @record to @index. Fails like kv_map_put. */
 MUST_CHECK enum pyr_err index_put(struct kv_map *index,

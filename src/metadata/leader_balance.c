@@ -39,7 +39,6 @@ static bool is_in_round(const struct balance *balance, const struct log_id *log)
 /* End the current round if it has timed out, or if none of its transfers is left. */
 static void check_round(struct balance *balance, size_t left_count, uint64_t now_ns)
 {
-    ASSERT(balance->is_moving);
     bool is_late = now_ns > balance->started_ns + balance->timing.timeout_ns;
     if (left_count > 0 && !is_late) {
         return;

@@ -9,24 +9,6 @@
 /* Maximum number of partitions that one metadata batch reassigns to a node's new disk. */
 enum { DISK_REASSIGNMENTS_MAX = 2000 };
 
-/* Build a controller result whose batch contains @record. If @is_known, the metadata already has
- * the record, and the batch is left empty. */
-static enum pyr_err build_result(const struct controller_ctx *ctx,
-                                 const struct metadata_record *record,
-                                 bool is_known,
-                                 struct controller_result *ret_result,
-                                 struct pyr_error *reterr)
-{
-    struct controller_result result;
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    if (!is_known) {
-        TRY(controller_result_add(&result, record, reterr));
-    }
-    controller_result_finish(&result);
-    *ret_result = result;
-    return PYR_OK;
-}
-
 enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
                                const struct cluster_identity *self,
                                struct controller_result *ret_result,
@@ -50,7 +32,7 @@ enum pyr_err cluster_bootstrap(const struct controller_ctx *ctx,
                        known.name, self->name);
     }
     struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER, .as.self = *self};
-    return build_result(ctx, &record, is_known, ret_result, reterr);
+    return cluster_write_record(ctx, is_known ? NULL : &record, ret_result, reterr);
 }
 
 /* Record that @partition's replica on @node is now on the node's current disk. Returns false if
@@ -155,7 +137,7 @@ enum pyr_err cluster_node_register(const struct controller_ctx *ctx,
     struct metadata_record record = {.kind = METADATA_RECORD_NODE, .as.node = *node};
     /* Only an operator changes this flag. */
     record.as.node.is_decommissioning = is_found && known.is_decommissioning;
-    return build_result(ctx, &record, is_known, ret_result, reterr);
+    return cluster_write_record(ctx, is_known ? NULL : &record, ret_result, reterr);
 }
 
 enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
@@ -180,5 +162,5 @@ enum pyr_err cluster_allocate_producer_ids(const struct controller_ctx *ctx,
                                                         .nonce = nonce,
                                                         .first = first,
                                                         .end = first + PRODUCER_BLOCK_IDS}};
-    return build_result(ctx, &record, is_known, ret_result, reterr);
+    return cluster_write_record(ctx, is_known ? NULL : &record, ret_result, reterr);
 }

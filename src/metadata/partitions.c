@@ -129,21 +129,29 @@ static void put_live_replicas_first(const struct controller_ctx *ctx,
     }
 }
 
-/* A replica derives its first membership configuration from the replication factor that @topic was
- * created with. So if the factor has changed since, create the new @partition with the original
- * factor and reassign it to the current one. Each of the two replica sets takes as many nodes as it
- * needs from the start of the partition's replica list. */
-static enum pyr_err apply_initial_replication_factor(const struct controller_ctx *ctx,
-                                                     const struct cluster_topic *topic,
-                                                     struct cluster_partition *partition,
-                                                     struct pyr_error *reterr)
+/* Add the new partition @record to @result.
+ *
+ * A replica derives its first membership configuration from the replication factor that @topic was
+ * created with. So if the factor has changed since, create the partition with the original factor
+ * and reassign it to the current one. Each of the two replica sets takes as many nodes as it needs
+ * from the start of the partition's replica list. */
+static enum pyr_err add_partition(const struct controller_ctx *ctx,
+                                  const struct cluster_topic *topic,
+                                  const struct cluster_assignment *assignment,
+                                  struct metadata_record *record,
+                                  struct controller_result *result,
+                                  struct pyr_error *reterr)
 {
+    struct cluster_partition *partition = &record->as.partition;
     int32_t first_count = topic->initial_rules.voter_count;
     int32_t count = topic->rules.voter_count;
     struct node_id nodes[REPLICATION_FACTOR_MAX];
     ASSERT(partition->replica_count >= count);
+    if (first_count > 0 && first_count != count && assignment->partition_count == 0) {
+        put_live_replicas_first(ctx, partition);
+    }
     if (first_count == 0 || first_count == count || first_count > partition->replica_count) {
-        return PYR_OK;
+        return controller_result_add(result, record, reterr);
     }
     for (int32_t position = 0; position < count; position++) {
         nodes[position] = partition->replicas[position].node;
@@ -152,7 +160,8 @@ static enum pyr_err apply_initial_replication_factor(const struct controller_ctx
         partition->replicas[position] = (struct replica_id){.node = {0}};
     }
     partition->replica_count = first_count;
-    return cluster_partition_assign(ctx->meta, nodes, count, partition, reterr);
+    TRY(cluster_partition_assign(ctx->meta, nodes, count, partition, reterr));
+    return controller_result_add(result, record, reterr);
 }
 
 enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
@@ -181,15 +190,8 @@ enum pyr_err cluster_partitions_add(const struct controller_ctx *ctx,
             .as.partition = {.topic = topic->id, .number = number, .replica_count = most}};
         err = choose_replicas(ctx, placement, assignment, (uint32_t)(number - first),
                               &record.as.partition, reterr);
-        if (err != PYR_OK) {
-            break;
-        }
-        if (first_count > 0 && first_count != count && assignment->partition_count == 0) {
-            put_live_replicas_first(ctx, &record.as.partition);
-        }
-        err = apply_initial_replication_factor(ctx, topic, &record.as.partition, reterr);
         if (err == PYR_OK) {
-            err = controller_result_add(result, &record, reterr);
+            err = add_partition(ctx, topic, assignment, &record, result, reterr);
         }
     }
     placement_destroy(placement);

@@ -58,21 +58,19 @@ enum pyr_err cluster_purge_expired_topics(const struct controller_ctx *ctx,
 {
     ASSERT(grace_ms >= 0);
 
-    struct controller_result result;
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    struct cluster_topic *topic = &result.topic;
+    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
+    struct cluster_topic *topic = &ret_result->topic;
     if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_DELETED, topic) &&
         topic->since_ms <= ctx->now_ms - grace_ms) {
-        TRY(add_purge_records(ctx, &result, reterr));
+        TRY(add_purge_records(ctx, ret_result, reterr));
     } else if (metadata_image_oldest_topic(ctx->meta, CLUSTER_TOPIC_PURGED, topic) &&
                (topic->since_ms <= ctx->now_ms - CLUSTER_TOMBSTONE_MS ||
                 metadata_image_counts(ctx->meta).topics_purged > CLUSTER_TOMBSTONES_MAX)) {
         struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
                                          .is_tombstone = true,
                                          .as.topic = *topic};
-        TRY(controller_result_add(&result, &record, reterr));
+        TRY(controller_result_add(ret_result, &record, reterr));
     }
-    controller_result_finish(&result);
-    *ret_result = result;
+    controller_result_finish(ret_result);
     return PYR_OK;
 }

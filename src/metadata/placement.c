@@ -5,10 +5,8 @@
 
 #include "base/assert.h"
 
-/* A copyset is a set of nodes that together hold a partition's replicas. Its load is the total
- * number of replicas on those nodes. To balance load, placement creates a new copyset only if its
- * load would be more than SLACK_REPLICAS below that of the best existing copyset. Smaller
- * differences arise by chance. */
+/* To balance load, a new copyset is created only if its nodes host over this many replicas fewer
+ * than those of the best existing one. Smaller differences arise by chance. */
 #define SLACK_REPLICAS 8
 
 /* Marks the end of a linked list of copysets (replica sets). */
@@ -22,8 +20,7 @@ struct placed_node {
     uint32_t copyset_first; /* Head of the list of copysets (replica sets) with this node. */
 };
 
-/* A copyset: a set of nodes that together hold the replicas of a partition. Each node has a linked
- * list of the copysets that it is in; next[i] continues the list of nodes[i]. */
+/* Each node has a linked list of its copysets; next[i] continues the list of nodes[i]. */
 struct placed_copyset {
     int32_t nodes[REPLICATION_FACTOR_MAX];
     uint32_t next[REPLICATION_FACTOR_MAX];
@@ -123,8 +120,6 @@ static int32_t rack_nodes_max(const struct placement *placement)
 
 static bool are_partners(const struct placement *placement, int32_t left, int32_t right)
 {
-    ASSERT(left < placement->node_count);
-    ASSERT(right < placement->node_count);
     return (placement->partners[left][right / 64] >> (right % 64) & 1) != 0;
 }
 
@@ -140,8 +135,7 @@ static void make_partners(struct placement *placement, const struct choice *choi
     }
 }
 
-/* Remember the nodes in @choice as a copyset: a set of nodes that later partitions can reuse for
- * their replicas. If the copyset table is full, @choice is used for one partition only. */
+/* Remember @choice for later partitions, unless the table of copysets is full. */
 static void keep_copyset(struct placement *placement, const struct choice *choice)
 {
     ASSERT(choice->count == placement->replica_count);
@@ -255,7 +249,6 @@ static struct choice make_copyset(const struct placement *placement,
                                   int32_t first,
                                   bool wants_partners)
 {
-    ASSERT(first < placement->node_count);
     struct choice choice = {.count = 1, .nodes = {first}};
     while (choice.count < placement->replica_count) {
         int32_t member = best_member(placement, &choice, wants_partners, prng);
@@ -264,8 +257,7 @@ static struct choice make_copyset(const struct placement *placement,
     return choice;
 }
 
-/* Return whether the proposed replica set @choice gives its first node a new partner. Two nodes are
- * partners if they are already together in some replica set. */
+/* Return whether @choice gives its first node a new partner. */
 static bool has_new_partner(const struct placement *placement, const struct choice *choice)
 {
     bool has_new = false;
@@ -284,13 +276,11 @@ static uint64_t total_replicas(const struct placement *placement, const struct c
     return sum;
 }
 
-/* Store in @ret_choice the least loaded copyset (set of nodes that share a partition) that includes
- * node @first. Returns false if the node is in no copyset. */
+/* Find the least loaded copyset that includes node @first. Returns false if there is none. */
 static bool find_copyset(const struct placement *placement,
                          int32_t first,
                          struct choice *ret_choice)
 {
-    ASSERT(first < placement->node_count);
     uint64_t least = UINT64_MAX;
     uint32_t number = placement->nodes[first].copyset_first;
     while (number != NO_COPYSET) {

@@ -2,18 +2,18 @@
 /*
  * Lookups and iteration over the metadata image.
  */
-#include <inttypes.h>
 
 #include "base/assert.h"
 #include "base/endian.h"
 #include "metadata/image_internal.h"
 #include "metadata/index.h"
 
-/* Look up the record with the key of @wanted, of which only the key fields need to be set. Returns
- * whether it exists. */
+/* Look up the record with the key of @wanted, of which only the key fields need to be set. If it
+ * exists, copy its member of the union `as`, which has @bytes, to @ret_item and return true. */
 static bool find(const struct metadata_image *meta,
                  struct metadata_record wanted,
-                 struct metadata_record *ret_record)
+                 void *ret_item,
+                 size_t bytes)
 {
     wanted.is_tombstone = true;
     struct metadata_encoded_record raw;
@@ -23,22 +23,19 @@ static bool find(const struct metadata_image *meta,
     if (!entry) {
         return false;
     }
-    *ret_record = metadata_image_decode_entry(entry);
-    ASSERT(ret_record->kind == wanted.kind);
-    if (ret_record->kind == METADATA_RECORD_TOPIC) {
-        ret_record->as.topic.version = (uint64_t)kv_entry_version(entry) + 1;
+    struct metadata_record found = metadata_image_decode_entry(entry);
+    ASSERT(found.kind == wanted.kind);
+    if (found.kind == METADATA_RECORD_TOPIC) {
+        found.as.topic.version = (uint64_t)kv_entry_version(entry) + 1;
     }
+    memcpy(ret_item, &found.as, bytes);
     return true;
 }
 
 bool metadata_image_cluster(const struct metadata_image *meta, struct cluster_identity *ret_self)
 {
-    struct metadata_record record;
-    if (!find(meta, (struct metadata_record){.kind = METADATA_RECORD_CLUSTER}, &record)) {
-        return false;
-    }
-    *ret_self = record.as.self;
-    return true;
+    struct metadata_record record = {.kind = METADATA_RECORD_CLUSTER};
+    return find(meta, record, ret_self, sizeof *ret_self);
 }
 
 bool metadata_image_node(const struct metadata_image *meta,
@@ -46,11 +43,8 @@ bool metadata_image_node(const struct metadata_image *meta,
                          struct cluster_node *ret_node)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_NODE, .as.node.id = id};
-    if (id.value < 1 || id.value >= EPOCH_NODES || !find(meta, record, &record)) {
-        return false;
-    }
-    *ret_node = record.as.node;
-    return true;
+    return id.value >= 1 && id.value < EPOCH_NODES &&
+           find(meta, record, ret_node, sizeof *ret_node);
 }
 
 bool metadata_image_peer(const struct metadata_image *meta,
@@ -58,11 +52,7 @@ bool metadata_image_peer(const struct metadata_image *meta,
                          struct cluster_peer *ret_peer)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_PEER, .as.peer.id = id};
-    if (!find(meta, record, &record)) {
-        return false;
-    }
-    *ret_peer = record.as.peer;
-    return true;
+    return find(meta, record, ret_peer, sizeof *ret_peer);
 }
 
 bool metadata_image_producer_block(const struct metadata_image *meta,
@@ -70,11 +60,7 @@ bool metadata_image_producer_block(const struct metadata_image *meta,
                                    struct cluster_producer_block *ret_block)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_PRODUCER_BLOCK, .as.block.node = id};
-    if (!find(meta, record, &record)) {
-        return false;
-    }
-    *ret_block = record.as.block;
-    return true;
+    return find(meta, record, ret_block, sizeof *ret_block);
 }
 
 int64_t metadata_image_producer_ids_end(const struct metadata_image *meta)
@@ -87,11 +73,7 @@ bool metadata_image_topic(const struct metadata_image *meta,
                           struct cluster_topic *ret_topic)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic.id = *id};
-    if (!find(meta, record, &record)) {
-        return false;
-    }
-    *ret_topic = record.as.topic;
-    return true;
+    return find(meta, record, ret_topic, sizeof *ret_topic);
 }
 
 /* Look up the topic whose id is stored in the last TOPIC_ID_BYTES of @bytes. */
@@ -113,8 +95,7 @@ bool metadata_image_topic_by_name(const struct metadata_image *meta,
     if (count > TOPIC_NAME_BYTES_MAX) {
         return false;
     }
-    struct index_key key = index_key(INDEX_NAME);
-    index_key_add(&key, name, count);
+    struct index_key key = index_name_key(name);
     struct kv_view view;
     return kv_map_get(&meta->index, index_key_bytes(&key), &view) &&
            topic_at_end(meta, view.value, ret_topic);
@@ -158,11 +139,8 @@ bool metadata_image_partition(const struct metadata_image *meta,
 {
     struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
                                      .as.partition = {.topic = *topic, .number = number}};
-    if (number < 0 || number >= TOPIC_PARTITIONS_MAX || !find(meta, record, &record)) {
-        return false;
-    }
-    *ret_partition = record.as.partition;
-    return true;
+    return number >= 0 && number < TOPIC_PARTITIONS_MAX &&
+           find(meta, record, ret_partition, sizeof *ret_partition);
 }
 
 bool metadata_image_partition_by_log(const struct metadata_image *meta,
@@ -179,11 +157,7 @@ bool metadata_image_request(const struct metadata_image *meta,
                             struct cluster_request *ret_request)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_REQUEST, .as.request.id = *id};
-    if (!find(meta, record, &record)) {
-        return false;
-    }
-    *ret_request = record.as.request;
-    return true;
+    return find(meta, record, ret_request, sizeof *ret_request);
 }
 
 bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_node *node)
@@ -214,17 +188,13 @@ bool metadata_image_next_node(const struct metadata_image *meta, struct cluster_
 bool metadata_image_setting(const struct metadata_image *meta, struct cluster_setting *setting)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_SETTING, .as.setting = *setting};
-    if (!find(meta, record, &record)) {
-        return false;
-    }
-    *setting = record.as.setting;
-    return true;
+    return find(meta, record, setting, sizeof *setting);
 }
 
 bool metadata_image_has_access(const struct metadata_image *meta, const struct wire_access *entry)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_ACCESS, .as.access = *entry};
-    return find(meta, record, &record);
+    return find(meta, record, &record.as.access, sizeof record.as.access);
 }
 
 bool metadata_image_next_access(const struct metadata_image *meta, struct wire_access *entry)
@@ -245,10 +215,7 @@ bool metadata_image_next_access(const struct metadata_image *meta, struct wire_a
 
 bool metadata_image_next_request(const struct metadata_image *meta, struct cluster_request *request)
 {
-    ASSERT(request->time_ms >= 0);
-    struct index_key key = index_key(INDEX_REQUEST);
-    index_key_add_number(&key, (uint64_t)request->time_ms, sizeof(uint64_t));
-    index_key_add(&key, request->id.value, REQUEST_ID_BYTES);
+    struct index_key key = index_request_key(request);
     struct kv_view view;
     if (!kv_map_after(&meta->index, index_key_bytes(&key), &view) ||
         view.key.data[0] != INDEX_REQUEST) {
@@ -262,8 +229,7 @@ bool metadata_image_next_request(const struct metadata_image *meta, struct clust
 bool metadata_image_next_topic(const struct metadata_image *meta, struct cluster_topic *topic)
 {
     ASSERT(strnlen(topic->name, sizeof topic->name) < sizeof topic->name);
-    struct index_key key = index_key(INDEX_NAME);
-    index_key_add(&key, topic->name, strlen(topic->name));
+    struct index_key key = index_name_key(topic->name);
     struct kv_view view;
     return kv_map_after(&meta->index, index_key_bytes(&key), &view) &&
            view.key.data[0] == INDEX_NAME && topic_at_end(meta, view.value, topic);
@@ -300,7 +266,6 @@ bool metadata_image_next_hosted(const struct metadata_image *meta,
 
 bool metadata_image_next_copyset(const struct metadata_image *meta, struct cluster_copyset *copyset)
 {
-    ASSERT(copyset->node_count >= 0);
     ASSERT(copyset->node_count <= REPLICATION_FACTOR_MAX);
     struct index_key key = index_key(INDEX_COPYSET);
     index_key_add_number(&key, (uint64_t)copyset->node_count, 1);

@@ -46,7 +46,6 @@ static struct replica_id replica_identity(const struct cluster_partition *before
     bool is_already_assigned =
         current && !is_obsolete && storage_id_same_disk(&current->storage, &node->storage);
     uint32_t assignment_epoch = MUTANT(assignment_epoch_reused) ? 0 : move; /* MOV-2 */
-    ASSERT(move > 0);
     return is_already_assigned
                ? *current
                : (struct replica_id){node->id,
@@ -182,19 +181,14 @@ static enum pyr_err plan_reassignment(const struct controller_ctx *ctx,
 
     TRY(cluster_partition_check_reassignment(ctx, topic, partition, move, reterr));
     TRY(cluster_partition_assign(ctx->meta, move->nodes, move->node_count, partition, reterr));
-    struct controller_result result;
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
-    result.topic = *topic;
     partition->rate_code = encode_rate(move->bytes_per_s);
-    if (before.reassignments != partition->reassignments ||
-        before.rate_code != partition->rate_code ||
-        memcmp(before.replicas, partition->replicas, sizeof before.replicas) != 0) {
-        const struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
-                                               .as.partition = *partition};
-        TRY(controller_result_add(&result, &record, reterr));
-    }
-    controller_result_finish(&result);
-    *ret_result = result;
+    bool is_same = before.reassignments == partition->reassignments &&
+                   before.rate_code == partition->rate_code &&
+                   memcmp(before.replicas, partition->replicas, sizeof before.replicas) == 0;
+    const struct metadata_record record = {.kind = METADATA_RECORD_PARTITION,
+                                           .as.partition = *partition};
+    TRY(cluster_write_record(ctx, is_same ? NULL : &record, ret_result, reterr));
+    ret_result->topic = *topic;
     return PYR_OK;
 }
 
@@ -266,9 +260,7 @@ enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
                                             struct controller_result *ret_result,
                                             struct pyr_error *reterr)
 {
-    struct controller_result result;
-
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
+    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
     for (uint32_t index = 0; index < count; index++) {
         struct metadata_record record = {.kind = METADATA_RECORD_PARTITION};
         struct cluster_partition *partition = &record.as.partition;
@@ -277,10 +269,9 @@ enum pyr_err cluster_complete_reassignments(const struct controller_ctx *ctx,
             partition->reassignments == reports[index].move && !partition->is_reassignment_done;
         if (is_current) {
             partition->is_reassignment_done = true;
-            TRY(controller_result_add(&result, &record, reterr));
+            TRY(controller_result_add(ret_result, &record, reterr));
         }
     }
-    controller_result_finish(&result);
-    *ret_result = result;
+    controller_result_finish(ret_result);
     return PYR_OK;
 }

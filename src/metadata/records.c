@@ -8,20 +8,11 @@
  * fields. */
 #define RECORD_VERSION 1
 
-/* This format version adds a partition's initial replicas and a topic's initial quorums. */
-#define RECORD_VERSION_INITIAL_CONFIG 2
-
-/* This format version adds the flag that marks a node as being decommissioned. */
-#define RECORD_VERSION_DECOMMISSIONING 2
-
-/* This format version adds a node's Kafka address, and a field for its decommissioning flag. */
-#define RECORD_VERSION_KAFKA_ADDRESS 3
-
-/* This record format version adds a partition's reassignment state. */
-#define RECORD_VERSION_REASSIGNMENT 3
-
-/* This format version adds the settings that a topic overrides. */
-#define RECORD_VERSION_OVERRIDES 3
+#define RECORD_VERSION_INITIAL_CONFIG  2 /* Adds the initial replicas and quorums. */
+#define RECORD_VERSION_DECOMMISSIONING 2 /* Marks a node as being decommissioned. */
+#define RECORD_VERSION_KAFKA_ADDRESS   3 /* Also adds a field for a node's decommissioning. */
+#define RECORD_VERSION_REASSIGNMENT    3
+#define RECORD_VERSION_OVERRIDES       3
 
 /* The bytes of a log id that precede the partition number. */
 #define LOG_ID_TOPIC_BYTES 12

@@ -147,9 +147,7 @@ struct cluster_partition {
     int32_t replica_count;
     struct replica_id replicas[REPLICATION_FACTOR_MAX]; /* The first is the preferred leader. */
 
-    /* Number of entries in `initial`, the replica list that the partition was created with. That
-     * list is saved at the first reassignment; until then this is 0. */
-    int32_t initial_count;
+    int32_t initial_count; /* 0 until `initial` is saved. */
     /* The log's initial replicas, saved when `replicas` first changes. A replica whose log contains
      * no configuration starts with these (partition/replica/replica.h). */
     struct replica_id initial[REPLICATION_FACTOR_MAX];

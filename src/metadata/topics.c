@@ -15,6 +15,19 @@ static void init_result(const struct controller_ctx *ctx, struct controller_resu
     controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
 }
 
+enum pyr_err cluster_write_record(const struct controller_ctx *ctx,
+                                  const struct metadata_record *record,
+                                  struct controller_result *ret_result,
+                                  struct pyr_error *reterr)
+{
+    init_result(ctx, ret_result);
+    if (record) {
+        TRY(controller_result_add(ret_result, record, reterr));
+    }
+    controller_result_finish(ret_result);
+    return PYR_OK;
+}
+
 static bool is_set(const struct request_id *id)
 {
     static const struct request_id none = {{0}};
@@ -225,11 +238,10 @@ static enum pyr_err add_partitions(const struct controller_ctx *ctx,
 
 static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
 {
-    struct topic_id id = {{0}};
     struct log_id log = {{0}};
     prng_fill(ctx->prng, (struct bytes_mut){log.value, LOG_ID_BYTES});
     int32_t number = 0;
-    id = cluster_log_topic(&log, &number);
+    struct topic_id id = cluster_log_topic(&log, &number);
     struct cluster_topic topic = {0};
     /* Topic ids have 96 random bits, so they do not collide in practice. */
     ASSERT(!metadata_image_topic(ctx->meta, &id, &topic));
@@ -282,26 +294,23 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
     if (!creation->is_internal) {
         TRY(blame(ctx, REQUEST_PART_NAME, cluster_topic_name_check(creation->name, reterr)));
     }
-    struct controller_result result;
     struct cluster_topic_selector selector = {.request = creation->request, .name = creation->name};
-    TRY(check_retry(ctx, &selector, CLUSTER_ACTION_CREATE, &result, reterr));
-    if (result.is_retry && !MUTANT(create_twice)) {
-        *ret_result = result;
+    TRY(check_retry(ctx, &selector, CLUSTER_ACTION_CREATE, ret_result, reterr));
+    if (ret_result->is_retry && !MUTANT(create_twice)) {
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
     if (metadata_image_topic_by_name(ctx->meta, creation->name, &topic) &&
-        !result.is_retry) { /* TOP-1 */
+        !ret_result->is_retry) { /* TOP-1 */
         return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists", creation->name);
     }
-    init_result(ctx, &result);
-    enum pyr_err err = add_new_topic(ctx, creation, &result, reterr);
+    init_result(ctx, ret_result);
+    enum pyr_err err = add_new_topic(ctx, creation, ret_result, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", creation->name);
         return err;
     }
-    controller_result_finish(&result);
-    *ret_result = result;
+    controller_result_finish(ret_result);
     return PYR_OK;
 }
 
@@ -336,33 +345,6 @@ static enum pyr_err find_topic(const struct controller_ctx *ctx,
     return PYR_OK;
 }
 
-/* Build the metadata log batch that records the new state of @topic, after the request @id has
- * deleted or restored the topic. */
-static enum pyr_err change_state(const struct controller_ctx *ctx,
-                                 struct cluster_topic *topic,
-                                 const struct request_id *id,
-                                 enum cluster_action action,
-                                 struct controller_result *ret_result,
-                                 struct pyr_error *reterr)
-{
-    struct controller_result result;
-    init_result(ctx, &result);
-    topic->since_ms = result.time_ms;
-    TRY(add_topic(ctx, &result, topic, id, action, reterr));
-    if (action == CLUSTER_ACTION_RESTORE) {
-        TRY(cluster_topic_replace_lost_replicas(ctx, topic, &result, reterr));
-    }
-    controller_result_finish(&result);
-    *ret_result = result;
-    return PYR_OK;
-}
-
-/* Return whether the requested value @wanted differs from @before. 0 means unchanged. */
-static bool is_changed(int32_t wanted, int32_t before)
-{
-    return wanted != 0 && wanted != before;
-}
-
 /* Apply the partition count of @alteration to @topic, unless it is 0. */
 static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
                                      struct cluster_topic *topic,
@@ -375,7 +357,7 @@ static enum pyr_err alter_partitions(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_INVALID, "it already has %s; the new count must be higher",
                        plural((uint64_t)before, "partition").text);
     }
-    if (!is_changed(wanted, before)) {
+    if (wanted == 0 || wanted == before) {
         return PYR_OK;
     }
     if (wanted < before) {
@@ -430,7 +412,8 @@ static enum pyr_err alter_topic(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_UNSUPPORTED,
                        "changing unclean_election is not supported; create a new topic instead");
     }
-    if (is_changed(alteration->replication_factor, topic.rules.voter_count)) {
+    if (alteration->replication_factor != 0 &&
+        alteration->replication_factor != topic.rules.voter_count) {
         topic_set_replication_factor(&topic, alteration->replication_factor);
     }
     TRY(configure(ctx, &topic, edit, reterr));
@@ -455,10 +438,8 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
                                  struct pyr_error *reterr)
 {
     const struct cluster_topic_selector *selector = &alteration->selector;
-    struct controller_result result;
-    TRY(check_retry(ctx, selector, CLUSTER_ACTION_ALTER, &result, reterr));
-    if (result.is_retry) {
-        *ret_result = result;
+    TRY(check_retry(ctx, selector, CLUSTER_ACTION_ALTER, ret_result, reterr));
+    if (ret_result->is_retry) {
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
@@ -467,13 +448,12 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was modified concurrently",
                        topic.name);
     }
-    enum pyr_err err = alter_topic(ctx, alteration, &topic, &result, reterr);
+    enum pyr_err err = alter_topic(ctx, alteration, &topic, ret_result, reterr);
     if (err != PYR_OK) {
         err_wrap(reterr, "topic '%s'", topic.name);
         return err;
     }
-    controller_result_finish(&result);
-    *ret_result = result;
+    controller_result_finish(ret_result);
     return PYR_OK;
 }
 
@@ -481,7 +461,6 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       const char *name,
                                       struct controller_result *ret_result)
 {
-    struct controller_result result;
     struct cluster_topic topic;
 
     uint32_t nodes = cluster_active_node_count(ctx->meta);
@@ -494,12 +473,11 @@ void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
         topic.initial_rules = topic.rules;
     }
     topic_set_replication_factor(&topic, count);
-    controller_result_init(&result, ctx->meta, ctx->now_ms, ctx->memory);
+    init_result(ctx, ret_result);
     const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC, .as.topic = topic};
-    if (controller_result_add(&result, &record, NULL) == PYR_OK &&
-        cluster_topic_apply_replication_factor(ctx, &topic, &result, NULL) == PYR_OK) {
-        controller_result_finish(&result);
-        *ret_result = result;
+    if (controller_result_add(ret_result, &record, NULL) == PYR_OK &&
+        cluster_topic_apply_replication_factor(ctx, &topic, ret_result, NULL) == PYR_OK) {
+        controller_result_finish(ret_result);
     }
 }
 
@@ -508,16 +486,18 @@ enum pyr_err cluster_topic_delete(const struct controller_ctx *ctx,
                                   struct controller_result *ret_result,
                                   struct pyr_error *reterr)
 {
-    struct controller_result result;
-    TRY(check_retry(ctx, selector, CLUSTER_ACTION_DELETE, &result, reterr));
-    if (result.is_retry && !MUTANT(delete_twice)) {
-        *ret_result = result;
+    TRY(check_retry(ctx, selector, CLUSTER_ACTION_DELETE, ret_result, reterr));
+    ret_result->is_retry &= !MUTANT(delete_twice);
+    if (ret_result->is_retry) {
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
     TRY(find_topic(ctx, selector, CLUSTER_TOPIC_ACTIVE, &topic, reterr));
     topic.state = CLUSTER_TOPIC_DELETED;
-    return change_state(ctx, &topic, &selector->request, CLUSTER_ACTION_DELETE, ret_result, reterr);
+    topic.since_ms = ret_result->time_ms;
+    TRY(add_topic(ctx, ret_result, &topic, &selector->request, CLUSTER_ACTION_DELETE, reterr));
+    controller_result_finish(ret_result);
+    return PYR_OK;
 }
 
 enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
@@ -525,10 +505,8 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
                                    struct controller_result *ret_result,
                                    struct pyr_error *reterr)
 {
-    struct controller_result result;
-    TRY(check_retry(ctx, selector, CLUSTER_ACTION_RESTORE, &result, reterr));
-    if (result.is_retry) {
-        *ret_result = result;
+    TRY(check_retry(ctx, selector, CLUSTER_ACTION_RESTORE, ret_result, reterr));
+    if (ret_result->is_retry) {
         return PYR_OK;
     }
     struct cluster_topic topic = {0};
@@ -541,22 +519,22 @@ enum pyr_err cluster_topic_restore(const struct controller_ctx *ctx,
             topic.name);
     }
     topic.state = CLUSTER_TOPIC_ACTIVE;
-    return change_state(ctx, &topic, &selector->request, CLUSTER_ACTION_RESTORE, ret_result,
-                        reterr);
+    topic.since_ms = ret_result->time_ms;
+    TRY(add_topic(ctx, ret_result, &topic, &selector->request, CLUSTER_ACTION_RESTORE, reterr));
+    TRY(cluster_topic_replace_lost_replicas(ctx, &topic, ret_result, reterr));
+    controller_result_finish(ret_result);
+    return PYR_OK;
 }
 
 enum pyr_err cluster_begin_alteration(const struct controller_ctx *ctx,
                                       const struct request_id *id,
-                                      bool *ret_is_retry,
                                       struct controller_result *ret_result,
                                       struct pyr_error *reterr)
 {
     struct metadata_record record = {.kind = METADATA_RECORD_REQUEST};
-    bool has_id = memcmp(id, &(struct request_id){0}, sizeof *id) != 0;
-
-    controller_result_init(ret_result, ctx->meta, ctx->now_ms, ctx->memory);
-    *ret_is_retry = has_id && metadata_image_request(ctx->meta, id, &record.as.request);
-    if (!has_id || *ret_is_retry) {
+    init_result(ctx, ret_result);
+    ret_result->is_retry = is_set(id) && metadata_image_request(ctx->meta, id, &record.as.request);
+    if (!is_set(id) || ret_result->is_retry) {
         return PYR_OK;
     }
     record.as.request = (struct cluster_request){.id = *id,

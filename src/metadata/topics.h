@@ -141,7 +141,7 @@ MUST_CHECK enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
 
 /** Give the internal topic @name the default replication factor, or one replica per active node if
  * that is less. A single replica is not raised to two, which would tolerate no failure either.
- * @ret_result is left unchanged if there is nothing to do, or if too few nodes are up. */
+ * No batch is stored in @ret_result if there is nothing to do, or if too few nodes are up. */
 void cluster_replicate_internal_topic(const struct controller_ctx *ctx,
                                       const char *name,
                                       struct controller_result *ret_result);
@@ -182,11 +182,16 @@ MUST_CHECK enum pyr_err cluster_expire_requests(const struct controller_ctx *ctx
                                                 struct controller_result *result,
                                                 struct pyr_error *reterr);
 
-/** Start @ret_result for a change that concerns no topic. It records the request @id, unless that
- * request has already been applied. */
+/** Build a result whose batch holds only @record, or that has no batch if @record is NULL. */
+MUST_CHECK enum pyr_err cluster_write_record(const struct controller_ctx *ctx,
+                                             const struct metadata_record *record,
+                                             struct controller_result *ret_result,
+                                             struct pyr_error *reterr);
+
+/** Start @ret_result for a change that concerns no topic. It records the request @id, or has
+ * `is_retry` set if that request has already been applied. */
 MUST_CHECK enum pyr_err cluster_begin_alteration(const struct controller_ctx *ctx,
                                                  const struct request_id *id,
-                                                 bool *ret_is_retry,
                                                  struct controller_result *ret_result,
                                                  struct pyr_error *reterr);
 

@@ -45,11 +45,6 @@ void broker_log(struct broker_shard *broker, const char *event, const char *form
     }
 }
 
-struct bytes string_bytes(const char *text)
-{
-    return (struct bytes){(const uint8_t *)text, strlen(text)};
-}
-
 void string_copy(struct bytes text, char *ret_text, size_t bytes_max)
 {
     ASSERT(bytes_max > 0);
@@ -128,10 +123,10 @@ size_t broker_handshake(const struct broker_node *node, uint32_t lane, struct by
         .as.hello = {.version_min = WIRE_VERSION_MIN,
                      .version_max = WIRE_VERSION,
                      .shard_count = node->dir->shards,
-                     .cluster_name = string_bytes(node->cluster_name),
-                     .client_address = string_bytes(node->client_address),
-                     .kafka_address = string_bytes(node->kafka_address),
-                     .rack = string_bytes(node->rack)}};
+                     .cluster_name = bytes_of_text(node->cluster_name),
+                     .client_address = bytes_of_text(node->client_address),
+                     .kafka_address = bytes_of_text(node->kafka_address),
+                     .rack = bytes_of_text(node->rack)}};
     return wire_encode(&message, out, &bytes, NULL) == PYR_OK ? bytes : 0;
 }
 
@@ -210,6 +205,34 @@ bool broker_decode(struct broker_shard *broker,
     return false;
 }
 
+static void on_manager_message(struct metadata_manager *manager, const struct wire_message *message)
+{
+    switch ((uint32_t)message->kind) {
+    case WIRE_BOOTSTRAP:
+    case WIRE_BOOTSTRAP_RESPONSE:
+    case WIRE_BOOTSTRAP_DONE:
+        bootstrap_on_message(&manager->bootstrap, message);
+        break;
+    case WIRE_ADDED_NODES:
+    case WIRE_ADDED_NODES_RESPONSE:
+        node_list_on_message(manager, message);
+        break;
+    case WIRE_ADMIN:
+    case WIRE_ADMIN_RESPONSE:
+        forwarder_on_message(manager->broker, message);
+        break;
+    case WIRE_REASSIGNMENT_DONE:
+        manager_on_reassigned(manager, &message->as.reassignment_done.log,
+                              message->as.reassignment_done.move);
+        break;
+    case WIRE_PRODUCER_BLOCK:
+        producer_ids_on_request(manager, message->sender.node, message->as.producer_block.nonce);
+        break;
+    default: /* Ignore unknown kinds, which a newer version may send. */
+        break;
+    }
+}
+
 void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame *frame)
 {
     struct wire_message message;
@@ -223,19 +246,6 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     case WIRE_HELLO:
         on_handshake(broker, &message);
         break;
-    case WIRE_BOOTSTRAP:
-    case WIRE_BOOTSTRAP_RESPONSE:
-    case WIRE_BOOTSTRAP_DONE:
-        if (broker->manager) {
-            bootstrap_on_message(&broker->manager->bootstrap, &message);
-        }
-        break;
-    case WIRE_ADDED_NODES:
-    case WIRE_ADDED_NODES_RESPONSE:
-        if (broker->manager) {
-            node_list_on_message(broker->manager, &message);
-        }
-        break;
     case WIRE_HEARTBEAT:
         heartbeat_on_request(broker, &message);
         break;
@@ -245,26 +255,13 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
     case WIRE_LEADERS:
         leaders_on_message(broker, &message);
         break;
-    case WIRE_ADMIN:
-    case WIRE_ADMIN_RESPONSE:
-        forwarder_on_message(broker, message.sender.node, &message);
-        break;
     case WIRE_TRANSFER_LEADERSHIP:
         leadership_on_request(broker, &message.as.leader_move);
         break;
-    case WIRE_REASSIGNMENT_DONE:
-        if (broker->manager) {
-            manager_on_reassigned(broker->manager, &message.as.reassignment_done.log,
-                                  message.as.reassignment_done.move);
+    default:
+        if (is_decoded && broker->manager) {
+            on_manager_message(broker->manager, &message);
         }
-        break;
-    case WIRE_PRODUCER_BLOCK:
-        if (broker->manager) {
-            producer_ids_on_request(broker->manager, message.sender.node,
-                                    message.as.producer_block.nonce);
-        }
-        break;
-    default: /* Ignore unknown kinds, which a newer version may send. */
         break;
     }
     broker->env.frame_release(broker->env.ctx, frame->handle); /* NOD-1 */

@@ -214,7 +214,7 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
     }
     if (broker->node->identity->state != IDENTITY_FORMED) {
         const struct pyr_error pending = bootstrap_pending_error(broker);
-        string_copy(string_bytes(pending.message), cluster->unready_reason,
+        string_copy(bytes_of_text(pending.message), cluster->unready_reason,
                     sizeof cluster->unready_reason);
     } else if (!has_controller && !knows_leader && cluster->live_nodes * 2 <= cluster->nodes) {
         (void)snprintf(cluster->unready_reason, sizeof cluster->unready_reason,

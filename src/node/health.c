@@ -64,7 +64,7 @@ static void record_failure(struct broker_shard *broker,
     series->last_ns = broker->now_ns;
     series->expiry_ns =
         broker->now_ns + (kind == FAILURE_JOB && retry_ns > QUIET_NS ? retry_ns : QUIET_NS);
-    string_copy(string_bytes(error), series->error, sizeof series->error);
+    string_copy(bytes_of_text(error), series->error, sizeof series->error);
 }
 
 static void record_success(struct broker_shard *broker,
@@ -259,8 +259,8 @@ void health_put_json(struct broker_shard *broker, struct json *json)
         struct reported_problem problem = {.is_request = is_of_requests(series),
                                            .duration_ms =
                                                (series->last_ns - series->first_ns) / NS_PER_MS};
-        string_copy(string_bytes(series->activity), problem.activity, sizeof problem.activity);
-        string_copy(string_bytes(series->error), problem.error, sizeof problem.error);
+        string_copy(bytes_of_text(series->activity), problem.activity, sizeof problem.activity);
+        string_copy(bytes_of_text(series->error), problem.error, sizeof problem.error);
         json_begin_object(json, NULL);
         json_put_text(json, "log", hosted ? hosted->name : "");
         reported_put(json, reported_problem_fields, &problem);

@@ -50,12 +50,6 @@ void hosted_wake(struct hosted_partition *hosted)
 
 /* -- Timer wheel -- */
 
-/* Return the timer slot for @due_ns, rounded up so that it never fires early. */
-static uint64_t slot_of(uint64_t due_ns)
-{
-    return (due_ns / BROKER_POLL_NS) + 1;
-}
-
 static void cancel_timer(struct hosted_partition *hosted)
 {
     if (hosted->timer_ns != 0) {
@@ -67,7 +61,7 @@ static void cancel_timer(struct hosted_partition *hosted)
 void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns)
 {
     struct broker_shard *broker = hosted->broker;
-    uint64_t slot = slot_of(due_ns);
+    uint64_t slot = (due_ns / BROKER_POLL_NS) + 1; /* Rounded up, so that it never fires early. */
 
     if (hosted->timer_ns != 0 && hosted->timer_ns <= due_ns) {
         /* An earlier timer is already set; when it fires, the caller will request @due_ns again. */
@@ -200,52 +194,28 @@ bool hosted_is_metadata(const struct hosted_partition *hosted)
     return manager && manager->log == hosted;
 }
 
-/* If @hosted is the metadata log's replica and its failure has stopped replication, flag the node's
- * metadata as stale (NOD-6). */
-static void mark_metadata_stale(const struct hosted_partition *hosted)
-{
-    const struct broker_shard *broker = hosted->broker;
-    ASSERT(hosted->has_failed);
-
-    if (hosted_is_metadata(hosted) && replica_status(hosted->replica).role == CONSENSUS_STOPPED) {
-        broker->node->identity->is_metadata_stale = true;
-    }
-}
-
 /* Handle a change of role, epoch or high watermark (replica_options.changed). */
 static void on_replica_changed(void *ctx)
 {
     struct pyr_error error;
     struct hosted_partition *hosted = ctx;
 
-    if (hosted->replica) { /* NULL while the replica is being opened. */
-        if (!hosted->has_failed && replica_health(hosted->replica, &error) != PYR_OK) {
-            hosted->has_failed = true;
-            broker_log(hosted->broker, "replica_failed", "%s", error.message);
-            mark_metadata_stale(hosted);
-        }
-        report_repairs(hosted);
-        report_recovery(hosted);
-        report_elections(hosted);
-        heartbeats_update(hosted);
-        hosted_wake(hosted);
+    if (!hosted->replica) { /* The replica is being opened. */
+        return;
     }
-}
-
-static void check_metadata_file(struct hosted_partition *hosted)
-{
-    struct partition *partition = hosted->partition;
-
-    if (partition_protect_metadata(partition)) {
-        if (hosted->broker->counters) {
-            hosted->broker->counters->repairs++;
+    if (!hosted->has_failed && replica_health(hosted->replica, &error) != PYR_OK) {
+        hosted->has_failed = true;
+        broker_log(hosted->broker, "replica_failed", "%s", error.message);
+        if (hosted_is_metadata(hosted) &&
+            replica_status(hosted->replica).role == CONSENSUS_STOPPED) {
+            hosted->broker->node->identity->is_metadata_stale = true; /* NOD-6 */
         }
-        broker_log(
-            hosted->broker, "log_repaired",
-            "log '%s': partition.metadata was damaged, and was restored from the checkpoint; "
-            "replace the disk if this happens again",
-            hosted->name);
     }
+    report_repairs(hosted);
+    report_recovery(hosted);
+    report_elections(hosted);
+    heartbeats_update(hosted);
+    hosted_wake(hosted);
 }
 
 static void register_partition(struct hosted_partition *hosted)
@@ -260,7 +230,15 @@ static void register_partition(struct hosted_partition *hosted)
     }
     broker->all = hosted;
     broker->hosted_count++;
-    check_metadata_file(hosted);
+    if (partition_protect_metadata(hosted->partition)) {
+        if (broker->counters) {
+            broker->counters->repairs++;
+        }
+        broker_log(broker, "log_repaired",
+                   "log '%s': partition.metadata was damaged, and was restored from the "
+                   "checkpoint; replace the disk if this happens again",
+                   hosted->name);
+    }
     /* In a cluster of one node, the partition cannot have moved elsewhere, so the replica need not
      * wait for current metadata (NOD-7). That stays true if a node is added afterward. */
     hosted->is_confirmed = broker->node->identity->node_count == 1;
@@ -414,16 +392,16 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
 {
     struct broker_shard *broker = hosted->broker;
     const struct pyr_error error = {.code = PYR_ERR_NOT_LEADER, .message = "the replica is closed"};
-    struct node_id no_leader = {0};
     ASSERT(broker->hosted_count > 0);
 
     hosted->is_closing = true;
     rpc_drop_deferred(hosted);
-    queue_fail_all(broker, &hosted->awaiting_space, &error, no_leader);
+    queue_fail_all(broker, &hosted->awaiting_space, STATUS_NOT_LEADER, error.message,
+                   (struct node_id){0});
     produce_abandon(hosted);
     fetch_drop(hosted, &error);
     table_reads_drop(hosted, &error);
-    groups_drop(hosted->groups, &error);
+    groups_drop(hosted->groups, STATUS_NOT_LEADER, error.message);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
@@ -509,18 +487,6 @@ uint64_t hosted_deadline_ns(const struct hosted_partition *hosted, const struct 
     return MIN(end_ns, op->deadline_ns);
 }
 
-/* Record when the partition's leader changes. If this replica gained or lost the leadership, tell
- * shard 0. Return false if that message could not be queued and the caller must retry. */
-static bool report_leader(struct hosted_partition *hosted)
-{
-    int32_t leader = hosted_leader(hosted).value;
-    if (leader != hosted->last_leader) {
-        hosted->last_leader = leader;
-        hosted->leader_ns = hosted->broker->now_ns;
-    }
-    return in_sync_report(hosted);
-}
-
 bool hosted_poll(struct hosted_partition *hosted)
 {
     rpc_retry_deferred(hosted);
@@ -528,7 +494,12 @@ bool hosted_poll(struct hosted_partition *hosted)
     bool has_fetches = fetch_poll(hosted);
     bool has_groups = hosted->groups && groups_poll(hosted->groups);
     bool has_reads = hosted->table && table_poll(hosted);
-    bool has_reported = report_leader(hosted);
+    int32_t leader = hosted_leader(hosted).value;
+    if (leader != hosted->last_leader) {
+        hosted->last_leader = leader;
+        hosted->leader_ns = hosted->broker->now_ns;
+    }
+    bool has_reported = in_sync_report(hosted);
     return has_appends || has_fetches || has_groups || has_reads || hosted->deferred_first ||
            !has_reported;
 }
@@ -540,8 +511,7 @@ struct hosted_read {
     struct log_read log;
     struct hosted_partition *hosted;
     hosted_read_fn done;
-    /* Next in the shard's queue of reads that wait for a background thread. */
-    struct hosted_read *next;
+    struct hosted_read *next; /* In the queue that starts at broker->reads_first. */
     uint8_t empty[BATCH_HEADER_BYTES];
 };
 

@@ -48,7 +48,6 @@ struct hosted_partition {
     struct bytes_mut compressed; /* See produce_op.is_compressed. */
     struct produce_limits limits;
     bool is_internal; /* The log belongs to an internal topic. */
-    bool is_leaving;  /* The topic was deleted, so the replica is to be closed. */
     bool is_closing;  /* hosted_close has been called, and is waiting for reads to finish. */
 
     /* True once this node, since it started, has seen up-to-date cluster metadata that assigns the

@@ -51,8 +51,7 @@ struct identity {
     /* Disk id of the node that proposed forming the cluster at its first start. */
     struct storage_id proposer;
     uint32_t initial_voter_count;
-    struct replica_id
-        initial_voters[CLUSTER_FOUNDERS_MAX]; /* The initial voters, sorted by node id. */
+    struct replica_id initial_voters[CLUSTER_FOUNDERS_MAX]; /* Sorted by node id. */
 };
 
 /** Load the ids of this node and its cluster from the pyralog.node file in @dir. If the file is

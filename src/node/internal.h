@@ -113,10 +113,8 @@ struct broker_shard {
     uint32_t reassignment_count; /* Number of pending reassignments. */
     uint64_t reassignment_ns;    /* When to advance the pending reassignments next. */
     uint64_t stray_ns;           /* Time of the next check for logs of deleted topics. */
-    uint32_t stray_at; /* Index at which the scan for local logs of deleted topics resumes. */
-    /* Number of periodic scans so far for local logs that were deleted or reassigned. Used to check
-     * a log with a known leader, which is probably still in use, only once every few scans. */
-    uint32_t stray_round;
+    uint32_t stray_at;    /* Index at which the scan for local logs of deleted topics resumes. */
+    uint32_t stray_round; /* The number of those scans so far. */
 
     uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
     uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
@@ -149,9 +147,6 @@ void broker_send(struct broker_shard *broker,
 bool broker_decode(struct broker_shard *broker,
                    const struct broker_frame *frame,
                    struct wire_message *ret_message);
-
-/** Return @text as bytes. */
-struct bytes string_bytes(const char *text);
 
 /** Copy @text into the @bytes_max bytes at @ret_text, truncating it if needed and adding a NUL. */
 void string_copy(struct bytes text, char *ret_text, size_t bytes_max);

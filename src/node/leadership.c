@@ -30,39 +30,40 @@ static int32_t voter_find(const struct hosted_partition *hosted, struct node_id 
     return QUORUM_NO_MEMBER;
 }
 
-void leader_move_start(struct hosted_partition *hosted, struct op *op)
+/* Start transferring the leadership of @hosted to the voter on node @to. */
+static enum pyr_err transfer_to(struct hosted_partition *hosted,
+                                struct node_id to,
+                                struct pyr_error *reterr)
 {
-    struct node_id to = ((struct message_op *)op)->args.leader_move.node;
-    struct broker_shard *broker = hosted->broker;
-    struct pyr_error error;
     int32_t number = voter_find(hosted, to);
-    enum pyr_err err = PYR_OK;
     if (!replica_leads(hosted->replica, NULL)) {
-        err = err_set(&error, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
-                      hosted->name);
-    } else if (number == QUORUM_NO_MEMBER) {
-        err = err_set(&error, PYR_ERR_INVALID, "node %d is not a voter of log '%s'", to.value,
-                      hosted->name);
+        return err_set(reterr, PYR_ERR_NOT_LEADER, "this node is not the leader of log '%s'",
+                       hosted->name);
     }
-    if (err != PYR_OK || number < 0) {
-        op_fail(broker, op, &error, hosted_leader(hosted));
-        return;
+    if (number == QUORUM_NO_MEMBER) {
+        return err_set(reterr, PYR_ERR_INVALID, "node %d is not a voter of log '%s'", to.value,
+                       hosted->name);
     }
     replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
     hosted_wake(hosted);
-    op_complete(broker, op, STATUS_OK);
+    return PYR_OK;
+}
+
+void leader_move_start(struct hosted_partition *hosted, struct op *op)
+{
+    struct pyr_error error;
+    if (transfer_to(hosted, ((struct message_op *)op)->args.leader_move.node, &error) == PYR_OK) {
+        op_complete(hosted->broker, op, STATUS_OK);
+    } else {
+        op_fail(hosted->broker, op, &error, hosted_leader(hosted));
+    }
 }
 
 void leadership_on_request(struct broker_shard *broker, const struct wire_leader_move *request)
 {
     struct hosted_partition *hosted = hosted_find(broker, &request->log);
-    int32_t number = hosted && replica_leads(hosted->replica, NULL)
-                         ? voter_find(hosted, request->node)
-                         : QUORUM_NO_MEMBER;
-
-    if (hosted && number >= 0) {
-        replica_transfer_leadership(hosted->replica, replica_peer(hosted->replica, number).id);
-        hosted_wake(hosted);
+    if (hosted) {
+        (void)transfer_to(hosted, request->node, NULL);
     }
 }
 

@@ -2,7 +2,6 @@
 #include "node/reassignment.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 #include "base/mutant.h"
 #include "node/peer/heartbeat.h"
@@ -70,15 +69,9 @@ static void report_completion(struct hosted_partition *hosted)
     if (!is_led || (!is_first && broker->now_ns < hosted->move_reported_ns + REPORT_INTERVAL_NS)) {
         return;
     }
-    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
-    if (!msg) {
-        return;
-    }
     hosted->move_reported_ns = broker->now_ns;
-    msg->kind = SHARD_MSG_REASSIGNED;
-    msg->log = hosted->id;
-    msg->move = hosted->move;
-    (void)shard_msg_send(broker, msg);
+    struct shard_msg msg = {.kind = SHARD_MSG_REASSIGNED, .log = hosted->id, .move = hosted->move};
+    (void)shard_msg_send(broker, &msg);
 }
 
 /* If this node leads but is being removed, transfer leadership to a target replica. Return whether

@@ -166,8 +166,6 @@ static enum pyr_err stop_replica(struct broker_shard *broker,
                                  const struct shard_msg *msg,
                                  struct pyr_error *reterr)
 {
-    ASSERT(msg->kind == SHARD_MSG_STOP_REPLICA);
-
     const struct partition *partition = shard_partition_find(broker->shard, msg->name);
     bool is_there = partition && log_id_equal(&partition->id, &msg->log);
     if (msg->has_moved && is_there && partition->assignment_epoch > msg->options.assignment_epoch) {
@@ -272,16 +270,9 @@ static bool should_check_stray(const struct broker_shard *broker, const struct p
  * posted. */
 static bool send_stray_check(struct broker_shard *broker, const struct log_id *id, const char *name)
 {
-    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
-
-    if (!msg) {
-        return false;
-    }
-    msg->kind = SHARD_MSG_CHECK_STRAY;
-    msg->log = *id;
-    msg->from = broker->index;
-    string_copy(string_bytes(name), msg->name, sizeof msg->name);
-    return shard_msg_send(broker, msg);
+    struct shard_msg msg = {.kind = SHARD_MSG_CHECK_STRAY, .log = *id, .from = broker->index};
+    string_copy(bytes_of_text(name), msg.name, sizeof msg.name);
+    return shard_msg_send(broker, &msg);
 }
 
 /* Periodically ask shard 0, which holds the cluster metadata, whether each local log was deleted or
@@ -313,37 +304,36 @@ static void strays_step(struct broker_shard *broker)
 
 void broker_on_shard_msg(struct broker_shard *broker, struct shard_msg *msg)
 {
-    if (msg->kind == SHARD_MSG_OPS) {
-        routing_receive(broker, msg->mail);
-        shard_msg_free(broker, msg);
+    switch (msg->kind) {
+    case SHARD_MSG_START_REPLICA:
+    case SHARD_MSG_STOP_REPLICA:
+        msg->next = NULL;
+        *(broker->replica_ops ? &broker->replica_ops_last->next : &broker->replica_ops) = msg;
+        broker->replica_ops_last = msg;
         return;
-    }
-    if (msg->kind == SHARD_MSG_CHECK_STRAY) {
-        ASSERT(broker->manager);
+    case SHARD_MSG_CHECK_STRAY:
         manager_on_stray_check(broker->manager, msg);
         return;
+    case SHARD_MSG_OPS:
+        routing_receive(broker, msg->mail);
+        break;
+    case SHARD_MSG_LEADER_CHANGED:
+        leaders_on_report(broker, &msg->leader);
+        break;
+    case SHARD_MSG_REASSIGNED:
+        manager_on_reassigned(broker->manager, &msg->log, msg->move);
+        break;
     }
-    if (msg->kind == SHARD_MSG_LEADER_CHANGED || msg->kind == SHARD_MSG_REASSIGNED) {
-        ASSERT(broker->manager);
-        if (msg->kind == SHARD_MSG_LEADER_CHANGED) {
-            leaders_on_report(broker, &msg->leader);
-        } else {
-            manager_on_reassigned(broker->manager, &msg->log, msg->move);
-        }
-        shard_msg_free(broker, msg);
-        return;
-    }
-    msg->next = NULL;
-    if (broker->replica_ops) {
-        broker->replica_ops_last->next = msg;
-    } else {
-        broker->replica_ops = msg;
-    }
-    broker->replica_ops_last = msg;
+    shard_msg_free(broker, msg);
 }
 
-bool shard_msg_send(struct broker_shard *broker, struct shard_msg *msg)
+bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents)
 {
+    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
+    if (!msg) {
+        return false;
+    }
+    *msg = *contents;
     if (broker->index == 0) {
         broker_on_shard_msg(broker, msg);
     } else if (!broker->env.post_shard_msg(broker->env.ctx, 0, msg)) {

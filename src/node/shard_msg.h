@@ -12,8 +12,6 @@
 
 #include "node/internal.h"
 
-struct op_mail;
-
 enum shard_msg_kind {
     SHARD_MSG_START_REPLICA,  /* Host a replica of this log. */
     SHARD_MSG_STOP_REPLICA,   /* Delete the replica: its topic was deleted or it was reassigned. */
@@ -56,7 +54,7 @@ struct shard_msg {
     struct leader_report leader; /* For LEADER_CHANGED. */
 };
 
-/** Pass @msg to shard 0, which may be this shard. On failure, free it and return false. */
-bool shard_msg_send(struct broker_shard *broker, struct shard_msg *msg);
+/** Pass a copy of @contents to shard 0, which may be this shard. Return false on failure. */
+bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents);
 
 #endif /* NODE_SHARD_MSG_H */

@@ -48,6 +48,19 @@ static bool persist_identity(struct broker_shard *broker, const struct identity 
     return true;
 }
 
+/* Persist that the proposed cluster has formed. Return false on failure. */
+static bool persist_formed(struct broker_shard *broker)
+{
+    struct identity identity = *broker->node->identity;
+    identity.state = IDENTITY_FORMED;
+    if (!persist_identity(broker, &identity)) {
+        return false;
+    }
+    broker_log(broker, "cluster_formed", "cluster '%s' of %s", broker->node->cluster_name,
+               plural(broker->node->seed_count, "node").text);
+    return true;
+}
+
 static bool cluster_equal(const struct cluster_id *left, const uint8_t *right)
 {
     return memcmp(left->value, right, CLUSTER_ID_BYTES) == 0;
@@ -76,7 +89,7 @@ static void form_send(struct broker_shard *broker, struct node_id to, enum wire_
         founders[voter] =
             (struct wire_initial_voter){.node = identity->initial_voters[voter].node,
                                         .storage = identity->initial_voters[voter].storage,
-                                        .address = {(const uint8_t *)address, strlen(address)}};
+                                        .address = bytes_of_text(address)};
     }
     struct wire_message message = {
         .kind = kind,
@@ -96,8 +109,7 @@ static void send_form_response(struct broker_shard *broker,
     struct wire_message message = {
         .kind = WIRE_BOOTSTRAP_RESPONSE,
         .correlation = bootstrap_correlation_id(&broker->node->identity->cluster),
-        .as.outcome = {.error = error->code,
-                       .message = {(const uint8_t *)error->message, strlen(error->message)}}};
+        .as.outcome = {.error = error->code, .message = bytes_of_text(error->message)}};
     broker_send(broker, to, BROKER_PRIORITY_DATA, &message);
 }
 
@@ -155,8 +167,6 @@ static bool proposal_is_old(const struct bootstrap *bootstrap)
  * cluster once all nodes have accepted (FRM-2). */
 static void advance_proposal(struct bootstrap *bootstrap)
 {
-    ASSERT(bootstrap->broker->node->identity->state == IDENTITY_PROPOSED);
-
     struct broker_shard *broker = bootstrap->broker;
     const struct broker_node *node = broker->node;
     struct identity identity = *node->identity;
@@ -168,15 +178,9 @@ static void advance_proposal(struct bootstrap *bootstrap)
             missing++;
         }
     }
-    if (missing > 0) {
+    if (missing > 0 || !persist_formed(broker)) {
         return;
     }
-    identity.state = IDENTITY_FORMED;
-    if (!persist_identity(broker, &identity)) {
-        return;
-    }
-    broker_log(broker, "cluster_formed", "cluster '%s' of %s", node->cluster_name,
-               plural(node->seed_count, "node").text);
     for (uint32_t voter = 0; voter < identity.initial_voter_count; voter++) {
         if (!node_id_equal(identity.initial_voters[voter].node, node->self.node)) {
             form_send(broker, identity.initial_voters[voter].node, WIRE_BOOTSTRAP_DONE);
@@ -188,7 +192,6 @@ static void advance_proposal(struct bootstrap *bootstrap)
 static void broadcast_form_response(struct broker_shard *broker)
 {
     const struct broker_node *node = broker->node;
-    ASSERT(node->identity->state != IDENTITY_FORMED);
 
     for (uint32_t voter = 0; voter < node->seed_count; voter++) {
         if (!node_id_equal(node->seeds[voter].node, node->self.node)) {
@@ -396,8 +399,7 @@ static void copy_cluster_identity(struct identity *identity, const struct wire_m
     memcpy(identity->cluster.value, form->cluster.value, CLUSTER_ID_BYTES);
     for (uint32_t voter = 0; voter < form->founder_count; voter++) {
         identity->initial_voters[voter] =
-            (struct replica_id){.node = form->founders[voter].node,
-                                .storage = form->founders[voter].storage};
+            (struct replica_id){form->founders[voter].node, form->founders[voter].storage};
     }
 }
 
@@ -479,8 +481,6 @@ static void cluster_join(struct broker_shard *broker, const struct wire_message 
 {
     struct identity identity = *broker->node->identity;
 
-    /* The node's incarnation (start count) must never repeat, but the last value may have been lost
-     * with a disk. Continue from a value based on the clock, which should be higher. */
     uint64_t passed = (uint64_t)io_now_wall_ms(broker->io) / START_MS;
     identity.incarnation = MAX(passed, identity.incarnation);
     identity.state = IDENTITY_FORMED;
@@ -499,20 +499,11 @@ void bootstrap_on_message(struct bootstrap *bootstrap, const struct wire_message
     struct identity identity = *broker->node->identity;
     if (message->kind == WIRE_BOOTSTRAP) {
         on_form(broker, message);
-        return;
-    }
-    if (message->kind == WIRE_BOOTSTRAP_RESPONSE) {
+    } else if (message->kind == WIRE_BOOTSTRAP_RESPONSE) {
         on_form_response(bootstrap, message);
-        return;
-    }
-    ASSERT(message->kind == WIRE_BOOTSTRAP_DONE);
-    if (identity.state == IDENTITY_PROPOSED &&
-        cluster_equal(&identity.cluster, message->as.bootstrap.cluster.value)) {
-        identity.state = IDENTITY_FORMED;
-        if (persist_identity(broker, &identity)) {
-            broker_log(broker, "cluster_formed", "cluster '%s' of %s", broker->node->cluster_name,
-                       plural(broker->node->seed_count, "node").text);
-        }
+    } else if (identity.state == IDENTITY_PROPOSED &&
+               cluster_equal(&identity.cluster, message->as.bootstrap.cluster.value)) {
+        (void)persist_formed(broker);
     } else if (may_join(broker, message)) {
         cluster_join(broker, message);
     }

@@ -24,18 +24,6 @@
 
 /* -- Inputs -- */
 
-static void update_unreachable_nodes(struct metadata_manager *manager)
-{
-    struct broker_shard *broker = manager->broker;
-    struct cluster_node node = {0};
-
-    while (metadata_image_next_node(manager->meta, &node)) {
-        const struct peer *peer = broker_find_peer(broker, node.id);
-        bool is_self = node_id_equal(node.id, broker->node->self.node);
-        manager->is_unreachable[node.id.value] = !is_self && !(peer && peer_is_alive(peer));
-    }
-}
-
 /* Mark nodes that have been down long enough to have their replicas replaced. A new controller
  * restarts the timers. */
 static void update_lost_nodes(struct metadata_manager *manager)
@@ -57,29 +45,23 @@ static void update_lost_nodes(struct metadata_manager *manager)
     }
 }
 
-static bool has_old_nodes(const struct metadata_manager *manager)
+static struct controller_ctx make_context(struct metadata_manager *manager)
 {
     struct cluster_node node = {0};
-
+    bool has_old_nodes = false;
     while (metadata_image_next_node(manager->meta, &node)) {
         const struct peer *peer = broker_find_peer(manager->broker, node.id);
         bool is_self = node_id_equal(node.id, manager->broker->node->self.node);
-        if (!is_self && (!peer || peer->version < WIRE_VERSION_CLUSTER_OPS)) {
-            return true;
-        }
+        manager->is_unreachable[node.id.value] = !is_self && !(peer && peer_is_alive(peer));
+        has_old_nodes |= !is_self && (!peer || peer->version < WIRE_VERSION_CLUSTER_OPS);
     }
-    return false;
-}
-
-static struct controller_ctx make_context(struct metadata_manager *manager)
-{
-    update_unreachable_nodes(manager);
 
     return (struct controller_ctx){
         .meta = manager->meta,
         .prng = &manager->broker->prng,
         .now_ms = partition_now_ms(manager->log->partition),
         .is_unresponsive = manager->is_unreachable,
+        .has_old_nodes = has_old_nodes,
         .requests_max = manager->broker->node->requests_max,
         .memory = {manager->memory, CLUSTER_DECISION_BYTES_MAX},
         .defaults = manager->broker->node->topic_defaults,
@@ -91,26 +73,6 @@ static struct request_id request_of(const struct wire_admin *args)
     struct request_id id;
     memcpy(id.value, args->request.value, REQUEST_ID_BYTES);
     return id;
-}
-
-static enum pyr_err evaluate_creation(struct metadata_manager *manager,
-                                      const struct controller_ctx *ctx,
-                                      struct cluster_create_request creation,
-                                      struct pyr_error *reterr)
-{
-    /* The segment size is zero, the default, except in tests that want the log compacted early. */
-    const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
-                                            .segment_bytes =
-                                                manager->broker->node->metadata_segment_bytes};
-    /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
-    if (strcmp(creation.name, OFFSETS_TOPIC) == 0) {
-        creation = (struct cluster_create_request){.request = creation.request,
-                                                   .name = OFFSETS_TOPIC,
-                                                   .is_internal = true,
-                                                   .partition_count = OFFSETS_PARTITIONS,
-                                                   .fields = &compacted};
-    }
-    return cluster_topic_create(ctx, &creation, &manager->change, reterr);
 }
 
 enum pyr_err controller_change_topic(struct metadata_manager *manager,
@@ -130,6 +92,19 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     ASSERT_STATIC(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
 
     string_copy(args->name, name, sizeof name);
+    /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
+    if (op->kind == OP_TOPIC_CREATE && strcmp(name, OFFSETS_TOPIC) == 0) {
+        /* The segment size is the default, except in tests that want the log compacted early. */
+        const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
+                                                .segment_bytes =
+                                                    manager->broker->node->metadata_segment_bytes};
+        const struct cluster_create_request creation = {.request = selector.request,
+                                                        .name = name,
+                                                        .is_internal = true,
+                                                        .partition_count = OFFSETS_PARTITIONS,
+                                                        .fields = &compacted};
+        return cluster_topic_create(ctx, &creation, &manager->change, reterr);
+    }
     if (op->kind == OP_TOPIC_CREATE) {
         const struct cluster_create_request creation = {.request = selector.request,
                                                         .name = name,
@@ -139,7 +114,7 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
                                                         .fields = topic->fields,
                                                         .configs = configs,
                                                         .assignment = assignment};
-        return evaluate_creation(manager, ctx, creation, reterr);
+        return cluster_topic_create(ctx, &creation, &manager->change, reterr);
     }
     if (op->kind == OP_TOPIC_ALTER) {
         const struct cluster_alter_request alteration = {.selector = selector,
@@ -223,7 +198,6 @@ static enum pyr_err evaluate_request(struct metadata_manager *manager,
     struct controller_ctx ctx = make_context(manager);
     struct topic_op *topic = as_topic_op(op);
 
-    ctx.has_old_nodes = has_old_nodes(manager);
     if (topic) {
         topic->rejected = REQUEST_PART_NONE;
         ctx.ret_rejected = &topic->rejected;
@@ -256,7 +230,6 @@ static enum pyr_err register_node(struct metadata_manager *manager,
                           (entry->version == 0 || peer->node_list_version != version) &&
                           !metadata_image_node(ctx->meta, entry->id, &(struct cluster_node){0});
     if ((!is_self && !peer) || is_unconfirmed) {
-        manager->change.batch.count = 0;
         return PYR_OK;
     }
     node.storage = is_self ? self->self.storage : peer->member.storage;
@@ -283,20 +256,6 @@ static void register_changed_node(struct metadata_manager *manager,
     }
 }
 
-static enum pyr_err complete_reassignments(struct metadata_manager *manager,
-                                           struct pyr_error *reterr)
-{
-    const struct controller_ctx ctx = make_context(manager);
-    uint32_t count = manager->completed_move_count;
-    ASSERT(count <= COMPLETED_MOVES_MAX);
-
-    /* The list of finished reassignments can be cleared before the metadata change commits: if the
-     * change fails, the partition leaders report them again. */
-    manager->completed_move_count = 0;
-    return cluster_complete_reassignments(&ctx, manager->completed_moves, count, &manager->change,
-                                          reterr);
-}
-
 /* Build the metadata record that grants one node's request for producer ids. If that record fails
  * to commit, the node asks again. */
 static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
@@ -312,17 +271,6 @@ static enum pyr_err allocate_producer_ids(struct metadata_manager *manager,
                                           &manager->change, reterr));
     }
     return PYR_OK;
-}
-
-/* Move replicas off decommissioned or lost nodes, and unregister nodes that have left. */
-static enum pyr_err drain_nodes(struct metadata_manager *manager, struct pyr_error *reterr)
-{
-    const struct controller_ctx ctx = make_context(manager);
-
-    update_lost_nodes(manager);
-    cluster_drain_nodes(&ctx, manager->is_lost, &manager->change);
-    return manager->change.batch.count > 0 ? PYR_OK
-                                           : node_list_remove_drained(manager, &ctx, reterr);
 }
 
 /* Purge a deleted topic when its grace period is over, or earlier if a node is short of space. */
@@ -351,10 +299,18 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
 {
     TRY(allocate_producer_ids(manager, ctx, reterr));
     if (manager->change.batch.count == 0) {
-        TRY(complete_reassignments(manager, reterr));
+        /* The reports can be cleared before the change commits, because leaders repeat them. */
+        uint32_t count = manager->completed_move_count;
+        manager->completed_move_count = 0;
+        TRY(cluster_complete_reassignments(ctx, manager->completed_moves, count, &manager->change,
+                                           reterr));
     }
     if (manager->change.batch.count == 0) {
-        TRY(drain_nodes(manager, reterr));
+        update_lost_nodes(manager);
+        cluster_drain_nodes(ctx, manager->is_lost, &manager->change);
+    }
+    if (manager->change.batch.count == 0) {
+        TRY(node_list_remove_drained(manager, ctx, reterr));
     }
     if (manager->change.batch.count == 0) {
         cluster_replicate_internal_topic(ctx, OFFSETS_TOPIC, &manager->change);
@@ -459,13 +415,6 @@ static bool poll_pending_change(struct metadata_manager *manager)
     return true;
 }
 
-static void reject_not_controller(struct metadata_manager *manager)
-{
-    const struct pyr_error error = {.code = PYR_ERR_NOT_LEADER,
-                                    .message = "this node is not the controller"};
-    queue_fail_all(manager->broker, &manager->admin_requests, &error, hosted_leader(manager->log));
-}
-
 /* Return whether the in-memory metadata includes everything committed before @op arrived. Check
  * this before rejecting @op, or a new or deposed controller could report an existing topic as
  * missing. An accepted change needs no check: if the metadata was stale, its append to the metadata
@@ -521,24 +470,20 @@ static bool process_next_request(struct metadata_manager *manager)
 static bool append_registrations(struct metadata_manager *manager)
 {
     const struct controller_ctx ctx = make_context(manager);
-    struct pyr_error error;
     ASSERT(!manager->has_pending_change);
 
     register_changed_node(manager, &ctx);
     bool has_changes = manager->change.batch.count > 0;
-    manager->has_pending_change = has_changes && append_change(manager, &error) == PYR_OK;
+    manager->has_pending_change = has_changes && append_change(manager, NULL) == PYR_OK;
     return has_changes;
 }
 
 static void expire_requests(struct metadata_manager *manager)
 {
-    const struct pyr_error error = {.code = PYR_ERR_BUSY,
-                                    .message =
-                                        "not all nodes have registered with the controller yet"};
-
     while (manager->admin_requests.first &&
            manager->admin_requests.first->deadline_ns <= manager->broker->now_ns) {
-        op_fail(manager->broker, queue_pop(&manager->admin_requests), &error, (struct node_id){0});
+        op_fail_as(manager->broker, queue_pop(&manager->admin_requests), STATUS_BUSY,
+                   "not all nodes have registered with the controller yet");
     }
 }
 
@@ -546,7 +491,6 @@ static void expire_requests(struct metadata_manager *manager)
 static bool run_periodic_task(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;
-    struct pyr_error error;
     ASSERT(!manager->has_pending_change);
 
     if (manager->periodic_ns > broker->now_ns) {
@@ -554,7 +498,7 @@ static bool run_periodic_task(struct metadata_manager *manager)
     }
     reassignment_update_metadata_log(manager);
     bool has_task = evaluate_periodic_tasks(manager);
-    manager->has_pending_change = has_task && append_change(manager, &error) == PYR_OK;
+    manager->has_pending_change = has_task && append_change(manager, NULL) == PYR_OK;
     manager->periodic_ns = broker->now_ns + (manager->has_pending_change ? 0 : PERIODIC_NS);
     return manager->has_pending_change;
 }
@@ -569,7 +513,8 @@ void controller_step(struct metadata_manager *manager)
             memset(manager->unreachable_ns, 0, sizeof manager->unreachable_ns);
             manager->has_down_timers = false;
         }
-        reject_not_controller(manager);
+        queue_fail_all(manager->broker, &manager->admin_requests, STATUS_NOT_LEADER,
+                       "this node is not the controller", hosted_leader(manager->log));
         return;
     }
     /* Until all configured nodes are registered, a new topic would get too few replicas. */

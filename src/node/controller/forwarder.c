@@ -274,15 +274,10 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
     queue_push(&broker->manager->forwarder.unanswered, op);
 }
 
-void forwarder_on_message(struct broker_shard *broker,
-                          struct node_id from,
-                          const struct wire_message *message)
+void forwarder_on_message(struct broker_shard *broker, const struct wire_message *message)
 {
-    if (!broker->manager) {
-        return;
-    }
     if (message->kind == WIRE_ADMIN) {
-        on_request(broker, from, &message->as.admin);
+        on_request(broker, message->sender.node, &message->as.admin);
     } else {
         on_response(broker, &message->as.admin_response);
     }
@@ -290,10 +285,9 @@ void forwarder_on_message(struct broker_shard *broker,
 
 void forwarder_fail_all(struct broker_shard *broker)
 {
-    const struct pyr_error error = {.code = PYR_ERR_TIMEOUT,
-                                    .message =
-                                        "the node is stopping; the change may still be applied"};
+    struct forwarder *forwarder = &broker->manager->forwarder;
+    const char *message = "the node is stopping; the change may still be applied";
 
-    queue_fail_all(broker, &broker->manager->forwarder.unanswered, &error, (struct node_id){0});
-    queue_fail_all(broker, &broker->manager->forwarder.answered, &error, (struct node_id){0});
+    queue_fail_all(broker, &forwarder->unanswered, STATUS_TIMEOUT, message, (struct node_id){0});
+    queue_fail_all(broker, &forwarder->answered, STATUS_TIMEOUT, message, (struct node_id){0});
 }

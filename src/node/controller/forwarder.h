@@ -40,10 +40,8 @@ struct forwarder {
  * set, handle it on this node instead. */
 void forwarder_start(struct broker_shard *broker, struct op *op);
 
-/** Handle an ADMIN or ADMIN_RESPONSE @message from node @from. */
-void forwarder_on_message(struct broker_shard *broker,
-                          struct node_id from,
-                          const struct wire_message *message);
+/** Handle an ADMIN or ADMIN_RESPONSE @message. */
+void forwarder_on_message(struct broker_shard *broker, const struct wire_message *message);
 
 /** Advance the topic operations that this node forwards to the controller: send new ones, complete
  * answered ones and fail those that timed out. This node's copy of the cluster metadata must

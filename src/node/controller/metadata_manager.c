@@ -86,12 +86,6 @@ static bool deliver_msg(struct metadata_manager *manager, struct shard_msg *msg)
     return broker->env.post_shard_msg(broker->env.ctx, index, msg);
 }
 
-/* Return whether the replicas or quorums of @partition were changed after its creation. */
-static bool is_moved(const struct cluster_topic *topic, const struct cluster_partition *partition)
-{
-    return partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
-}
-
 /* Retention deletes only whole, closed segments. With time-based retention, segments therefore roll
  * after a quarter of the retention period, which bounds how long expired records stay. */
 enum { RETENTION_SEGMENTS = 4 };
@@ -199,12 +193,13 @@ static void fill_start_msg(const struct metadata_manager *manager,
     msg->table = (struct table_settings){
         .is_enabled = is_table,
         .bytes_max = (uint64_t)topic_config_number(topic, TOPIC_CONFIG_TABLE_MEMORY)};
-    string_copy(string_bytes(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
+    string_copy(bytes_of_text(topic_config_value(topic, TOPIC_CONFIG_TABLE_INDEXES).text),
                 msg->table.indexes, sizeof msg->table.indexes);
     msg->config = first_config(topic, partition, self);
     msg->wanted = (struct quorum_config){.rules = topic->rules};
     memcpy(msg->wanted.voters, partition->replicas, sizeof partition->replicas);
-    msg->has_target = is_moved(topic, partition) && manager->is_current;
+    bool has_changed = partition->initial_count > 0 || topic->initial_rules.voter_count > 0;
+    msg->has_target = has_changed && manager->is_current;
     msg->move = cluster_partition_is_reassigning(partition) ? partition->reassignments : 0;
     msg->copy_bytes_per_s = msg->move > 0 ? cluster_copy_rate(partition->rate_code) : 0;
     msg->is_current = manager->is_current; /* OFC-3 */
@@ -272,29 +267,12 @@ static bool notify_partition(struct metadata_manager *manager,
 
 static bool walk_next(struct metadata_manager *manager)
 {
-    switch (manager->walk) {
-    case MANAGER_WALK_NONE:
-        return false;
-    case MANAGER_WALK_TOPIC:
+    if (manager->walk == MANAGER_WALK_TOPIC) {
         return metadata_image_next_partition(manager->meta, &manager->walked);
-    case MANAGER_WALK_HELD:
-        return metadata_image_next_hosted(manager->meta, manager->broker->node->self.node,
-                                          &manager->walked);
     }
-    ASSERT(false);
-    return false;
-}
-
-/* Notify the partition's shard if @change is a reassignment; new partitions are handled with their
- * topic. Return false if the shard's mailbox is full and the message must be resent. */
-static bool notify_if_moved(struct metadata_manager *manager, const struct cluster_change *change)
-{
-    struct cluster_partition partition;
-
-    bool has_moved =
-        metadata_image_partition(manager->meta, &change->topic, change->partition, &partition) &&
-        partition.initial_count > 0;
-    return !has_moved || notify_partition(manager, &partition);
+    return manager->walk == MANAGER_WALK_HELD &&
+           metadata_image_next_hosted(manager->meta, manager->broker->node->self.node,
+                                      &manager->walked);
 }
 
 bool manager_is_caught_up(const struct metadata_manager *manager)
@@ -306,7 +284,6 @@ bool manager_is_caught_up(const struct metadata_manager *manager)
 /* Start notifying the shards of the next metadata change. Return false if there is none. */
 static bool start_next_change(struct metadata_manager *manager)
 {
-    ASSERT(manager->walk == MANAGER_WALK_NONE);
     ASSERT(manager->seen <= metadata_image_changes_end(manager->meta));
 
     uint64_t end = metadata_image_changes_end(manager->meta);
@@ -334,7 +311,13 @@ static bool start_next_change(struct metadata_manager *manager)
         manager->walk = MANAGER_WALK_TOPIC;
         manager->walked = (struct cluster_partition){.topic = change.topic, .number = -1};
     }
-    return change.kind != METADATA_RECORD_PARTITION || notify_if_moved(manager, &change);
+    /* A new partition is handled with its topic, so only a reassigned one is left. */
+    struct cluster_partition partition;
+    bool has_moved =
+        change.kind == METADATA_RECORD_PARTITION &&
+        metadata_image_partition(manager->meta, &change.topic, change.partition, &partition) &&
+        partition.initial_count > 0;
+    return !has_moved || notify_partition(manager, &partition);
 }
 
 /* Notify a shard of the next changed partition. Return whether more work may be ready. */
@@ -387,7 +370,6 @@ struct quorum_config manager_config(const struct replica_id *members,
 
 static void log_open(struct metadata_manager *manager)
 {
-    ASSERT(!manager->log);
     ASSERT(manager->broker->node->identity->state == IDENTITY_FORMED);
 
     struct broker_shard *broker = manager->broker;
@@ -479,20 +461,17 @@ void manager_fail_requests(struct metadata_manager *manager)
 {
     struct broker_shard *broker = manager->broker;
     struct op *decided = manager->pending_request;
-    const struct pyr_error stopped = {.code = PYR_ERR_NOT_LEADER,
-                                      .message = "the node is stopping"};
-    const struct pyr_error unknown = {.code = PYR_ERR_TIMEOUT,
-                                      .message =
-                                          "the node is stopping; the change may still be applied"};
     ASSERT(!decided || manager->has_pending_change);
 
     manager->pending_request = NULL;
     manager->has_pending_change = false;
     if (decided) {
-        op_fail(broker, decided, &unknown, (struct node_id){0});
+        op_fail_as(broker, decided, STATUS_TIMEOUT,
+                   "the node is stopping; the change may still be applied");
     }
     forwarder_fail_all(broker);
-    queue_fail_all(broker, &manager->admin_requests, &stopped, (struct node_id){0});
+    queue_fail_all(broker, &manager->admin_requests, STATUS_NOT_LEADER, "the node is stopping",
+                   (struct node_id){0});
 }
 
 void manager_on_partition_closed(struct metadata_manager *manager,
@@ -513,7 +492,8 @@ bool manager_step(struct metadata_manager *manager)
     }
     if (!manager->log) {
         const struct pyr_error error = bootstrap_pending_error(manager->broker);
-        queue_fail_all(manager->broker, &manager->admin_requests, &error, (struct node_id){0});
+        queue_fail_all(manager->broker, &manager->admin_requests, STATUS_BUSY, error.message,
+                       (struct node_id){0});
         if (bootstrap_step(&manager->bootstrap) && manager->open_ns <= manager->broker->now_ns) {
             log_open(manager);
         }

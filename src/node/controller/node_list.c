@@ -145,7 +145,7 @@ static struct wire_message make_message(const struct metadata_manager *manager)
         const struct cluster_peer *entry = &manager->node_list.nodes[id];
         if (entry->version > 0) {
             rows[count++] =
-                (struct wire_peer){entry->id, entry->version, string_bytes(entry->address)};
+                (struct wire_peer){entry->id, entry->version, bytes_of_text(entry->address)};
         }
     }
     return (struct wire_message){.kind = WIRE_ADDED_NODES,
@@ -343,7 +343,8 @@ enum pyr_err node_list_add(struct metadata_manager *manager,
     }
     /* The list already has the node if this is a retry, which can arrive after the node has joined,
      * or if this node's configuration was written before the addition. */
-    bool is_retry = entry->address[0] && bytes_equal(args->address, string_bytes(entry->address)) &&
+    bool is_retry = entry->address[0] &&
+                    bytes_equal(args->address, bytes_of_text(entry->address)) &&
                     (!has_joined || (entry->version > 0 && !node.is_decommissioning));
     if (!is_retry && !args->is_existing && (has_joined || entry->address[0])) {
         return err_set(reterr, PYR_ERR_EXISTS,

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/peer/heartbeat.h"
 
-#include <string.h>
-
 #include "node/peer/leaders.h"
 #include "node/peer/node_heartbeat.h"
 
@@ -225,8 +223,8 @@ static bool is_peer(const struct hosted_partition *hosted, const struct replica_
 static void lead_update(struct hosted_partition *hosted, struct peer *peer)
 {
     struct heartbeats_out *out = &pair_of(hosted, peer)->out;
-    struct heartbeat_led led = {.log = hosted->id,
-                                .committed = replica_status(hosted->replica).committed};
+    struct wire_leadership led = {.log = hosted->id,
+                                  .committed = replica_status(hosted->replica).committed};
     struct pyr_error error;
 
     if (!replica_leads(hosted->replica, &led.epoch) || !is_peer(hosted, &peer->member)) {
@@ -390,26 +388,12 @@ static void heartbeat_send(struct broker_shard *broker,
                            struct heartbeat_pair *pair)
 {
     struct wire_leadership *leds = (struct wire_leadership *)(void *)broker->rows;
-    struct log_id *unleds = (struct log_id *)(void *)(broker->rows + (BROKER_ROWS_BYTES / 2));
-    struct heartbeat heartbeat;
-
-    heartbeats_out_build(&pair->out, broker->now_ns, (struct heartbeat_led *)(void *)leds, unleds,
-                         ROWS_MAX, &heartbeat);
-    struct wire_message message = {
-        .kind = WIRE_HEARTBEAT,
-        .shard = pair->shard,
-        .correlation = broker->index,
-        .as.heartbeat = {.list_version = heartbeat.list_version,
-                         .list_before = heartbeat.list_before,
-                         .is_full = heartbeat.is_full,
-                         .turn = heartbeat.sequence,
-                         .sent_ns = heartbeat.sent_ns,
-                         .leds = leds,
-                         .led_count = heartbeat.led_count,
-                         .unleds =
-                             (const struct wire_leadership_end *)(const void *)heartbeat.unleds,
-                         .unled_count = heartbeat.unled_count}};
-    send_to_peer(broker, peer, &message, is_timed(broker->index, heartbeat.sequence));
+    struct wire_leadership_end *unleds = (void *)(broker->rows + (BROKER_ROWS_BYTES / 2));
+    struct wire_message message = {.kind = WIRE_HEARTBEAT,
+                                   .shard = pair->shard,
+                                   .correlation = broker->index};
+    heartbeats_out_build(&pair->out, broker->now_ns, leds, unleds, ROWS_MAX, &message.as.heartbeat);
+    send_to_peer(broker, peer, &message, is_timed(broker->index, message.as.heartbeat.turn));
 }
 
 /* Respond to the last heartbeat from a shard of @peer, if a response is pending in @pair. The
@@ -418,29 +402,20 @@ static void send_response(struct broker_shard *broker,
                           const struct peer *peer,
                           struct heartbeat_pair *pair)
 {
-    struct wire_heartbeat_rejection *exceptions =
-        (struct wire_heartbeat_rejection *)(void *)broker->rows;
-    const struct heartbeat heartbeat = {.sequence = pair->deferred_sequence,
-                                        .sent_ns = pair->deferred_sent_ns};
-    struct heartbeat_response response;
+    struct wire_heartbeat_rejection *exceptions = (void *)broker->rows;
+    const struct wire_heartbeat heartbeat = {.turn = pair->deferred_sequence,
+                                             .sent_ns = pair->deferred_sent_ns};
 
     if (pair->deferred_sequence == 0) {
         return;
     }
     pair->deferred_sequence = 0;
-    heartbeats_in_build_response(&pair->in, &heartbeat,
-                                 (struct heartbeat_exception *)(void *)exceptions, ROWS_MAX,
-                                 &response);
-    struct wire_message reply = {
-        .kind = WIRE_HEARTBEAT_RESPONSE,
-        .shard = pair->shard,
-        .correlation = broker->index,
-        .as.heartbeat_response = {.list_version = response.list_version,
-                                  .turn = response.sequence,
-                                  .sent_ns = response.sent_ns,
-                                  .exceptions = exceptions,
-                                  .exception_count = response.exception_count}};
-    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat.sequence));
+    struct wire_message reply = {.kind = WIRE_HEARTBEAT_RESPONSE,
+                                 .shard = pair->shard,
+                                 .correlation = broker->index};
+    heartbeats_in_build_response(&pair->in, &heartbeat, exceptions, ROWS_MAX,
+                                 &reply.as.heartbeat_response);
+    send_to_peer(broker, peer, &reply, is_timed(pair->shard, heartbeat.turn));
 }
 
 static bool sends_heartbeats(const struct heartbeat_pair *pair)
@@ -451,7 +426,7 @@ static bool sends_heartbeats(const struct heartbeat_pair *pair)
 /* Return whether the response to @heartbeat can wait for the next outgoing heartbeat. */
 static bool can_defer_response(const struct broker_shard *broker,
                                const struct heartbeat_pair *pair,
-                               const struct heartbeat *heartbeat)
+                               const struct wire_heartbeat *heartbeat)
 {
     const struct broker_node *node = broker->node;
 
@@ -459,7 +434,7 @@ static bool can_defer_response(const struct broker_shard *broker,
                    heartbeat->list_version != pair->in.version || pair->in.exception_count > 0;
     bool is_idle = is_steady(broker) && shard_progress(broker->shard) == broker->heartbeat_progress;
     return !is_news && is_idle && sends_heartbeats(pair) &&
-           !is_timed(pair->shard, heartbeat->sequence) &&
+           !is_timed(pair->shard, heartbeat->turn) &&
            node->timeout_ns >= SPARE_HEARTBEATS * node->heartbeat_ns;
 }
 
@@ -528,7 +503,7 @@ void heartbeats_step(struct broker_shard *broker)
 static void notify_follower(struct broker_shard *broker,
                             struct heartbeats_in *in,
                             const struct replica_id *from,
-                            const struct heartbeat_led *led)
+                            const struct wire_leadership *led)
 {
     struct hosted_partition *hosted = hosted_find(broker, &led->log);
 
@@ -560,10 +535,8 @@ static void notify_follower(struct broker_shard *broker,
 static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
                                           const struct wire_message *message)
 {
-    const struct replica_id from = {.node = message->sender.node,
-                                    .storage = message->sender.storage};
+    const struct replica_id from = {message->sender.node, message->sender.storage};
     const struct peer *peer = peer_of(broker, &from);
-    ASSERT(message->kind == WIRE_HEARTBEAT || message->kind == WIRE_HEARTBEAT_RESPONSE);
 
     bool is_there = peer && peer->boot_id == message->sender.boot_id &&
                     message->correlation < peer->shard_count;
@@ -574,10 +547,10 @@ static struct heartbeat_pair *sender_pair(struct broker_shard *broker,
 
 /* Run the local replica of each log that the sender of @heartbeat no longer leads. An idle replica
  * would otherwise not notice the loss of its leader until its next timer, which may be far off. */
-static void wake_unled_replicas(struct broker_shard *broker, const struct heartbeat *heartbeat)
+static void wake_unled_replicas(struct broker_shard *broker, const struct wire_heartbeat *heartbeat)
 {
     for (uint32_t row = 0; row < heartbeat->unled_count; row++) {
-        struct hosted_partition *hosted = hosted_find(broker, &heartbeat->unleds[row]);
+        struct hosted_partition *hosted = hosted_find(broker, &heartbeat->unleds[row].log);
         if (hosted) {
             replica_step(hosted->replica);
         }
@@ -595,21 +568,9 @@ static uint32_t next_exceptions(uint32_t *cursor, uint32_t count)
 
 void heartbeat_on_request(struct broker_shard *broker, const struct wire_message *message)
 {
-    const struct wire_heartbeat *wire = &message->as.heartbeat;
+    const struct wire_heartbeat heartbeat = message->as.heartbeat;
     struct heartbeat_pair *pair = sender_pair(broker, message);
-    const struct replica_id from = {.node = message->sender.node,
-                                    .storage = message->sender.storage};
-    const struct heartbeat heartbeat = {
-        .boot_id = message->sender.boot_id,
-        .sequence = wire->turn,
-        .sent_ns = wire->sent_ns,
-        .list_version = wire->list_version,
-        .list_before = wire->list_before,
-        .is_full = wire->is_full,
-        .led_count = wire->led_count,
-        .unled_count = wire->unled_count,
-        .leds = (const struct heartbeat_led *)(const void *)wire->leds,
-        .unleds = (const struct log_id *)(const void *)wire->unleds};
+    const struct replica_id from = {message->sender.node, message->sender.storage};
     struct pyr_error error;
     bool is_new = false;
 
@@ -621,7 +582,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
      * no longer leads. Let this node's replicas of those logs read that time first. */
     wake_unled_replicas(broker, &heartbeat);
     uint64_t version = pair->in.version;
-    if (heartbeats_in_apply(&pair->in, &heartbeat, broker->now_ns, &is_new, &error) != PYR_OK) {
+    if (heartbeats_in_apply(&pair->in, &heartbeat, message->sender.boot_id, broker->now_ns, &is_new,
+                            &error) != PYR_OK) {
         broker_log(broker, "heartbeat_error", "node %d: %s", from.node.value, error.message);
     }
     if (!is_new) {
@@ -638,10 +600,10 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
     }
     uint32_t end = next_exceptions(&pair->in_cursor, pair->in.exception_count);
     for (uint32_t row = end; row > pair->in_cursor; row--) {
-        const struct heartbeat_led led = heartbeats_in_exception(&pair->in, row - 1);
+        const struct wire_leadership led = heartbeats_in_exception(&pair->in, row - 1);
         notify_follower(broker, &pair->in, &from, &led);
     }
-    pair->deferred_sequence = heartbeat.sequence;
+    pair->deferred_sequence = heartbeat.turn;
     pair->deferred_sent_ns = heartbeat.sent_ns;
     if (!can_defer_response(broker, pair, &heartbeat)) {
         send_response(broker, peer, pair);
@@ -654,14 +616,8 @@ void heartbeat_on_request(struct broker_shard *broker, const struct wire_message
 
 void heartbeat_on_response(struct broker_shard *broker, const struct wire_message *message)
 {
-    const struct wire_heartbeat_response *wire = &message->as.heartbeat_response;
+    const struct wire_heartbeat_response response = message->as.heartbeat_response;
     struct heartbeat_pair *pair = sender_pair(broker, message);
-    const struct heartbeat_response response = {
-        .sequence = wire->turn,
-        .sent_ns = wire->sent_ns,
-        .list_version = wire->list_version,
-        .exception_count = wire->exception_count,
-        .exceptions = (const struct heartbeat_exception *)(const void *)wire->exceptions};
 
     if (!pair || !heartbeats_out_on_response(&pair->out, &response)) {
         return;
@@ -672,7 +628,7 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
         /* The peer's shard may have no reason to send heartbeats, and no follower waits for any. */
         pair_reset_timeout(broker, pair);
     }
-    if (is_timed(broker->index, response.sequence)) {
+    if (is_timed(broker->index, response.turn)) {
         peer->round_trip_ns = broker->now_ns - response.sent_ns;
     }
     uint32_t end = next_exceptions(&pair->out_cursor, response.exception_count);
@@ -685,20 +641,8 @@ void heartbeat_on_response(struct broker_shard *broker, const struct wire_messag
          * down. */
         const struct replica_id sender = {message->sender.node, message->sender.storage};
         const struct replica_id member = member_at(hosted, &sender);
-        replica_on_heartbeat_rejected(hosted->replica, &member, response.exceptions[row].promise);
+        replica_on_heartbeat_rejected(hosted->replica, &member,
+                                      response.exceptions[row].promised_epoch);
         replica_step(hosted->replica);
     }
 }
-
-/* Entries of heartbeat messages are cast between the wire structs and the structs of
- * heartbeat_list.h, so their layouts must match. */
-ASSERT_STATIC(sizeof(struct wire_leadership) == sizeof(struct heartbeat_led), "layouts must match");
-ASSERT_STATIC(offsetof(struct wire_leadership, committed) ==
-                  offsetof(struct heartbeat_led, committed),
-              "layout");
-ASSERT_STATIC(sizeof(struct wire_leadership_end) == sizeof(struct log_id), "layout");
-ASSERT_STATIC(sizeof(struct wire_heartbeat_rejection) == sizeof(struct heartbeat_exception),
-              "layout");
-ASSERT_STATIC(offsetof(struct wire_heartbeat_rejection, promised_epoch) ==
-                  offsetof(struct heartbeat_exception, promise),
-              "layout");

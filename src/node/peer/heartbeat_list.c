@@ -32,8 +32,7 @@ static struct bytes key_of(const struct log_id *log)
     return (struct bytes){.data = log->value, .count = LOG_ID_BYTES};
 }
 
-/* Return the index of @log in the list of logs that this shard leads. Indexes start at 1; return 0
- * if @log is absent. */
+/* Return the index of the row for @log, or 0 if there is none. */
 static uint32_t find(const struct heartbeats_out *out, const struct log_id *log)
 {
     struct kv_view view;
@@ -65,9 +64,9 @@ static void chain_last(struct heartbeats_out *out, uint32_t number)
     out->rows[0].previous = number;
 }
 
-/* Move an unlinked row to the free list. */
 static void free_row(struct heartbeats_out *out, uint32_t number)
 {
+    unchain(out, number);
     bool was_there = kv_map_delete(&out->row_index, key_of(&out->rows[number].led.log));
     ASSERT(was_there);
     out->rows[number] = (struct heartbeats_out_row){.next = out->free_first};
@@ -94,7 +93,6 @@ static void restart_list(struct heartbeats_out *out)
             row->version = ++out->version;
             row->since = row->version;
         } else {
-            unchain(out, number);
             free_row(out, number);
         }
         number = next;
@@ -151,9 +149,7 @@ static enum pyr_err add_row(struct heartbeats_out *out,
     return PYR_OK;
 }
 
-/* Mark entry @number in the list of logs that this shard leads as changed, so that a heartbeat
- * sends it: move it to the tail and give it the list's next version number. Does nothing if the
- * entry is already waiting to be sent. */
+/* Give row @number the list's next version, unless it is already waiting to be sent. */
 static void touch(struct heartbeats_out *out, uint32_t number)
 {
     struct heartbeats_out_row *row = &out->rows[number];
@@ -188,7 +184,7 @@ void heartbeats_out_deinit(struct heartbeats_out *out)
 }
 
 enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
-                                 const struct heartbeat_led *led,
+                                 const struct wire_leadership *led,
                                  struct pyr_error *reterr)
 {
     ASSERT(led->committed >= 0);
@@ -221,7 +217,6 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
     if (out->version_sent == out->version_first) {
         /* No heartbeat has told the peer yet which logs this shard leads, so it need not be told of
          * this removal. */
-        unchain(out, number);
         free_row(out, number);
         return;
     }
@@ -230,9 +225,7 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
     out->unled_count++;
 }
 
-/* @out lists the logs that this shard's heartbeats to a peer cover. Return the index of the first
- * entry that changed after version @version of that list. If none did, return 0, which is the index
- * of the list's sentinel. */
+/* Return the index of the first row that changed after @version of the list, or 0 if none did. */
 static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 {
     ASSERT(out->rows);
@@ -249,20 +242,19 @@ static uint32_t first_after(const struct heartbeats_out *out, uint64_t version)
 
 void heartbeats_out_build(struct heartbeats_out *out,
                           uint64_t now_ns,
-                          struct heartbeat_led *leds,
-                          struct log_id *unleds,
+                          struct wire_leadership *leds,
+                          struct wire_leadership_end *unleds,
                           uint32_t count_max,
-                          struct heartbeat *ret_heartbeat)
+                          struct wire_heartbeat *ret_heartbeat)
 {
     ASSERT(count_max > 0);
-    struct heartbeat heartbeat = {.boot_id = out->boot_id,
-                                  .sequence = ++out->sequence,
-                                  .sent_ns = now_ns,
-                                  .list_before = out->acked_version,
-                                  .list_version = out->version,
-                                  .is_full = out->acked_version == 0,
-                                  .leds = leds,
-                                  .unleds = unleds};
+    struct wire_heartbeat heartbeat = {.turn = ++out->sequence,
+                                       .sent_ns = now_ns,
+                                       .list_before = out->acked_version,
+                                       .list_version = out->version,
+                                       .is_full = out->acked_version == 0,
+                                       .leds = leds,
+                                       .unleds = unleds};
     uint32_t number = out->rows ? first_after(out, out->acked_version) : 0;
     while (number != 0) {
         const struct heartbeats_out_row *row = &out->rows[number];
@@ -275,7 +267,7 @@ void heartbeats_out_build(struct heartbeats_out *out,
         if (row->is_led) {
             leds[heartbeat.led_count++] = row->led;
         } else {
-            unleds[heartbeat.unled_count++] = row->led.log;
+            unleds[heartbeat.unled_count++].log = row->led.log;
         }
         number = row->next;
     }
@@ -286,9 +278,7 @@ void heartbeats_out_build(struct heartbeats_out *out,
     *ret_heartbeat = heartbeat;
 }
 
-/* Heartbeats keep a peer informed of which logs this shard leads. Free the list entry of each log
- * that the shard no longer leads, if the peer has acknowledged that change. Every change to the
- * list has a version number; changes up to version @before have already been handled. */
+/* Free the rows whose removal the peer has acknowledged since version @before of the list. */
 static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 {
     ASSERT(out->rows || out->unled_count == 0);
@@ -296,7 +286,6 @@ static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
     while (number != 0 && out->rows[number].version <= out->acked_version) {
         uint32_t next = out->rows[number].next;
         if (!out->rows[number].is_led) {
-            unchain(out, number);
             free_row(out, number);
             out->unled_count--;
         }
@@ -305,13 +294,12 @@ static void free_acked_removals(struct heartbeats_out *out, uint64_t before)
 }
 
 bool heartbeats_out_on_response(struct heartbeats_out *out,
-                                const struct heartbeat_response *response)
+                                const struct wire_heartbeat_response *response)
 {
-    if (response->sequence <= out->acked_sequence ||
-        response->sequence > out->sequence) { /* BEA-3 */
+    if (response->turn <= out->acked_sequence || response->turn > out->sequence) { /* BEA-3 */
         return false;
     }
-    out->acked_sequence = response->sequence;
+    out->acked_sequence = response->turn;
     uint64_t before = out->acked_version;
     if (response->list_version < out->version_first || response->list_version < before ||
         response->list_version > out->version_sent) {
@@ -355,9 +343,6 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 
 /* -- The receiving side -- */
 
-/* Initial capacity; doubles as needed. */
-#define EXCEPTIONS_FIRST 16U
-
 static bool in_find(const struct heartbeats_in *in,
                     const struct log_id *log,
                     struct heartbeats_in_row *ret_row)
@@ -380,8 +365,7 @@ static enum pyr_err put(struct heartbeats_in *in,
     return kv_map_put(&in->rows, key_of(&row->led.log), value, 0, reterr);
 }
 
-/* Store the updated @row, the state of one log that the peer leads. This cannot fail, because the
- * map already has an entry for that log. */
+/* Store the updated @row. This cannot fail, because the map already has an entry for its log. */
 static void put_back(struct heartbeats_in *in, const struct heartbeats_in_row *row)
 {
     enum pyr_err err = put(in, row, NULL);
@@ -395,30 +379,12 @@ static void drop_list(struct heartbeats_in *in)
     in->version = 0;
 }
 
-/* Ensure capacity for one more exception: a log that the peer claims to lead, but whose local
- * replica does not follow it. */
-static enum pyr_err in_grow(struct heartbeats_in *in, struct pyr_error *reterr)
-{
-    ASSERT(in->exception_count <= in->exception_capacity);
-    if (in->exception_count < in->exception_capacity) {
-        return PYR_OK;
-    }
-    uint32_t capacity = in->exception_capacity == 0 ? EXCEPTIONS_FIRST : 2 * in->exception_capacity;
-    if (!IO_RESIZE(in->io, &in->exceptions, in->exception_count, capacity)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory to list %u logs whose leader this node has not accepted",
-                       capacity);
-    }
-    in->exception_capacity = capacity;
-    return PYR_OK;
-}
-
 static void end_exception(struct heartbeats_in *in, struct heartbeats_in_row *row)
 {
     ASSERT(!row->is_followed);
     ASSERT(log_id_equal(&in->exceptions[row->exception_index].log, &row->led.log));
 
-    struct heartbeat_exception last = in->exceptions[--in->exception_count];
+    struct wire_heartbeat_rejection last = in->exceptions[--in->exception_count];
     if (row->exception_index < in->exception_count) {
         struct heartbeats_in_row moved;
         bool is_there = in_find(in, &last.log, &moved);
@@ -436,15 +402,19 @@ static enum pyr_err begin_exception(struct heartbeats_in *in,
                                     struct pyr_error *reterr)
 {
     ASSERT(row->is_followed);
-    TRY(in_grow(in, reterr));
+    if (!IO_RESERVE(in->io, &in->exceptions, &in->exception_capacity, in->exception_count + 1)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY,
+                       "out of memory to list %u logs whose leader this node has not accepted",
+                       in->exception_count + 1);
+    }
     row->is_followed = false;
     row->exception_index = in->exception_count++;
-    in->exceptions[row->exception_index] = (struct heartbeat_exception){.log = row->led.log};
+    in->exceptions[row->exception_index] = (struct wire_heartbeat_rejection){.log = row->led.log};
     return PYR_OK;
 }
 
 static enum pyr_err upsert_row(struct heartbeats_in *in,
-                               const struct heartbeat_led *led,
+                               const struct wire_leadership *led,
                                struct pyr_error *reterr)
 {
     struct heartbeats_in_row row = {.is_followed = true};
@@ -457,9 +427,7 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
     }
     row.led = *led;
     if (is_other && row.is_followed) {
-        /* BEA-2: the peer now claims to lead this log. Until the local replica accepts the peer as
-         * its leader, heartbeat responses must say that this node does not follow the peer for this
-         * log. */
+        /* BEA-2: the log is an exception until the local replica accepts its new leader. */
         TRY(begin_exception(in, &row, reterr));
     }
     return put(in, &row, reterr);
@@ -491,21 +459,22 @@ void heartbeats_in_deinit(struct heartbeats_in *in)
 }
 
 enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
-                                 const struct heartbeat *heartbeat,
+                                 const struct wire_heartbeat *heartbeat,
+                                 uint64_t boot_id,
                                  uint64_t now_ns,
                                  bool *ret_is_new,
                                  struct pyr_error *reterr)
 {
-    if (heartbeat->boot_id != in->boot_id) {
+    if (boot_id != in->boot_id) {
         drop_list(in);
-        in->boot_id = heartbeat->boot_id;
+        in->boot_id = boot_id;
         in->sequence = 0;
     }
-    *ret_is_new = heartbeat->sequence > in->sequence;
+    *ret_is_new = heartbeat->turn > in->sequence;
     if (!*ret_is_new) { /* BEA-3 */
         return PYR_OK;
     }
-    in->sequence = heartbeat->sequence;
+    in->sequence = heartbeat->turn;
     in->heard_ns = now_ns;
     bool fits = heartbeat->is_full || (in->version != 0 && heartbeat->list_before <= in->version);
     if (!fits || heartbeat->list_version <= in->version) {
@@ -517,16 +486,15 @@ enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
     if (heartbeat->is_full) {
         drop_list(in);
     }
-    enum pyr_err err = PYR_OK;
     for (uint32_t index = 0; index < heartbeat->unled_count; index++) {
-        remove_row(in, &heartbeat->unleds[index]);
+        remove_row(in, &heartbeat->unleds[index].log);
     }
-    for (uint32_t index = 0; index < heartbeat->led_count && err == PYR_OK; index++) {
-        err = upsert_row(in, &heartbeat->leds[index], reterr);
-    }
-    if (err != PYR_OK) {
-        drop_list(in);
-        return err;
+    for (uint32_t index = 0; index < heartbeat->led_count; index++) {
+        enum pyr_err err = upsert_row(in, &heartbeat->leds[index], reterr);
+        if (err != PYR_OK) {
+            drop_list(in);
+            return err;
+        }
     }
     in->version = heartbeat->list_version; /* BEA-1 */
     return PYR_OK;
@@ -551,12 +519,12 @@ void heartbeats_in_follow(struct heartbeats_in *in,
         return;
     }
     if (!is_followed) {
-        in->exceptions[row.exception_index].promise = promise;
+        in->exceptions[row.exception_index].promised_epoch = promise;
     }
     put_back(in, &row);
 }
 
-struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index)
+struct wire_leadership heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index)
 {
     ASSERT(index < in->exception_count);
     struct heartbeats_in_row row;
@@ -566,13 +534,13 @@ struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uin
 }
 
 void heartbeats_in_build_response(const struct heartbeats_in *in,
-                                  const struct heartbeat *heartbeat,
-                                  struct heartbeat_exception *exceptions,
+                                  const struct wire_heartbeat *heartbeat,
+                                  struct wire_heartbeat_rejection *exceptions,
                                   uint32_t count_max,
-                                  struct heartbeat_response *ret_response)
+                                  struct wire_heartbeat_response *ret_response)
 {
-    struct heartbeat_response response = {.sequence = heartbeat->sequence,
-                                          .sent_ns = heartbeat->sent_ns};
+    struct wire_heartbeat_response response = {.turn = heartbeat->turn,
+                                               .sent_ns = heartbeat->sent_ns};
     if (in->exception_count <= count_max) {
         response.list_version = in->version;
         response.exception_count = in->exception_count;

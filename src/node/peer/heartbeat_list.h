@@ -44,56 +44,15 @@
 
 #include "base/log_id.h"
 #include "kv/skiplist.h"
-
-/* -- Messages; the caller owns the arrays -- */
-
-/* A log that the sender leads. */
-struct heartbeat_led {
-    struct log_id log;
-    int32_t epoch;
-    int64_t committed;
-};
-
-struct heartbeat {
-    uint64_t boot_id;  /* The sender's random boot id. */
-    uint64_t sequence; /* Sequence number. */
-    uint64_t sent_ns;
-    /* Version of the sender's list of logs that it leads, after these changes. */
-    uint64_t list_version;
-    /* Version of the sender's list of logs that it leads, before these changes. */
-    uint64_t list_before;
-    /* The heartbeat carries the full list of logs that the sender leads, not just changes. */
-    bool is_full;
-    uint32_t led_count;
-    uint32_t unled_count;
-    const struct heartbeat_led *leds; /* Added or changed rows. */
-    const struct log_id *unleds;      /* Logs that the heartbeat's sender no longer leads. */
-};
-
-/* A log for which the receiver of a heartbeat does not accept the sender as leader. */
-struct heartbeat_exception {
-    struct log_id log;
-    /* The receiver's promised epoch. A leader of a lower epoch must step down. */
-    int32_t promise;
-};
-
-struct heartbeat_response {
-    uint64_t sequence; /* Echoed from the heartbeat. */
-    uint64_t sent_ns;  /* Echoed from the heartbeat. */
-    uint64_t list_version;
-    uint32_t exception_count;
-    const struct heartbeat_exception *exceptions;
-};
+#include "wire/messages.h"
 
 /* -- Sender: one per peer shard -- */
 
 /* An entry in this shard's heartbeat list: one log that the shard leads. The fields are private. */
 struct heartbeats_out_row {
-    struct heartbeat_led led;
-    /* The shard keeps a versioned list of the logs that it leads. This is the list's version when
-     * this entry last changed. Entries are linked in order of this field. */
-    uint64_t version;
-    uint64_t since; /* The list's version number when this log's leader epoch last changed. */
+    struct wire_leadership led;
+    uint64_t version; /* The list's version when this row last changed. Rows are in this order. */
+    uint64_t since;   /* The list's version number when this log's leader epoch last changed. */
     /* Sequence number of the last heartbeat response in which the peer reported not following this
      * log. */
     uint64_t excepted;
@@ -108,19 +67,15 @@ struct heartbeats_out_row {
 struct heartbeats_out {
     struct io *io;
     uint64_t boot_id;
-    /* Starting value of the heartbeat sequence number in this process. */
     uint64_t sequence_first;
     uint64_t sequence;
     uint64_t version_first;
     uint64_t version;
     uint64_t version_sent;  /* Highest version sent. */
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
-    /* The peer has received all leader epoch changes up to this version number. Versions count
-     * changes to the list of logs that this shard leads, which heartbeats carry to the peer. */
-    uint64_t covered;
-    /* Heartbeats send the peer numbered changes to the list of logs that this shard leads. A
-     * backlog of changes can take several heartbeats. The peer has the whole latest backlog once it
-     * acknowledges this change number. UINT64_MAX while part of the backlog is unsent. */
+    uint64_t covered;       /* The peer has all changes of a leader epoch up to this version. */
+    /* A backlog of changes can take several heartbeats. The peer has the whole latest backlog once
+ * it acknowledges this version. UINT64_MAX while part of the backlog is unsent. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;
@@ -145,7 +100,7 @@ void heartbeats_out_deinit(struct heartbeats_out *out);
  * with PYR_ERR_NO_MEMORY, or PYR_ERR_TOO_LARGE if the list already has SHARD_PARTITIONS_MAX
  * logs. */
 MUST_CHECK enum pyr_err heartbeats_out_lead(struct heartbeats_out *out,
-                                            const struct heartbeat_led *led,
+                                            const struct wire_leadership *led,
                                             struct pyr_error *reterr);
 
 /** Remove @log, because this shard no longer leads it or the peer no longer replicates it. */
@@ -156,16 +111,16 @@ void heartbeats_out_remove(struct heartbeats_out *out, const struct log_id *log)
  * fit go into a later heartbeat. */
 void heartbeats_out_build(struct heartbeats_out *out,
                           uint64_t now_ns,
-                          struct heartbeat_led *leds,
-                          struct log_id *unleds,
+                          struct wire_leadership *leds,
+                          struct wire_leadership_end *unleds,
                           uint32_t count_max,
-                          struct heartbeat *ret_heartbeat);
+                          struct wire_heartbeat *ret_heartbeat);
 
 /** Process the heartbeat @response. Return false if it is stale. Otherwise the caller must notify
  * the local replica of each log in response->exceptions (the logs for which the peer does not
  * follow this node). */
 bool heartbeats_out_on_response(struct heartbeats_out *out,
-                                const struct heartbeat_response *response);
+                                const struct wire_heartbeat_response *response);
 
 /** Return whether the list is empty, and the peer holds no older version of it. */
 bool heartbeats_out_is_finished(const struct heartbeats_out *out);
@@ -180,11 +135,9 @@ uint64_t heartbeats_out_confirmed_ns(const struct heartbeats_out *out,
 
 /* A log that the peer's heartbeats say it leads. Fields are private. */
 struct heartbeats_in_row {
-    struct heartbeat_led led;
+    struct wire_leadership led;
     bool is_followed;
-    /* If the local replica rejects the peer as leader: the index of this log in the array
-     * heartbeats_in.exceptions, which lists all such logs. */
-    uint32_t exception_index;
+    uint32_t exception_index; /* The log's index in `exceptions`, unless it is followed. */
 };
 
 /* Fields are private. */
@@ -195,9 +148,9 @@ struct heartbeats_in {
     uint64_t version;
     uint64_t heard_ns;
     struct kv_map rows; /* Maps a log id to its struct heartbeats_in_row. */
-    struct heartbeat_exception *exceptions;
+    struct wire_heartbeat_rejection *exceptions;
     uint32_t exception_count;
-    uint32_t exception_capacity;
+    size_t exception_capacity;
 };
 
 /* The latest heartbeat information about a log's leader. */
@@ -220,10 +173,12 @@ void heartbeats_in_deinit(struct heartbeats_in *in);
  * listed log, the caller must notify the local replica and then call heartbeats_in_follow to record
  * whether that replica follows the peer.
  *
+ * @boot_id identifies the sender's process.
  * On PYR_ERR_NO_MEMORY or PYR_ERR_TOO_LARGE the list is dropped, and the peer resends it in full.
  */
 MUST_CHECK enum pyr_err heartbeats_in_apply(struct heartbeats_in *in,
-                                            const struct heartbeat *heartbeat,
+                                            const struct wire_heartbeat *heartbeat,
+                                            uint64_t boot_id,
                                             uint64_t now_ns,
                                             bool *ret_is_new,
                                             struct pyr_error *reterr);
@@ -242,16 +197,16 @@ void heartbeats_in_follow(struct heartbeats_in *in,
  * node's replica does not follow the peer. On every heartbeat, the caller tells each such replica
  * again that the peer leads. Iterate from last to first, because heartbeats_in_follow may remove
  * the current exception. */
-struct heartbeat_led heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
+struct wire_leadership heartbeats_in_exception(const struct heartbeats_in *in, uint32_t index);
 
 /** Build the response to @heartbeat. The response renews the sender's leader leases, except for the
  * logs that it lists in @exceptions: those for which this node does not follow the sender. If that
  * list would exceed @count_max entries, the response renews no leases at all. */
 void heartbeats_in_build_response(const struct heartbeats_in *in,
-                                  const struct heartbeat *heartbeat,
-                                  struct heartbeat_exception *exceptions,
+                                  const struct wire_heartbeat *heartbeat,
+                                  struct wire_heartbeat_rejection *exceptions,
                                   uint32_t count_max,
-                                  struct heartbeat_response *ret_response);
+                                  struct wire_heartbeat_response *ret_response);
 
 /** Return whether the peer claims to lead no log. */
 bool heartbeats_in_is_empty(const struct heartbeats_in *in);

@@ -114,12 +114,8 @@ static bool post_report(struct hosted_partition *hosted)
         state->is_unreported = false;
         return true;
     }
-    struct shard_msg *msg = io_alloc(broker->io, sizeof *msg, _Alignof(struct shard_msg));
-    if (msg) {
-        msg->kind = SHARD_MSG_LEADER_CHANGED;
-        msg->leader = state->report;
-        state->is_unreported = !shard_msg_send(broker, msg);
-    }
+    const struct shard_msg msg = {.kind = SHARD_MSG_LEADER_CHANGED, .leader = state->report};
+    state->is_unreported = !shard_msg_send(broker, &msg);
     return !state->is_unreported;
 }
 

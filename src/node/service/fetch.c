@@ -100,12 +100,10 @@ static enum pyr_err quorum_read_poll(struct hosted_partition *hosted,
     struct replica_read *read = check->read;
     if (!read) {
         read = io_alloc(io, sizeof *read, _Alignof(struct replica_read));
-        enum pyr_err err;
-        if (read) {
-            err = replica_read_start(hosted->replica, read, reterr);
-        } else {
-            err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting a quorum read");
+        if (!read) {
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory starting a quorum read");
         }
+        enum pyr_err err = replica_read_start(hosted->replica, read, reterr);
         if (err != PYR_OK) {
             io_free(io, read);
             return err;

@@ -10,6 +10,8 @@
  * offsets, and takes 1 to 2 ms. */
 #define READ_BYTES_MAX ((size_t)128 << 10)
 
+#define NOT_COORDINATOR "this node is not the group's coordinator"
+
 /* -- Applying the log -- */
 
 static void apply_offsets(void *ctx, struct bytes batches)
@@ -134,7 +136,7 @@ void groups_wake(struct broker_shard *broker)
 
 /* -- Leadership -- */
 
-static void stop_coordinating(struct groups *groups, const struct pyr_error *error)
+static void stop_coordinating(struct groups *groups, enum status status, const char *message)
 {
     struct hosted_partition *hosted = groups->hosted;
 
@@ -147,21 +149,19 @@ static void stop_coordinating(struct groups *groups, const struct pyr_error *err
     groups->growth_end = 0;
     groups->is_loaded = false;
     groups->load_cursor_bytes = 0;
-    queue_fail_all(hosted->broker, &groups->waiting, error, hosted_leader(hosted));
+    queue_fail_all(hosted->broker, &groups->waiting, status, message, hosted_leader(hosted));
 }
 
-void groups_drop(struct groups *groups, const struct pyr_error *error)
+void groups_drop(struct groups *groups, enum status status, const char *message)
 {
     if (!groups) {
         return;
     }
     struct broker_shard *broker = groups->hosted->broker;
-    const struct pyr_error unknown = {.code = PYR_ERR_TIMEOUT,
-                                      .message =
-                                          "the replica was closed; the write may still commit"};
-    stop_coordinating(groups, error);
-    queue_fail_all(broker, &groups->queued, error, (struct node_id){0});
-    queue_fail_all(broker, &groups->committing, &unknown, (struct node_id){0});
+    stop_coordinating(groups, status, message);
+    queue_fail_all(broker, &groups->queued, status, message, (struct node_id){0});
+    queue_fail_all(broker, &groups->committing, STATUS_TIMEOUT,
+                   "the replica was closed; the write may still commit", (struct node_id){0});
 }
 
 /* Return whether everything committed before @since_ns has been applied. */
@@ -194,40 +194,32 @@ static bool load_groups(struct groups *groups)
     return true;
 }
 
-static void start_coordinating(struct groups *groups, int32_t epoch)
-{
-    struct broker_shard *broker = groups->hosted->broker;
-    ASSERT(coordinator_group_count(groups->coordinator) == 0);
-
-    coordinator_limit_records(groups->coordinator,
-                              shard_batch_bytes_max(broker_storage_shard(broker)) -
-                                  GROUP_NAME_BYTES_MAX - OFFSETS_BATCH_HEAD_BYTES);
-    groups->epoch = epoch;
-    groups->expiry_ns = broker->now_ns + GROUP_EXPIRY_CHECK_NS;
-}
-
 /* Start or stop the coordinator as leadership changes. Return whether it is running. */
 static bool poll_leadership(struct groups *groups)
 {
     struct hosted_partition *hosted = groups->hosted;
     int32_t epoch = 0;
     bool is_leading = replica_leads(hosted->replica, &epoch);
-    const struct pyr_error elsewhere = {.code = PYR_ERR_NOT_LEADER,
-                                        .message = "this node is not the group's coordinator"};
     ASSERT(!is_leading || epoch > 0);
 
     if (groups->epoch != 0 && (!is_leading || epoch != groups->epoch)) {
-        stop_coordinating(groups, &elsewhere);
+        stop_coordinating(groups, STATUS_NOT_LEADER, NOT_COORDINATOR);
     }
     if (!is_leading) {
         groups->since_ns = 0;
-        queue_fail_all(hosted->broker, &groups->queued, &elsewhere, hosted_leader(hosted));
+        queue_fail_all(hosted->broker, &groups->queued, STATUS_NOT_LEADER, NOT_COORDINATOR,
+                       hosted_leader(hosted));
         return false;
     }
     if (groups->epoch == 0) {
         groups->since_ns = groups->since_ns ? groups->since_ns : hosted->broker->now_ns;
         if (is_caught_up(groups, groups->since_ns)) {
-            start_coordinating(groups, epoch);
+            ASSERT(coordinator_group_count(groups->coordinator) == 0);
+            size_t bytes_max = shard_batch_bytes_max(hosted->broker->shard);
+            coordinator_limit_records(groups->coordinator,
+                                      bytes_max - GROUP_NAME_BYTES_MAX - OFFSETS_BATCH_HEAD_BYTES);
+            groups->epoch = epoch;
+            groups->expiry_ns = hosted->broker->now_ns + GROUP_EXPIRY_CHECK_NS;
         }
     }
     if (groups->epoch != 0 && !groups->is_loaded) {
@@ -268,12 +260,12 @@ static bool group_write(struct groups *groups, const struct group *group, struct
 static void start_saves(struct groups *groups)
 {
     while (groups->save_count < GROUP_SAVES_MAX) {
-        struct group *group =
-            groups->unsaved ? groups->unsaved : coordinator_next_unsaved(groups->coordinator);
+        if (!groups->unsaved) {
+            groups->unsaved = coordinator_next_unsaved(groups->coordinator);
+        }
         struct group_save *save = &groups->saves[groups->save_count];
-        *save = (struct group_save){.group = group};
-        groups->unsaved = group;
-        if (!group || !group_write(groups, group, save)) {
+        *save = (struct group_save){.group = groups->unsaved};
+        if (!save->group || !group_write(groups, save->group, save)) {
             return;
         }
         groups->unsaved = NULL;
@@ -432,20 +424,13 @@ static void process_queued(struct groups *groups, bool is_ready)
             queue_push(&groups->queued, &op->op);
             continue;
         }
-        const struct pyr_error late = {.code = PYR_ERR_BUSY,
-                                       .message = "the group's coordinator is not ready"};
-        op_fail(broker, &op->op, &late, (struct node_id){0});
+        op_fail_as(broker, &op->op, STATUS_BUSY, "the group's coordinator is not ready");
     }
 }
 
 static void respond_to_committed(struct groups *groups)
 {
     struct hosted_partition *hosted = groups->hosted;
-    const struct pyr_error lost = {.code = PYR_ERR_NOT_LEADER,
-                                   .message = "this node is not the group's coordinator"};
-    const struct pyr_error late = {
-        .code = PYR_ERR_TIMEOUT,
-        .message = "timed out waiting for the commit; the write may still succeed"};
 
     while (groups->committing.first) {
         struct group_op *op = (struct group_op *)groups->committing.first;
@@ -457,9 +442,14 @@ static void respond_to_committed(struct groups *groups)
         (void)queue_pop(&groups->committing);
         if (fate == COMMIT_STATUS_COMMITTED) {
             group_respond(groups, op);
+            continue;
+        }
+        op->op.leader = hosted_leader(hosted);
+        if (fate == COMMIT_STATUS_LOST) {
+            op_fail_as(hosted->broker, &op->op, STATUS_NOT_LEADER, NOT_COORDINATOR);
         } else {
-            op_fail(hosted->broker, &op->op, fate == COMMIT_STATUS_LOST ? &lost : &late,
-                    hosted_leader(hosted));
+            op_fail_as(hosted->broker, &op->op, STATUS_TIMEOUT,
+                       "timed out waiting for the commit; the write may still succeed");
         }
     }
 }
@@ -467,15 +457,13 @@ static void respond_to_committed(struct groups *groups)
 bool groups_poll(struct groups *groups)
 {
     struct hosted_partition *hosted = groups->hosted;
-    const struct pyr_error failed = {.code = PYR_ERR_FAILED,
-                                     .message =
-                                         "cannot read the consumer groups stored on this node"};
 
     if (!groups->has_failed) {
         applier_step(&groups->applier);
     }
     if (groups->has_failed) {
-        groups_drop(groups, &failed);
+        groups_drop(groups, status_of(PYR_ERR_FAILED),
+                    "cannot read the consumer groups stored on this node");
         return false;
     }
     bool is_ready = poll_leadership(groups);

@@ -68,8 +68,8 @@ MUST_CHECK enum pyr_err groups_open(struct hosted_partition *hosted, struct pyr_
 /** Free @groups, which may be NULL. It must have no pending requests. */
 void groups_close(struct groups *groups);
 
-/** Fail all pending requests with @error before closing. @groups may be NULL. */
-void groups_drop(struct groups *groups, const struct pyr_error *error);
+/** Fail all pending requests before closing. @groups may be NULL. */
+void groups_drop(struct groups *groups, enum status status, const char *message);
 
 /** Run pending work. Return whether @groups must be polled again soon. */
 bool groups_poll(struct groups *groups);

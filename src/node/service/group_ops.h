@@ -57,8 +57,7 @@ struct group_op {
     uint32_t member_count;
 
     /* Private to the service. */
-    const struct wire_group_offset
-        *skipped; /* A partition of a commit that does not exist, or NULL. */
+    const struct wire_group_offset *skipped; /* A commit's nonexistent partition, or NULL. */
     struct group_wait wait;
     struct replica_response response; /* Tracks the append of this request's records. */
 };

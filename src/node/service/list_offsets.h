@@ -23,12 +23,9 @@ struct time_lookups {
     struct op_queue waiting;
     struct hosted_partition *hosted; /* The partition being searched; NULL if no search runs. */
     struct find_offset_op *find;
-    int64_t guess_ms; /* The timestamp being searched for. */
-    int64_t upper_ms; /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
-    /* The log's largest timestamp is found by repeatedly searching for a record at or after a
-     * guessed time. This limits how far past the largest timestamp found so far the next guess may
-     * be. */
-    int64_t stride_ms;
+    int64_t guess_ms;  /* The timestamp being searched for. */
+    int64_t upper_ms;  /* For OFFSET_MAX_TIMESTAMP: no record has a later timestamp. */
+    int64_t stride_ms; /* How far past the largest timestamp found so far the next guess may be. */
     struct io_job job;
     struct time_search search;
 };

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "kv/entry.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/leaders.h"
 #include "node/service/view_publisher.h"
@@ -75,10 +76,7 @@ static struct bytes id_bytes(const struct topic_id *id)
 
 static int key_compare(const struct view_topic *topic, bool is_id, struct bytes key)
 {
-    struct bytes own = is_id ? id_bytes(&topic->topic.id) : topic->name;
-    size_t count = MIN(own.count, key.count);
-    int order = count > 0 ? memcmp(own.data, key.data, count) : 0;
-    return order != 0 ? order : (own.count > key.count) - (own.count < key.count);
+    return kv_compare(is_id ? id_bytes(&topic->topic.id) : topic->name, key);
 }
 
 /* Return the index of the first topic whose id or name is not below @key. */
@@ -174,12 +172,10 @@ static void leader_store(struct view_partition *partition, const struct leader_r
 
 void view_set_leader(struct broker_shard *broker, const struct leader_report *report)
 {
-    int32_t number = 0;
-    const struct topic_id id = cluster_log_topic(&report->log, &number);
-    const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &id);
-
-    if (view_partition(topic, number)) {
-        leader_store(&topic->partitions[number], report);
+    const struct view_partition *partition =
+        view_partition_by_log(service_metadata(broker), &report->log);
+    if (partition) {
+        leader_store(bytes_unconst(partition), report);
     }
 }
 
@@ -197,8 +193,7 @@ struct draft {
 
 static struct view_block *block_of(const void *memory)
 {
-    /* NOLINTNEXTLINE(performance-no-int-to-ptr): drops const; the header is writable. */
-    return (struct view_block *)(uintptr_t)memory - 1;
+    return (struct view_block *)bytes_unconst(memory) - 1;
 }
 
 static void *draft_alloc(struct draft *draft, size_t bytes)
@@ -354,7 +349,7 @@ static const struct view_topic *topic_build(struct draft *draft,
         return NULL;
     }
     topic->topic = *record;
-    topic->name = string_bytes(topic->topic.name);
+    topic->name = bytes_of_text(topic->topic.name);
     topic->partitions = (struct view_partition *)(void *)(topic + 1);
     if (old && old->topic.partition_count <= record->partition_count) {
         copied = old->topic.partition_count;
@@ -550,7 +545,7 @@ static void status_read(struct broker_shard *broker, struct view_status *ret_sta
     }
     memset(ret_status, 0, sizeof *ret_status);
     if (reason) {
-        string_copy(string_bytes(reason), ret_status->not_ready, sizeof ret_status->not_ready);
+        string_copy(bytes_of_text(reason), ret_status->not_ready, sizeof ret_status->not_ready);
     }
     if (node->identity->state == IDENTITY_FORMED) {
         ret_status->cluster = node->identity->cluster;
@@ -579,22 +574,23 @@ bool view_publish(struct broker_shard *broker, bool is_complete)
         return true;
     }
     struct view_version *next = draft.next = draft_alloc(&draft, sizeof *next);
-    if (next) {
-        *next = *old;
-        next->number++;
-        memcpy(&next->status, &status, sizeof status);
-        next->view.cluster = status.cluster;
-        next->view.controller = status.controller;
-        next->view.received_end = status.received_end;
-        next->view.applied_end = status.applied_end;
-        next->view.clock_offset_ms = status.clock_offset_ms;
-        next->view.is_current = status.is_current;
-        next->view.not_ready = status.not_ready[0] ? next->status.not_ready : NULL;
+    if (!next) {
+        return false;
     }
-    if (next && has_changes) {
+    *next = *old;
+    next->number++;
+    memcpy(&next->status, &status, sizeof status);
+    next->view.cluster = status.cluster;
+    next->view.controller = status.controller;
+    next->view.received_end = status.received_end;
+    next->view.applied_end = status.applied_end;
+    next->view.clock_offset_ms = status.clock_offset_ms;
+    next->view.is_current = status.is_current;
+    next->view.not_ready = status.not_ready[0] ? next->status.not_ready : NULL;
+    if (has_changes) {
         records_update(&draft, old);
     }
-    if (!next || draft.has_failed) {
+    if (draft.has_failed) {
         blocks_free(broker->io, draft.added);
         return false;
     }

@@ -109,10 +109,11 @@ void queue_remove(struct op *op);
  * returns, because each one still points to the original queue. */
 struct op *queue_pop(struct op_queue *queue);
 
-/** Fail all operations in @queue with @error. */
+/** Fail all operations in @queue. @leader is a hint where to retry. */
 void queue_fail_all(struct broker_shard *broker,
                     struct op_queue *queue,
-                    const struct pyr_error *error,
+                    enum status status,
+                    const char *message,
                     struct node_id leader);
 
 /* -- authorize.c -- */

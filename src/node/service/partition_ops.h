@@ -29,9 +29,8 @@ struct produce_op {
     /* Arguments. */
     struct bytes batch; /* One record batch, as the client sent it. */
     enum acks acks;
-    int64_t token; /* The fencing token, or -1 for none. */
-    struct record_offset
-        expected_end; /* Append only if the log ends at this offset; -1 for any offset. */
+    int64_t token;                     /* The fencing token, or -1 for none. */
+    struct record_offset expected_end; /* Append only if the log ends here; -1 for any offset. */
     /* True to refuse the batch if the log cannot rule out that it is a duplicate or out of order,
      * because it has no record of the producer (partition/state/producers.h). */
     bool is_strict;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "io/grow.h"
 #include "node/leadership.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
@@ -110,11 +111,6 @@ static void produce_complete(struct hosted_partition *hosted, struct produce_op 
     }
 }
 
-static bool is_duplicate(const struct replica_response *response)
-{
-    return response->result == REPLICA_REPEATED || response->result == REPLICA_OLD;
-}
-
 /* Respond to completed appends in order (NOD-2). */
 static void respond_to_committed(struct hosted_partition *hosted)
 {
@@ -153,15 +149,16 @@ static void respond_to_committed(struct hosted_partition *hosted)
             produce_complete(hosted, produce);
             continue;
         }
-        const struct pyr_error lost = {.code = PYR_ERR_NOT_LEADER,
-                                       .message =
-                                           "the leader changed and the batch was not written"};
-        const struct pyr_error late = {
-            .code = PYR_ERR_TIMEOUT,
-            .message = "timed out waiting for the commit; the write may still succeed"};
+        op->leader = hosted_leader(hosted);
         /* Do not report a retried batch as lost: its first copy may still be in the log. */
-        bool is_lost = fate == COMMIT_STATUS_LOST && !is_duplicate(&produce->response);
-        op_fail(hosted->broker, op, is_lost ? &lost : &late, hosted_leader(hosted));
+        enum replica_append_result result = produce->response.result;
+        if (fate == COMMIT_STATUS_LOST && result != REPLICA_REPEATED && result != REPLICA_OLD) {
+            op_fail_as(hosted->broker, op, STATUS_NOT_LEADER,
+                       "the leader changed and the batch was not written");
+        } else {
+            op_fail_as(hosted->broker, op, STATUS_TIMEOUT,
+                       "timed out waiting for the commit; the write may still succeed");
+        }
     }
 }
 
@@ -194,11 +191,10 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
 
 void produce_abandon(struct hosted_partition *hosted)
 {
-    const struct pyr_error error = {.code = PYR_ERR_TIMEOUT,
-                                    .message =
-                                        "the replica was closed; the write may still commit"};
-    queue_fail_all(hosted->broker, &hosted->awaiting_commit, &error, (struct node_id){0});
-    queue_fail_all(hosted->broker, &hosted->awaiting_trim, &error, (struct node_id){0});
+    struct broker_shard *broker = hosted->broker;
+    const char *message = "the replica was closed; the write may still commit";
+    queue_fail_all(broker, &hosted->awaiting_commit, STATUS_TIMEOUT, message, (struct node_id){0});
+    queue_fail_all(broker, &hosted->awaiting_trim, STATUS_TIMEOUT, message, (struct node_id){0});
 }
 
 /* -- Appends -- */
@@ -234,14 +230,11 @@ static size_t batch_copy(const struct hosted_partition *hosted,
     struct bytes_mut *workspace = &broker->compress_workspace;
     enum batch_codec codec = replica_status(hosted->replica).options->compression;
     size_t needed = produce->is_compressed ? 0 : compress_copy_workspace_bytes(codec);
-    if (needed > workspace->count) {
-        io_free(broker->io, workspace->data);
-        workspace->data = io_alloc(broker->io, needed, COMPRESS_WORKSPACE_ALIGNMENT);
-        workspace->count = workspace->data ? needed : 0;
-    }
-    size_t bytes = needed > 0 && workspace->data ? batch_compress(broker, codec, batch, buffer) : 0;
-    if (bytes > 0) {
-        return bytes;
+    if (needed > 0 && IO_ENSURE(broker->io, workspace, needed, COMPRESS_WORKSPACE_ALIGNMENT)) {
+        size_t bytes = batch_compress(broker, codec, batch, buffer);
+        if (bytes > 0) {
+            return bytes;
+        }
     }
     memcpy(buffer.data, batch.data, batch.count);
     return batch.count;

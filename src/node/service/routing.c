@@ -323,10 +323,10 @@ static void overrule(struct op *op, enum status status, const char *message)
 static bool is_still_allowed(struct op *op)
 {
     struct pyr_error error;
-    enum status status = STATUS_OK;
-    if (op->status == STATUS_OK) {
-        status = op_authorize(op, &error);
+    if (op->status != STATUS_OK) {
+        return false;
     }
+    enum status status = op_authorize(op, &error);
     if (status != STATUS_OK) { /* ACC-2 */
         overrule(op, status, error.message);
     }

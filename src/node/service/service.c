@@ -121,20 +121,6 @@ void op_copy_message(struct op *op, struct wire_message *message, bool with_text
 
 /* -- Checks -- */
 
-/* @hosted is the partition that @op addresses, or NULL. */
-static enum status check_internal(const struct op *op,
-                                  const struct hosted_partition *hosted,
-                                  struct pyr_error *reterr)
-{
-    /* A client's write would break the state machine of an internal log on all replicas. */
-    if (hosted && rules[op->kind].is_write && hosted->is_internal) {
-        (void)err_set(reterr, PYR_ERR_INVALID,
-                      "log '%s' is internal and cannot be written by clients", hosted->name);
-        return STATUS_INTERNAL_TOPIC;
-    }
-    return STATUS_OK;
-}
-
 /* Return PYR_OK if @hosted can serve @op, or else the reason. A partition's only replica has no
  * peer to tell it that the partition has moved to another node, so it refuses operations until this
  * node's cluster metadata is up to date. That rule does not apply to offset lookups or READ_LOCAL
@@ -200,12 +186,14 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
     const struct op_rules *rule = op_rules_of(op);
     struct hosted_partition *hosted = rule->start_on ? hosted_find(broker, &op->log) : NULL;
     struct pyr_error error;
-    enum status status = check_internal(op, hosted, &error);
 
     /* A group join or sync waits for the other members. A fetch sets its own stages. */
     trace_enter(&op->timer, rule->is_long_poll ? TRACE_WAIT : TRACE_EXECUTE, broker->now_ns);
-    if (status != STATUS_OK) {
-        op_fail_as(broker, op, status, error.message);
+    if (hosted && rule->is_write && hosted->is_internal) {
+        /* A client's write would break the state machine of an internal log on all replicas. */
+        (void)err_set(&error, PYR_ERR_INVALID,
+                      "log '%s' is internal and cannot be written by clients", hosted->name);
+        op_fail_as(broker, op, STATUS_INTERNAL_TOPIC, error.message);
     } else if (broker->is_stopping && op->kind != OP_NODE_STATUS) {
         op_fail_as(broker, op, STATUS_NOT_LEADER, "the node is stopping");
     } else if (hosted) {
@@ -329,10 +317,12 @@ struct op *queue_pop(struct op_queue *queue)
 
 void queue_fail_all(struct broker_shard *broker,
                     struct op_queue *queue,
-                    const struct pyr_error *error,
+                    enum status status,
+                    const char *message,
                     struct node_id leader)
 {
     while (queue->first) {
-        op_fail(broker, queue_pop(queue), error, leader);
+        queue->first->leader = leader;
+        op_fail_as(broker, queue_pop(queue), status, message);
     }
 }

@@ -108,11 +108,8 @@ struct op {
     struct list_node session_link;
     struct op_mail mail;
     struct op_mail cancellation;
-    uint32_t shard; /* The shard that runs the operation. */
-    /* This operation, and any request to cancel it, each travel as a message to the thread that
-     * runs the operation and then come back. This counts those that have not come back yet (0 to
-     * 2). */
-    uint8_t away_count;
+    uint32_t shard;     /* The shard that runs the operation. */
+    uint8_t away_count; /* How many of `mail` and `cancellation` have yet to come back. */
     bool is_long_poll;
     bool was_cancel_called;
 

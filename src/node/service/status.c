@@ -31,7 +31,7 @@ static void put_disk(const struct broker_shard *broker, uint64_t waiting_ns, str
                                  .spare_bytes =
                                      (uint64_t)MAX(free_bytes - 2 * space->reserve_bytes, 1)};
     if (broker->index == 0 && space->is_running_out) {
-        disk.free_bytes = (uint64_t)MAX(free_bytes, 0);
+        disk.free_bytes = (uint64_t)free_bytes;
         disk.time_left_ms = space->time_left_ns / NS_PER_MS;
     }
     json_begin_object(json, "wal");
@@ -70,9 +70,9 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
         .quarantined = storage.quarantined,
         .anonymous_bytes = broker->node->anonymous_bytes ? broker->node->anonymous_bytes() : 0,
         .cache_bytes_held = storage.cache_bytes};
-    string_copy(string_bytes(http_address ? http_address : ""), shard.http_address,
+    string_copy(bytes_of_text(http_address ? http_address : ""), shard.http_address,
                 sizeof shard.http_address);
-    string_copy(string_bytes(peer_address ? peer_address : ""), shard.peer_address,
+    string_copy(bytes_of_text(peer_address ? peer_address : ""), shard.peer_address,
                 sizeof shard.peer_address);
     if (may_describe && broker->counters) {
         shard.cache_bytes = storage.cache_unflushed_bytes;
@@ -113,12 +113,10 @@ static void put_peers(const struct broker_shard *broker, struct json *json)
 /* Return whether @hosted is a learner that will become a voter. */
 static bool is_joining(const struct hosted_partition *hosted)
 {
-    const struct broker_shard *broker = hosted->broker;
-    const struct metadata_manager *manager = broker->manager;
     /* If the cluster has more nodes than the metadata log has voters, some of that log's
      * replicas stay learners permanently. */
-    bool may_learn = manager && manager->log == hosted &&
-                     broker->node->identity->node_count > METADATA_VOTERS_MAX;
+    bool may_learn = hosted_is_metadata(hosted) &&
+                     hosted->broker->node->identity->node_count > METADATA_VOTERS_MAX;
     return !may_learn && !replica_status(hosted->replica).is_voter;
 }
 
@@ -167,7 +165,7 @@ static void put_partition(const struct hosted_partition *hosted, struct json *js
     }
     struct pyr_error error;
     if (replica_health(hosted->replica, &error) != PYR_OK) {
-        string_copy(string_bytes(error.message), replica.error, sizeof replica.error);
+        string_copy(bytes_of_text(error.message), replica.error, sizeof replica.error);
     }
     json_begin_object(json, NULL);
     json_put_text(json, "log", hosted->name);
@@ -212,7 +210,6 @@ static void put_partitions(struct broker_shard *broker,
                            struct json *json)
 {
     uint32_t rows = 0;
-    ASSERT(bucket >= 0);
     json_begin_array(json, "partitions");
     while (bucket < HOSTED_BUCKETS && rows < STATUS_ROWS_MAX &&
            json->text->count < WIRE_STATUS_BYTES_MAX / 2) {
@@ -247,8 +244,7 @@ void node_status_start(struct broker_shard *broker, struct op *op)
     put_partitions(broker, op->session, bucket, &json);
     json_end(&json);
     if (text.is_truncated) {
-        (void)err_set(&error, PYR_ERR_TOO_LARGE, "the node status does not fit into one response");
-        op_fail(broker, op, &error, (struct node_id){0});
+        op_fail_as(broker, op, STATUS_TOO_LARGE, "the node status does not fit into one response");
         return;
     }
     status->result.node_status_response.json =

@@ -35,7 +35,7 @@ struct table_run {
     struct kv_replay replay;
     int64_t internal_count; /* The internal entries of the log before `batch`. */
     int64_t version;        /* For the next record of a produced batch. */
-    int64_t append_time_ms; /* Of a produced batch. */
+    int64_t append_time_ms; /* The append time of a produced batch. */
     uint8_t data[];
 };
 
@@ -110,7 +110,7 @@ static void engine_create(struct table_host *table, struct table_position start)
     table->published = start;
     table->needs_discard = false;
     table->failure.code = PYR_OK;
-    if (table_indexes_parse(string_bytes(table->settings.indexes), &indexes, &table->failure) !=
+    if (table_indexes_parse(bytes_of_text(table->settings.indexes), &indexes, &table->failure) !=
             PYR_OK ||
         kv_engine_init(&table->engine, &options, indexes.items, indexes.count, &table->failure) !=
             PYR_OK) {
@@ -254,8 +254,7 @@ static enum pyr_err run_begin(struct table_host *table,
 
     while (bytes < batches.count && bytes < RUN_BYTES) {
         struct batch_header header;
-        TRY(batch_header_read((struct bytes){batches.data + bytes, batches.count - bytes}, &header,
-                              reterr));
+        TRY(batch_header_read(bytes_after(batches, bytes), &header, reterr));
         bytes += header.bytes;
     }
     struct table_run *run =
@@ -555,14 +554,11 @@ static enum pyr_err produced_run_begin(struct table_host *table,
     if (err == PYR_ERR_BUSY && table->run && table->run->is_produced && produce->is_applying) {
         return PYR_OK;
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     if (table->published.raw < table->applied.raw && table->published.raw < table->retry_raw) {
         return table_fail_busy(table, reterr);
     }
-    err = run_begin(table, produce->batch, reterr);
-    if (err != PYR_OK) {
+    if (run_begin(table, produce->batch, reterr) != PYR_OK) {
         return table_fail_busy(table, reterr);
     }
     struct table_run *run = table->run;

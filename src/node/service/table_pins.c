@@ -33,9 +33,7 @@ void table_note_record(struct table_host *table,
         return;
     }
     struct table_deletion *item = &deletions->items[deletions->count++ % TABLE_DELETIONS_MAX];
-    if (item->version_end > deletions->version_first) {
-        deletions->version_first = item->version_end;
-    }
+    deletions->version_first = MAX(deletions->version_first, item->version_end);
     item->version_end = version + 1;
     item->key_bytes = (uint8_t)key_start(key).count;
     if (key.count > 0) {
@@ -126,11 +124,8 @@ enum pyr_err table_check_pinned(const struct table_host *table,
         read->op.results.has_failed) {
         return PYR_OK;
     }
-    if (read->op.kind == OP_TABLE_SCAN) {
-        if (!read->args.scan.is_estimate) {
-            return check_page(table, read, reterr);
-        }
-        return PYR_OK;
+    if (read->op.kind == OP_TABLE_SCAN && !read->args.scan.is_estimate) {
+        return check_page(table, read, reterr);
     }
     for (uint32_t index = 0; read->op.kind == OP_TABLE_READ && index < result->row_count; index++) {
         struct bytes key = read->args.read.keys[index].key;

@@ -7,7 +7,6 @@
  * out in one go, so it is a snapshot, and the node keeps nothing between the pages of a scan.
  */
 #include <inttypes.h>
-#include <string.h>
 
 #include "base/mutant.h"
 #include "base/time_units.h"
@@ -218,9 +217,7 @@ static enum pyr_err read_check_ready(struct table_host *table,
         return err_set(reterr, err, "a quorum has not confirmed the read of table '%s'",
                        hosted->name);
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     const struct replica_status status = replica_status(hosted->replica);
     read->committed = read->check.is_allowed ? read->committed : status.committed;
     read->check.is_allowed = true;

@@ -32,7 +32,7 @@ struct table_snapshot {
     struct kv_snapshot_position position;
     struct kv_snapshot_writer writer;
     struct kv_engine engine;    /* The engine that is being loaded. */
-    struct table_memory memory; /* Of `engine`. */
+    struct table_memory memory; /* The memory that `engine` uses. */
     uint64_t bytes;             /* The size of the file, or an estimate until it is known. */
     bool is_running;
     bool is_last; /* The job writes the last block, or gives up. */

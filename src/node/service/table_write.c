@@ -117,9 +117,9 @@ static enum pyr_err batch_build(const struct table_host *table,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory encoding a write; retry");
     }
     builder_init(&builder, memory);
-    enum pyr_err err = PYR_OK;
     for (size_t index = 0; index < staged->record_count; index++) {
-        err = public_record_add(&builder, &staged->records[index], staged->now_ms, NULL);
+        enum pyr_err err =
+            public_record_add(&builder, &staged->records[index], staged->now_ms, NULL);
         ASSERT(err == PYR_OK);
     }
     *ret_batch = builder_seal(&builder, identity);

@@ -205,7 +205,7 @@ static void report(struct broker_shard *broker, const struct op *op)
     if (topic) {
         (void)snprintf(trace.partition, sizeof trace.partition, "%s-%d", topic->topic.name, number);
     }
-    string_copy(string_bytes(op->session->address), trace.client, sizeof trace.client);
+    string_copy(bytes_of_text(op->session->address), trace.client, sizeof trace.client);
     if (op->kind == OP_FETCH) {
         trace.bytes = ((const struct fetch_op *)op)->bytes;
     } else if (op_is_table_read(op)) {

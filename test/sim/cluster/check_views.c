@@ -64,7 +64,7 @@ static const char *view_differs(struct cluster_sim *cluster, struct broker_shard
     uint32_t partitions = 0;
 
     while (!reason && metadata_image_next_topic(meta, &topic)) {
-        const struct view_topic *row = view_topic_by_name(view, string_bytes(topic.name));
+        const struct view_topic *row = view_topic_by_name(view, bytes_of_text(topic.name));
         if (!row || row != view_topic_by_id(view, &topic.id) || row != view->topics[topics++] ||
             row->topic.partition_count != topic.partition_count ||
             topic_config_number(&row->topic, TOPIC_CONFIG_RETENTION_MS) !=

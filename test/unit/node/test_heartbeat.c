@@ -14,11 +14,11 @@ enum { ROWS_MAX = 64, LOGS = 40 };
 
 /* A heartbeat or response in flight, with storage for its rows. */
 struct msg {
-    struct heartbeat heartbeat;
-    struct heartbeat_response response;
-    struct heartbeat_led leds[ROWS_MAX];
-    struct log_id unleds[ROWS_MAX];
-    struct heartbeat_exception exceptions[ROWS_MAX];
+    struct wire_heartbeat heartbeat;
+    struct wire_heartbeat_response response;
+    struct wire_leadership leds[ROWS_MAX];
+    struct wire_leadership_end unleds[ROWS_MAX];
+    struct wire_heartbeat_rejection exceptions[ROWS_MAX];
 };
 
 struct pair {
@@ -53,7 +53,7 @@ static struct log_id log_of(uint32_t number)
 
 static void lead(struct pair *pair, uint32_t number, int32_t epoch, int64_t committed)
 {
-    struct heartbeat_led led = {.log = log_of(number), .epoch = epoch, .committed = committed};
+    struct wire_leadership led = {.log = log_of(number), .epoch = epoch, .committed = committed};
     CHECK_INT(heartbeats_out_lead(&pair->out, &led, NULL), PYR_OK);
 }
 
@@ -71,7 +71,9 @@ static void receive_heartbeat(struct pair *pair, struct msg *msg)
 {
     bool is_new = false;
     pair->now_ns += 10;
-    CHECK_INT(heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->now_ns, &is_new, NULL), PYR_OK);
+    CHECK_INT(heartbeats_in_apply(&pair->in, &msg->heartbeat, pair->out.boot_id, pair->now_ns,
+                                  &is_new, NULL),
+              PYR_OK);
     for (uint32_t index = 0; index < msg->heartbeat.led_count; index++) {
         heartbeats_in_follow(&pair->in, &msg->leds[index].log, msg->leds[index].epoch, true, 0);
     }
@@ -175,14 +177,16 @@ TEST(heartbeats, report_logs_that_are_not_followed)
     heartbeats_in_follow(&pair.in, &log, 1025, false, 2050);
     exchange(&pair, &msg);
     CHECK_INT(msg.response.exception_count, 1);
-    CHECK_INT(msg.response.exceptions[0].promise, 2050);
+    CHECK_INT(msg.response.exceptions[0].promised_epoch, 2050);
     CHECK_INT(heartbeats_out_confirmed_ns(&pair.out, &log, 1025), 0);
     CHECK(heartbeats_out_confirmed_ns(&pair.out, &other, 1025) > 0);
 
     lead(&pair, 2, 3073, 5);
     send_heartbeat(&pair, &msg);
     bool is_new = false;
-    CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.now_ns, &is_new, NULL), PYR_OK);
+    CHECK_INT(
+        heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.out.boot_id, pair.now_ns, &is_new, NULL),
+        PYR_OK);
     heartbeats_in_build_response(&pair.in, &msg.heartbeat, msg.exceptions, ROWS_MAX, &msg.response);
     CHECK(heartbeats_out_on_response(&pair.out, &msg.response));
     CHECK_INT(msg.response.exception_count, 2);
@@ -239,7 +243,7 @@ TEST(heartbeats, resend_the_list_after_a_restart)
     CHECK(msg.heartbeat.is_full);
     CHECK(heartbeats_in_heard(&pair.in, &log, &heard));
 
-    struct heartbeat_response old = msg.response;
+    struct wire_heartbeat_response old = msg.response;
     heartbeats_out_deinit(&pair.out);
     heartbeats_out_init(&pair.out, pair.io, 99999999);
     lead(&pair, 2, 1025, 5);
@@ -266,7 +270,7 @@ TEST(heartbeats, survive_allocations_that_fail)
         struct heartbeats_heard heard;
 
         io_testing_fail_allocation(pair.io, nth);
-        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, 5, &is_new, NULL),
+        CHECK_INT(heartbeats_in_apply(&pair.in, &msg.heartbeat, pair.out.boot_id, 5, &is_new, NULL),
                   PYR_ERR_NO_MEMORY);
         CHECK(!heartbeats_in_heard(&pair.in, &log, &heard));
 
@@ -337,7 +341,8 @@ static bool deliver_heartbeat(struct world *world, struct msg *msg)
 {
     bool is_new = false;
     struct heartbeats_in *in = &world->pair.in;
-    CHECK_INT(heartbeats_in_apply(in, &msg->heartbeat, ++world->pair.now_ns, &is_new, NULL),
+    CHECK_INT(heartbeats_in_apply(in, &msg->heartbeat, world->pair.out.boot_id,
+                                  ++world->pair.now_ns, &is_new, NULL),
               PYR_OK);
     uint32_t turn = 0;
     while (world->sent_ns[turn] != msg->heartbeat.sent_ns) {
