@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/assert.h"
 #include "base/time_units.h"
 #include "client/profile.h"
 #include "io/fork_guard.h"
@@ -35,7 +34,6 @@ static enum pyr_err api_client_init(struct pyr_client *client,
                                     struct pyr_error *reterr)
 {
     const struct io_options io_options = {.backend = IO_BACKEND_POSIX, .without_jobs = true};
-    ASSERT(!client->io);
 
     TRY(fork_guard_create(&client->fork_mark, reterr));
     TRY(io_create(&io_options, &client->io, reterr));
@@ -173,36 +171,29 @@ enum pyr_err api_partition_open(struct pyr_client *client,
 
 void api_callback_enter(struct pyr_client *client, struct callback_thread *callback_thread)
 {
-    ASSERT(!callback_thread->next);
-
     callback_thread->thread = pthread_self();
     (void)pthread_mutex_lock(&client->lock);
-    callback_thread->next = client->callback_threads;
-    client->callback_threads = callback_thread;
+    list_push_front(&client->callback_threads, &callback_thread->node);
     (void)pthread_mutex_unlock(&client->lock);
 }
 
 void api_callback_exit(struct pyr_client *client, struct callback_thread *callback_thread)
 {
     (void)pthread_mutex_lock(&client->lock);
-    struct callback_thread **at = &client->callback_threads;
-    while (*at != callback_thread) {
-        ASSERT(*at);
-        at = &(*at)->next;
-    }
-    *at = callback_thread->next;
+    list_remove(&callback_thread->node);
     (void)pthread_mutex_unlock(&client->lock);
 }
 
 bool api_is_in_callback(struct pyr_client *client)
 {
     (void)pthread_mutex_lock(&client->lock);
-    const struct callback_thread *callback_thread = client->callback_threads;
-    while (callback_thread && !pthread_equal(callback_thread->thread, pthread_self())) {
-        callback_thread = callback_thread->next;
+    struct list_node *node = list_first(&client->callback_threads);
+    while (node && !pthread_equal(container_of(node, struct callback_thread, node)->thread,
+                                  pthread_self())) {
+        node = list_next(&client->callback_threads, node);
     }
     (void)pthread_mutex_unlock(&client->lock);
-    return callback_thread != NULL;
+    return node != NULL;
 }
 
 uint64_t api_deadline_ns(const struct pyr_client *client, int64_t timeout_ms)

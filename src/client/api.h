@@ -14,7 +14,7 @@
 /* Marks a thread that is running delivery callbacks. */
 struct callback_thread {
     pthread_t thread;
-    struct callback_thread *next;
+    struct list_node node;
 };
 
 /* A producer ID with which the client writes to one partition of a table; see table/served.h. */
@@ -33,7 +33,7 @@ struct pyr_client {
     const uint8_t *fork_mark;
 
     pthread_mutex_t lock; /* Innermost lock. Guards the fields below. */
-    struct callback_thread *callback_threads;
+    struct list callback_threads;
     size_t session_count;
     struct table_session sessions[TABLE_SESSIONS_MAX]; /* Idle; least recently used first. */
 };

@@ -8,10 +8,8 @@
 #include "client/client.h"
 
 #include <errno.h>
-#include <semaphore.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/time_units.h"
 #include "client/internal.h"
@@ -28,15 +26,13 @@ void client_wake(struct client *client)
 /* Run one due timer, releasing the lock meanwhile. Return false if none is due. */
 static bool timers_run(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
 {
-    for (struct client_timer **at = &client->timers; *at; at = &(*at)->next) {
-        struct client_timer *timer = *at;
-        ASSERT(timer->is_listed);
+    LIST_FOREACH (node, &client->timers) {
+        struct client_timer *timer = container_of(node, struct client_timer, node);
         if (timer->due_ns > now_ns) {
             *ret_next_ns = MIN(timer->due_ns, *ret_next_ns);
             continue;
         }
-        *at = timer->next;
-        timer->is_listed = false;
+        list_remove(node);
         timer->is_running = true;
         client_unlock(client);
         timer->run(timer);
@@ -63,8 +59,10 @@ bool client_cond_wait(pthread_cond_t *condition, pthread_mutex_t *lock, uint64_t
     const struct timespec until = {.tv_sec = (time_t)(until_ns / NS_PER_S),
                                    .tv_nsec = (long)(until_ns % NS_PER_S)};
 
-    return until_ns == IO_TIME_NEVER ? pthread_cond_wait(condition, lock) == 0
-                                     : pthread_cond_timedwait(condition, lock, &until) == 0;
+    if (until_ns == IO_TIME_NEVER) {
+        return pthread_cond_wait(condition, lock) == 0;
+    }
+    return pthread_cond_timedwait(condition, lock, &until) == 0;
 }
 
 static void *housekeeper_run(void *arg)
@@ -97,17 +95,12 @@ static void *housekeeper_run(void *arg)
 
 void client_timer_start(struct client *client, struct client_timer *timer, uint64_t due_ns)
 {
-    ASSERT(timer->run);
-
     client_lock(client);
-    if (!timer->is_listed) {
-        timer->is_listed = true;
+    if (!list_is_linked(&timer->node)) {
         timer->due_ns = due_ns;
-        timer->next = client->timers;
-        client->timers = timer;
-    } else if (due_ns < timer->due_ns) {
-        timer->due_ns = due_ns;
+        list_push_front(&client->timers, &timer->node);
     }
+    timer->due_ns = MIN(timer->due_ns, due_ns);
     if (timer->due_ns < client->wake_ns) {
         client_wake(client);
     }
@@ -120,13 +113,8 @@ void client_timer_stop(struct client *client, struct client_timer *timer)
     while (timer->is_running) {
         (void)pthread_cond_wait(&client->progress, &client->lock);
     }
-    struct client_timer **at = &client->timers;
-    while (timer->is_listed && *at != timer) {
-        at = &(*at)->next;
-    }
-    if (timer->is_listed) {
-        *at = timer->next;
-        timer->is_listed = false;
+    if (list_is_linked(&timer->node)) {
+        list_remove(&timer->node);
     }
     client_unlock(client);
 }
@@ -173,19 +161,6 @@ static enum pyr_err addresses_add(struct client *client, const char *text, struc
     return PYR_OK;
 }
 
-/* Initialize the client's locks and start its background thread with all signals blocked. */
-static enum pyr_err housekeeper_start(struct client *client, struct pyr_error *reterr)
-{
-    (void)pthread_mutex_init(&client->lock, NULL);
-    client_cond_init(&client->wakeup);
-    client_cond_init(&client->progress);
-    int error = kernel_thread_start(&client->housekeeper, "pyr-client", housekeeper_run, client);
-    if (error != 0) {
-        return err_set_errno(reterr, error, "start the client's thread");
-    }
-    return PYR_OK;
-}
-
 /* Free @client. Its background thread must not be running. */
 static void client_free(struct client *client)
 {
@@ -210,7 +185,7 @@ static enum pyr_err client_init(struct client *client,
     struct io *io = options->io;
     client->io = io;
     client->tls = options->tls;
-    client->lanes = lane_of(options->connections > 0 ? options->connections : 1, false);
+    client->lanes = lane_of(MAX(options->connections, 1), false);
     client->timeout_ms = options->timeout_ms > 0 ? options->timeout_ms : CLIENT_TIMEOUT_MS_DEFAULT;
     client->prng = prng_of(io_random_seed(io), 0);
     client->wake_ns = IO_TIME_NEVER;
@@ -229,7 +204,11 @@ static enum pyr_err client_init(struct client *client,
     TRY(transport_create(&transport, &client->transport, reterr));
     TRY(addresses_add(client, options->addresses, reterr));
     TRY(login_configure(client, &options->login, reterr));
-    return housekeeper_start(client, reterr);
+    (void)pthread_mutex_init(&client->lock, NULL);
+    client_cond_init(&client->wakeup);
+    client_cond_init(&client->progress);
+    int error = kernel_thread_start(&client->housekeeper, "pyr-client", housekeeper_run, client);
+    return err_check_errno(reterr, error, "start the client's thread");
 }
 
 enum pyr_err client_open(const struct client_options *options,
@@ -302,62 +281,57 @@ static void sync_call_done(struct client_call *call)
     ASSERT(error == 0);
 }
 
+void client_sem_wait(sem_t *done)
+{
+    while (sem_wait(done) != 0) {
+        ASSERT(errno == EINTR);
+    }
+}
+
+/* Make @call post @done when it completes. */
+static void sync_call_prepare(struct client *client, struct client_call *call, sem_t *done)
+{
+    call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
+    call->done = sync_call_done;
+    call->ctx = done;
+}
+
 enum pyr_err client_call_sync(struct client *client,
                               struct client_call *call,
                               struct wire_message *message,
                               struct transport_buffer *frame,
                               struct pyr_error *reterr)
 {
-    sem_t wake;
-    int error = sem_init(&wake, 0, 0);
-    ASSERT(error == 0);
+    sem_t done;
+    (void)sem_init(&done, 0, 0);
 
-    call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
-    call->done = sync_call_done;
-    /* cppcheck-suppress autoVariables ; the call completes before this function returns. */
-    call->ctx = &wake;
+    sync_call_prepare(client, call, &done);
     enum pyr_err err = client_call_start(client, call, message, frame, reterr);
     if (err == PYR_OK) {
-        while (sem_wait(&wake) != 0) {
-            ASSERT(errno == EINTR);
-        }
-        err = call->error.code;
-        if (err != PYR_OK && reterr) {
-            *reterr = call->error;
-        }
+        client_sem_wait(&done);
+        err = client_result(&call->error, reterr);
     }
-    (void)sem_destroy(&wake);
+    (void)sem_destroy(&done);
     return err;
 }
 
 void client_call_sync_all(struct client *client, struct client_request *requests, uint32_t count)
 {
-    sem_t ended;
-    uint32_t started = 0;
-    int error = sem_init(&ended, 0, 0);
-    ASSERT(error == 0);
+    sem_t done;
+    (void)sem_init(&done, 0, 0);
 
     for (uint32_t index = 0; index < count; index++) {
         struct client_call *call = &requests[index].call;
-        struct pyr_error refusal;
-        call->deadline_ns = call->deadline_ns ? call->deadline_ns : client_deadline_ns(client, 0);
-        call->done = sync_call_done;
-        /* cppcheck-suppress autoVariables ; this function waits for every call to complete. */
-        call->ctx = &ended;
-        if (client_call_start(client, call, &requests[index].message, NULL, &refusal) == PYR_OK) {
-            started++;
-        } else {
-            call->error = refusal;
+        sync_call_prepare(client, call, &done);
+        if (client_call_start(client, call, &requests[index].message, NULL, &call->error) !=
+            PYR_OK) {
+            sync_call_done(call);
         }
     }
-    while (started > 0) {
-        if (sem_wait(&ended) == 0) {
-            started--;
-        } else {
-            ASSERT(errno == EINTR);
-        }
+    for (uint32_t index = 0; index < count; index++) {
+        client_sem_wait(&done);
     }
-    (void)sem_destroy(&ended);
+    (void)sem_destroy(&done);
 }
 
 struct transport_buffer *client_frame_acquire(struct client *client,
@@ -385,11 +359,6 @@ uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms)
 uint32_t client_request_timeout_ms(const struct client *client)
 {
     return MIN(client->timeout_ms, CLIENT_RESPONSE_MS_MAX);
-}
-
-const char *client_name(const struct client *client)
-{
-    return client->name;
 }
 
 struct io *client_io(struct client *client)

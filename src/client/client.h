@@ -203,7 +203,7 @@ struct client_call {
     struct client_stream *stream;
     /* Chooses among the connections to a node: the index is this value modulo their count. */
     uint32_t lane;
-    bool is_idempotent; /* Idempotent: safe to execute twice. */
+    bool is_idempotent; /* Safe to execute twice. */
     /* With CLIENT_LEADER: any replica can serve the call, so only retries need the leader. */
     bool prefers_replica;
     bool is_one_way;      /* No response is expected; completes once sent. */
@@ -215,10 +215,8 @@ struct client_call {
 
     /* The result, valid until client_call_release. */
     struct pyr_error error;
-    struct wire_message
-        /* The decoded response; its kind is WIRE_NO_KIND if none arrived. Points into
-         * `response_frame` and `response_rows`. */
-        response;
+    /* Its kind is WIRE_NO_KIND if no response arrived. Points into the next two fields. */
+    struct wire_message response;
     struct transport_buffer *response_frame;
     void *response_rows;
     struct client_call *pages; /* The calls that `response` was joined from, newest first. */
@@ -241,15 +239,14 @@ struct client_call {
      * in the same client_stream may still succeed. */
     bool is_condition_failed;
     struct list_node list_node; /* In the client's list of waiting or ended calls. */
-    struct client_call *stream_next;
+    struct list_node stream_node;
 };
 
 /* An ordered sequence of calls to one log, started by one thread at a time. Zero it to initialize
  * it, and keep it valid until all its calls complete. After a call fails, all later calls fail
  * until the stream is zeroed again. */
 struct client_stream {
-    struct client_call *first;
-    struct client_call *last;
+    struct list calls;
     uint32_t sent_count;
     /* True while a retry is waiting for the stream's other in-flight calls to return. */
     bool is_draining;
@@ -352,9 +349,6 @@ uint64_t client_deadline_ns(struct client *client, uint32_t timeout_ms);
  * dead node is abandoned in time to retry elsewhere. */
 uint32_t client_request_timeout_ms(const struct client *client);
 
-/** Return the client name that is sent to nodes. */
-const char *client_name(const struct client *client);
-
 /** Return the I/O interface of @client. */
 struct io *client_io(struct client *client);
 
@@ -373,9 +367,8 @@ struct client_timer {
     void (*run)(struct client_timer *timer);
     void *ctx;
     uint64_t due_ns; /* This and the following fields are private. */
-    bool is_listed;
     bool is_running;
-    struct client_timer *next;
+    struct list_node node;
 };
 
 /** Schedule @timer for @due_ns, unless it is already scheduled earlier. Thread-safe. */

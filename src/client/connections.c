@@ -44,9 +44,7 @@ static struct client_node *node_add(struct client *client, int32_t id, struct by
 
 static struct client_node *node_find(struct client *client, int32_t id)
 {
-    ASSERT(id != 0);
-
-    for (uint32_t index = 0; index < client->node_count; index++) {
+    for (uint32_t index = 0; id > 0 && index < client->node_count; index++) {
         if (client->nodes[index]->id == id) {
             return client->nodes[index];
         }
@@ -79,7 +77,7 @@ enum pyr_err links_add(struct client *client, struct bytes address, struct pyr_e
 
 void links_set_address(struct client *client, int32_t id, struct bytes address)
 {
-    struct client_node *node = id > 0 ? node_find(client, id) : NULL;
+    struct client_node *node = node_find(client, id);
 
     if (id <= 0 || address.count == 0 || address.count >= TRANSPORT_ADDRESS_BYTES_MAX) {
         return;
@@ -101,9 +99,7 @@ bool link_is_down(const struct client_link *link, uint64_t now_ns)
 
 struct client_link *links_find(struct client *client, int32_t id, uint32_t lane)
 {
-    ASSERT(client->lanes > 0);
-
-    struct client_node *node = id > 0 ? node_find(client, id) : NULL;
+    struct client_node *node = node_find(client, id);
     return node ? &node->links[lane % client->lanes] : NULL;
 }
 
@@ -248,8 +244,6 @@ static struct client_link *link_at(const struct client *client,
                                    uint32_t index,
                                    struct client_node **ret_node)
 {
-    ASSERT(index < client->node_count * client->lanes);
-
     *ret_node = client->nodes[index / client->lanes];
     return &(*ret_node)->links[index % client->lanes];
 }

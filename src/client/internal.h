@@ -13,6 +13,7 @@
 #define CLIENT_INTERNAL_H
 
 #include <pthread.h>
+#include <semaphore.h>
 
 #include "base/assert.h"
 #include "base/prng.h"
@@ -66,10 +67,6 @@ struct client_partition {
     uint64_t preferred_ns; /* Until this time, such calls go to the leader. */
 };
 
-struct partition_slot {
-    struct client_partition *partition;
-};
-
 struct client_topic {
     struct client_topic *next;
     uint32_t ref_count;
@@ -81,7 +78,7 @@ struct client_topic {
     uint32_t partition_count;
     uint32_t capacity;                              /* Capacity of `partitions`. */
     _Atomic enum pyr_table_partitioner partitioner; /* Read without the lock. */
-    struct partition_slot *partitions;
+    struct client_partition **partitions;
     char name[TOPIC_NAME_BYTES_MAX + 1];
 };
 
@@ -116,7 +113,7 @@ struct client {
     uint32_t slots_used; /* Number of elements of `slots` that have ever held a call. */
     struct list waiting;
     struct list ended; /* Completed calls whose callback has not run yet. */
-    struct client_timer *timers;
+    struct list timers;
 
     struct client_node *nodes[CLIENT_NODES_MAX];
     uint32_t node_count;
@@ -167,6 +164,21 @@ static inline uint32_t lane_of(uint32_t lane, bool is_read)
 
 /** Wake the client's background thread. The caller must hold the lock. */
 void client_wake(struct client *client);
+
+/* Allocate @count zeroed values of @type with io_alloc. @count may be 0. */
+#define CLIENT_NEW(io, type, count) io_alloc(io, sizeof(type) * (count) + 1, _Alignof(type))
+
+/** Return the code of @result. If it is an error, copy @result to @reterr, which may be NULL. */
+static inline enum pyr_err client_result(const struct pyr_error *result, struct pyr_error *reterr)
+{
+    if (result->code != PYR_OK && reterr) {
+        *reterr = *result;
+    }
+    return result->code;
+}
+
+/** Wait until a completion callback posts @done. */
+void client_sem_wait(sem_t *done);
 
 /* -- Connections to nodes (the caller must hold the client's lock) -- */
 
@@ -263,6 +275,12 @@ void apply_leader_hint(struct client *client,
                        struct node_id leader);
 
 /* -- One call, under the lock -- */
+
+/** Return the oldest pending call of @stream, or NULL. */
+static inline struct client_call *stream_first(const struct client_stream *stream)
+{
+    return LIST_FRONT(&stream->calls, struct client_call, stream_node);
+}
 
 /** Return the call with the ID @correlation, or NULL if it has completed. */
 struct client_call *call_find(struct client *client, uint64_t correlation);

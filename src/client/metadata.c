@@ -28,7 +28,7 @@ uint32_t client_shard(const char *topic, uint32_t number)
 static bool topic_was_recreated(const struct client_topic *topic, const struct wire_topic *row)
 {
     return topic->partition_count > 0 && row->partition_count > 0 &&
-           memcmp(topic->partitions[0].partition->log.value, row->partitions[0].log.value,
+           memcmp(topic->partitions[0]->log.value, row->partitions[0].log.value,
                   LOG_ID_TOPIC_BYTES) != 0;
 }
 
@@ -39,7 +39,7 @@ static bool partition_update(struct client *client,
                              uint32_t index,
                              const struct wire_partition *row)
 {
-    struct client_partition *partition = topic->partitions[index].partition;
+    struct client_partition *partition = topic->partitions[index];
     ASSERT(row->replica_count <= WIRE_REPLICAS_MAX);
 
     if (!partition) {
@@ -50,7 +50,7 @@ static bool partition_update(struct client *client,
         partition->topic = topic;
         partition->number = index;
         partition->key = client_shard(topic->name, index);
-        topic->partitions[index].partition = partition;
+        topic->partitions[index] = partition;
     }
     partition->epoch = log_id_equal(&partition->log, &row->log) ? partition->epoch : 0;
     partition->log = row->log;
@@ -198,8 +198,6 @@ static void refresh_start(struct client *client, struct wire_topic_name *names, 
 {
     struct wire_message message = {.kind = WIRE_METADATA,
                                    .as.metadata = {.topics = names, .topic_count = count}};
-    struct pyr_error error;
-    ASSERT(client->is_refreshing);
 
     client->refresh = (struct client_call){
         .target = client->refresh_node != 0 ? CLIENT_ANY : CLIENT_CONTROLLER,
@@ -211,24 +209,13 @@ static void refresh_start(struct client *client, struct wire_topic_name *names, 
     };
     client->refresh_node = 0;
     client_unlock(client);
-    enum pyr_err err = client_call_start(client, &client->refresh, &message, NULL, &error);
+    enum pyr_err err = client_call_start(client, &client->refresh, &message, NULL, NULL);
     client_lock(client);
     if (err != PYR_OK) {
         client->is_refreshing = false;
         client->is_stale = true;
         client->refresh_ns = io_now_mono_ns(client->io) + CLIENT_REFRESH_NS;
     }
-}
-
-/* Copy @name to *@place and advance the pointer. */
-static struct bytes name_copy(const char *name, uint8_t **place)
-{
-    const struct bytes copy = {*place, strlen(name)};
-    ASSERT(copy.count <= TOPIC_NAME_BYTES_MAX);
-
-    memcpy(*place, name, copy.count);
-    *place += copy.count;
-    return copy;
 }
 
 bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_ns)
@@ -262,7 +249,9 @@ bool topics_refresh(struct client *client, uint64_t now_ns, uint64_t *ret_next_n
     uint8_t *texts = (uint8_t *)(names + count);
     count = 0;
     for (const struct client_topic *topic = client->topics; topic; topic = topic->next) {
-        names[count++].name = name_copy(topic->name, &texts);
+        size_t bytes = strlen(topic->name);
+        names[count++].name = (struct bytes){memcpy(texts, topic->name, bytes), bytes};
+        texts += bytes;
     }
     if (count == 0) { /* Ask for a nonexistent topic, to get only the nodes. */
         names[count++].name = bytes_of_text("-");
@@ -309,7 +298,7 @@ static void topic_release(struct client *client, struct client_topic *topic)
     }
     *at = topic->next;
     for (uint32_t index = 0; index < topic->capacity; index++) {
-        io_free(client->io, topic->partitions[index].partition);
+        io_free(client->io, topic->partitions[index]);
     }
     io_free(client->io, topic->partitions);
     io_free(client->io, topic);
@@ -359,9 +348,7 @@ static enum pyr_err topic_timeout_error(struct client *client,
                                         const struct client_topic *topic,
                                         struct pyr_error *reterr)
 {
-    if (links_check_addresses(client, reterr) != PYR_OK) {
-        return PYR_ERR_IO;
-    }
+    TRY(links_check_addresses(client, reterr));
     enum pyr_err err = client->last_error.code;
     if (err != PYR_OK && err != PYR_ERR_TIMEOUT) {
         return err_set(reterr, err, "%s", client->last_error.message);
@@ -513,12 +500,13 @@ enum pyr_err client_topic_await_leaders(struct client *client,
 
     client_lock(client);
     struct client_topic *topic = topic_retain(client, name);
-    enum pyr_err err;
-    if (topic) {
-        err = topic_await(client, topic, since_ns, deadline_ns, false, reterr);
-    } else {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the topic");
+    if (!topic) {
+        client_unlock(client);
+        return err_set(reterr, PYR_ERR_TIMEOUT,
+                       "topic '%s' exists, but the client has no memory to wait for its leaders",
+                       name);
     }
+    enum pyr_err err = topic_await(client, topic, since_ns, deadline_ns, false, reterr);
     client_unlock(client);
     if (err == PYR_OK) {
         err = leaders_await(client, topic, deadline_ns, reterr);
@@ -569,7 +557,7 @@ struct client_partition *client_topic_partition(struct client *client,
     /* Check against the capacity, which never shrinks. The partition count can shrink after the
      * caller read it, if the topic is recreated. */
     ASSERT(number < topic->capacity);
-    struct client_partition *partition = topic->partitions[number].partition;
+    struct client_partition *partition = topic->partitions[number];
     client_unlock(client);
     return partition;
 }

@@ -21,7 +21,7 @@ struct profile_storage {
 
 /* The strings are NULL if they are not set. */
 struct client_profile {
-    const char *path; /* Of the JSON file. */
+    const char *path; /* The profile's JSON file. */
     const char *addresses;
     struct tls_files tls;
     struct client_login login;

@@ -22,45 +22,14 @@
 #include "client/internal.h"
 
 #define GENERATION_SHIFT 16
+#define SLOT_MASK        ((1U << GENERATION_SHIFT) - 1)
 
 ASSERT_STATIC(CLIENT_CALLS_MAX <= 1 << GENERATION_SHIFT,
               "the slot index fits below the generation");
 
-/* -- Lists -- */
-
-static void stream_push(struct client_stream *stream, struct client_call *call)
-{
-    ASSERT(!stream->first == !stream->last);
-
-    call->stream_next = NULL;
-    if (stream->last) {
-        stream->last->stream_next = call;
-    } else {
-        stream->first = call;
-    }
-    stream->last = call;
-}
-
-static void stream_remove(struct client_stream *stream, const struct client_call *call)
-{
-    struct client_call *before = NULL;
-    for (struct client_call *at = stream->first; at != call; at = at->stream_next) {
-        before = at;
-    }
-    if (before) {
-        before->stream_next = call->stream_next;
-    } else {
-        stream->first = call->stream_next;
-    }
-    if (stream->last == call) {
-        stream->last = before;
-    }
-    ASSERT(!stream->first == !stream->last);
-}
-
 struct client_call *call_find(struct client *client, uint64_t correlation)
 {
-    uint32_t index = (uint32_t)(correlation & ((1U << GENERATION_SHIFT) - 1));
+    uint32_t index = (uint32_t)(correlation & SLOT_MASK);
     struct client_call *call = index < CLIENT_CALLS_MAX ? client->slots[index].call : NULL;
     ASSERT(!call || call->state != CALL_ENDED);
 
@@ -102,7 +71,7 @@ void call_wait(struct client *client, struct client_call *call, uint64_t due_ns)
 void call_end(struct client *client, struct client_call *call)
 {
     struct client_stream *stream = call->stream;
-    struct call_slot *slot = &client->slots[call->correlation & ((1U << GENERATION_SHIFT) - 1)];
+    struct call_slot *slot = &client->slots[call->correlation & SLOT_MASK];
     ASSERT(slot->call == call); /* CLI-1 */
     ASSERT(call->state != CALL_ENDED);
 
@@ -116,7 +85,7 @@ void call_end(struct client *client, struct client_call *call)
         (void)err_recode(&call->error, PYR_ERR_TIMEOUT); /* CLI-2 */
     }
     if (stream) {
-        stream_remove(stream, call);
+        list_remove(&call->stream_node);
         stream->is_broken =
             stream->is_broken || (call->error.code != PYR_OK && !call->is_condition_failed);
         if (stream->is_broken || stream->is_draining) {
@@ -153,9 +122,7 @@ static void call_mark_sent(struct client *client,
     if (call->stream) {
         call->stream->sent_count++;
     }
-    uint64_t check_ns = now_ns + CLIENT_PING_NS;
-    check_ns = MIN(call->deadline_ns, check_ns);
-    if (check_ns < client->wake_ns) {
+    if (MIN(call->deadline_ns, now_ns + CLIENT_PING_NS) < client->wake_ns) {
         client_wake(client);
     }
 }
@@ -217,14 +184,12 @@ static bool call_send(struct client *client, struct client_call *call, uint64_t 
  * first one whose send time has not come or that cannot be sent yet. */
 static void stream_send(struct client *client, struct client_stream *stream, uint64_t now_ns)
 {
-    struct client_call *next = NULL;
-
     if (stream->is_draining && stream->sent_count > 0) {
         return; /* CLI-3 */
     }
     stream->is_draining = false;
-    for (struct client_call *call = stream->first; call; call = next) {
-        next = call->stream_next;
+    LIST_FOREACH (node, &stream->calls) {
+        struct client_call *call = container_of(node, struct client_call, stream_node);
         ASSERT(call->stream == stream);
         bool is_due = call->state == CALL_SENT || call->due_ns <= now_ns;
         if (!is_due || (call->state == CALL_WAITING && !call_send(client, call, now_ns))) {
@@ -235,29 +200,18 @@ static void stream_send(struct client *client, struct client_stream *stream, uin
 
 /* -- Housekeeper work -- */
 
-/* @call timed out, and its most recent attempt failed with "not the leader". Replace that message
- * with one that is useful to the user. */
-static void set_no_leader_error(struct client_call *call)
-{
-    if (call->target == CLIENT_LEADER) {
-        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
-                      "%s-%" PRIu32 " has no leader: are enough of its nodes up?",
-                      call->partition->topic->name, call->partition->number);
-    } else if (call->target == CLIENT_CONTROLLER) {
-        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
-                      "no controller is available: are enough nodes up?");
-    }
-}
-
 static void call_expire(struct client *client, struct client_call *call)
 {
-    ASSERT(call->state != CALL_ENDED);
-
     if (call->state == CALL_SENT) {
         call->is_outcome_unknown = true;
         (void)err_set(&call->error, PYR_ERR_TIMEOUT, "timed out waiting for a response");
-    } else if (call->error.code == PYR_ERR_NOT_LEADER) {
-        set_no_leader_error(call);
+    } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_LEADER) {
+        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
+                      "%s-%" PRIu32 " has no leader: are enough of its nodes up?",
+                      call->partition->topic->name, call->partition->number);
+    } else if (call->error.code == PYR_ERR_NOT_LEADER && call->target == CLIENT_CONTROLLER) {
+        (void)err_set(&call->error, PYR_ERR_NOT_LEADER,
+                      "no controller is available: are enough nodes up?");
     } else if (call->error.code == PYR_OK && client->last_error.code != PYR_OK) {
         call->error = client->last_error;
     } else if (call->error.code == PYR_OK) {
@@ -383,7 +337,6 @@ static enum pyr_err call_encode(struct client *client,
     size_t head = wire_head_bytes(message);
     size_t bytes = 0;
     bool has_frame = frame != NULL;
-    ASSERT(call->correlation == message->correlation);
 
     if (!has_frame) {
         frame = transport_buffer_acquire(client->transport, head + message->payload.count);
@@ -417,14 +370,6 @@ static bool slot_acquire(struct client *client, struct client_call *call)
     return true;
 }
 
-/* Return whether all calls in the ordered @stream have been sent, so that a new one need not
- * queue. */
-static bool stream_is_flowing(const struct client_stream *stream)
-{
-    bool is_sent = !stream->last || stream->last->state == CALL_SENT;
-    return is_sent && !stream->is_draining && !stream->is_broken;
-}
-
 /* Add @call to the client's pending calls. The caller must hold the client lock. If the caller must
  * now send the request, return a reference to its frame and set @ret_connection. Return NULL if the
  * request has been sent already or cannot be sent yet. */
@@ -435,7 +380,7 @@ static struct transport_buffer *call_register(struct client *client,
     uint64_t now_ns = io_now_mono_ns(client->io);
     ASSERT(call->state == CALL_ENDED);
 
-    client->slots[call->correlation & ((1U << GENERATION_SHIFT) - 1)].call = call;
+    client->slots[call->correlation & SLOT_MASK].call = call;
     call->state = CALL_WAITING;
     call->due_ns = now_ns;
     call->started_ns = now_ns;
@@ -446,13 +391,16 @@ static struct transport_buffer *call_register(struct client *client,
     if (call->deadline_ns < client->wake_ns) {
         client_wake(client);
     }
-    bool is_flowing = !call->stream || stream_is_flowing(call->stream);
-    if (call->stream) {
-        stream_push(call->stream, call);
-    }
-    if (!is_flowing) {
-        stream_send(client, call->stream, now_ns);
-        return NULL;
+    struct client_stream *stream = call->stream;
+    if (stream) {
+        struct list_node *last = list_last(&stream->calls);
+        bool has_unsent =
+            last && container_of(last, struct client_call, stream_node)->state != CALL_SENT;
+        list_push_back(&stream->calls, &call->stream_node);
+        if (has_unsent || stream->is_draining || stream->is_broken) {
+            stream_send(client, stream, now_ns);
+            return NULL;
+        }
     }
     struct client_link *link = call_find_connected_link(client, call, now_ns);
     if (!link) {
@@ -522,8 +470,7 @@ enum pyr_err client_call_start(struct client *client,
     if (err == PYR_OK) {
         sent = call_register(client, call, &connection);
     } else {
-        client->free_slots[client->free_count++] =
-            (uint32_t)(correlation & ((1U << GENERATION_SHIFT) - 1));
+        client->free_slots[client->free_count++] = (uint32_t)(correlation & SLOT_MASK);
         transport_buffer_release(call->frame);
         call->frame = NULL;
     }

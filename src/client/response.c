@@ -26,19 +26,17 @@ struct status {
     enum pyr_err err;
     struct bytes message;
     struct node_id leader;
-    bool has_no_metadata; /* The node has no metadata yet, so it is not the controller. */
+    enum wire_kind kind;
     /* Nonzero if the batch was rejected because the log does not know its producer. The client puts
      * this opaque value in the retried PRODUCE request, to confirm that no earlier batch is
      * pending. */
     int64_t resume_position;
-    bool is_offset_commit;
-    bool is_table_write;
     bool is_final; /* The leader has decided the outcome of every attempt of this table write. */
 };
 
 static struct status response_status(struct wire_message *response)
 {
-    struct status status = {.err = PYR_OK};
+    struct status status = {.err = PYR_OK, .kind = response->kind};
 
     if (wire_field_find(response, "error", WIRE_TYPE_ERROR) == &response->as.outcome.error) {
         status.err = response->as.outcome.error;
@@ -103,8 +101,9 @@ static bool can_retry(struct client *client, struct client_call *call, const str
         }
         return call->target != CLIENT_NODE;
     case PYR_ERR_BUSY: /* If the call may go to any node, try the next node. */
-        client->controller =
-            status->has_no_metadata && call->target == CLIENT_CONTROLLER ? 0 : client->controller;
+        if (status->kind == WIRE_METADATA_RESPONSE && call->target == CLIENT_CONTROLLER) {
+            client->controller = 0; /* A node without metadata is not the controller. */
+        }
         if (call->target == CLIENT_ANY ||
             (call->target == CLIENT_CONTROLLER && client->controller == 0)) {
             client->round_robin++;
@@ -132,8 +131,9 @@ static bool can_retry(struct client *client, struct client_call *call, const str
          * resending that one fills the gap in sequence numbers. Second, the leader has forgotten
          * this producer, and no earlier attempt can have appended the batch (PRD-5). The retry then
          * echoes the leader's resume_position to declare that it is no duplicate. */
-        return stream->first != call || (status->resume_position > 0 && !call->is_outcome_unknown &&
-                                         set_resume_position(call, status->resume_position));
+        return stream_first(stream) != call ||
+               (status->resume_position > 0 && !call->is_outcome_unknown &&
+                set_resume_position(call, status->resume_position));
     default: /* A follower may lack something that the leader has, such as a new index. */
         return call->prefers_replica && call->tries == 0;
     }
@@ -176,10 +176,11 @@ static bool call_apply_status(struct client *client,
         call->deadline_ns = io_now_mono_ns(client->io);
     }
     /* In these two cases, a table write can continue only with a different request. */
-    bool needs_new_request =
-        status->is_final || (status->is_table_write && status->resume_position > 0);
+    bool needs_new_request = status->is_final || (status->kind == WIRE_TABLE_WRITE_RESPONSE &&
+                                                  status->resume_position > 0);
     /* A group's coordinator may not have heard of a new topic yet. */
-    bool is_early_commit = status->is_offset_commit && status->err == PYR_ERR_NOT_FOUND &&
+    bool is_early_commit = status->kind == WIRE_OFFSETS_COMMIT_RESPONSE &&
+                           status->err == PYR_ERR_NOT_FOUND &&
                            io_now_mono_ns(client->io) - call->started_ns < NS_PER_S;
     if (is_early_commit || (!needs_new_request && can_retry(client, call, status))) {
         call_retry(client, call);
@@ -192,7 +193,7 @@ static bool call_apply_status(struct client *client,
                    status->err != PYR_ERR_DENIED && status->err != PYR_ERR_UNAUTHENTICATED &&
                    status->resume_position <= 0 &&
                    (call->error.code != PYR_ERR_NOT_FOUND || call->target != CLIENT_LEADER);
-    is_sure = status->is_table_write ? status->is_final : is_sure;
+    is_sure = status->kind == WIRE_TABLE_WRITE_RESPONSE ? status->is_final : is_sure;
     call->is_outcome_unknown = call->is_outcome_unknown && !is_sure;
     return true;
 }
@@ -243,7 +244,6 @@ static enum pyr_err response_decode(struct client *client,
     struct bytes data = {frame->data, frame->count};
     struct wire_arena space = {0};
     TRY(frame_peek(data, frame->count, &header, NULL));
-    ASSERT(!*ret_rows);
 
     if (has_rows(header.kind)) {
         space.bytes = (size_t)header.field_bytes * WIRE_ARENA_FACTOR;
@@ -277,13 +277,10 @@ void calls_on_response(struct client *client,
         frame = NULL;
     }
     struct status status = response_status(&response);
-    status.is_offset_commit = response.kind == WIRE_OFFSETS_COMMIT_RESPONSE;
-    status.has_no_metadata = response.kind == WIRE_METADATA_RESPONSE && status.err == PYR_ERR_BUSY;
     if (response.kind == WIRE_PRODUCE_RESPONSE) {
         status.resume_position = response.as.produce_response.resume_position;
     } else if (response.kind == WIRE_TABLE_WRITE_RESPONSE) {
         status.resume_position = response.as.table_write_response.resume_position;
-        status.is_table_write = true;
         status.is_final = response.as.table_write_response.sequence_next >= 0;
     }
     client_lock(client);

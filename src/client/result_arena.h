@@ -2,10 +2,10 @@
 /*
  * A bump allocator for API results, so that the caller can free a result with one call.
  *
- *      | struct | arrays | nested arrays | strings |
+ *      | struct | arrays | nested arrays -->      <-- strings |
  *
- * The user computes the total size in advance, and allocates arrays before strings to keep them
- * aligned. Not thread-safe.
+ * The user computes the total size in advance. Strings are taken from the end, so that the arrays
+ * stay aligned. Not thread-safe.
  */
 #ifndef CLIENT_RESULT_ARENA_H
 #define CLIENT_RESULT_ARENA_H
@@ -33,7 +33,9 @@ static inline void *result_arena_alloc(struct result_arena *result_arena,
 /** Return a NUL-terminated copy of @text. */
 static inline const char *result_arena_string(struct result_arena *result_arena, struct bytes text)
 {
-    char *copy = result_arena_alloc(result_arena, text.count + 1, 1);
+    ASSERT(text.count < (size_t)(result_arena->end - result_arena->at));
+    result_arena->end -= text.count + 1;
+    char *copy = (char *)result_arena->end;
 
     if (text.count > 0) {
         memcpy(copy, text.data, text.count);

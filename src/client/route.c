@@ -46,7 +46,7 @@ static struct client_link *leader_link(struct client *client,
                                        struct client_call *call,
                                        uint64_t now_ns)
 {
-    const struct client_call *first = call->stream ? call->stream->first : NULL;
+    const struct client_call *first = call->stream ? stream_first(call->stream) : NULL;
     if (first && first->state == CALL_SENT) {
         /* Calls on the same stream must reach the log in order (CLI-3). An earlier one is still in
          * flight, so use its connection. */

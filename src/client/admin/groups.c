@@ -52,8 +52,10 @@ static int entries_compare(const void *left, const void *right)
     return strcmp(one->name, other->name);
 }
 
-/* Copy @pages into one sorted result. Return NULL if out of memory. */
-static struct pyr_groups *groups_of(const struct page *pages)
+/* Copy @pages into one sorted result. */
+static enum pyr_err copy_groups(const struct page *pages,
+                                struct pyr_groups **ret_groups,
+                                struct pyr_error *reterr)
 {
     size_t bytes = sizeof(struct pyr_groups);
     size_t count = 0;
@@ -66,7 +68,7 @@ static struct pyr_groups *groups_of(const struct page *pages)
     }
     uint8_t *memory = malloc(bytes);
     if (!memory) {
-        return NULL;
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
     }
     struct result_arena arena = {memory, memory + bytes};
     struct pyr_groups *groups = result_arena_alloc(&arena, 1, sizeof *groups);
@@ -84,7 +86,8 @@ static struct pyr_groups *groups_of(const struct page *pages)
     }
     ASSERT(arena.at == arena.end);
     qsort(entries - count, count, sizeof *entries, entries_compare);
-    return groups;
+    *ret_groups = groups;
+    return PYR_OK;
 }
 
 /* Open GROUPS_TOPIC. *@ret_topic stays NULL if the cluster has never had a group. */
@@ -103,7 +106,6 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
     struct client *core = client->client;
     struct client_topic *topic = NULL;
     struct page *pages = NULL;
-    struct pyr_groups *groups = NULL;
     enum pyr_err err = PYR_OK;
 
     TRY(groups_topic_open(client, &topic, reterr));
@@ -113,12 +115,7 @@ enum pyr_err pyr_groups_read(struct pyr_client *client,
             goto done;
         }
     }
-    groups = groups_of(pages);
-    if (groups) {
-        *ret_groups = groups;
-    } else {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group list");
-    }
+    err = copy_groups(pages, ret_groups, reterr);
 done:
     while (pages) {
         struct page *page = pages;
@@ -163,46 +160,8 @@ enum pyr_err client_group_reset(struct client *client,
     return err;
 }
 
-/* Reset the offsets of @group to the position @place, in @partition of @topic or, for
+/* Reset the offsets of @group to the position @place, in @partition of the topic @name or, for
  * PYR_PARTITION_ALL, in all partitions. */
-static enum pyr_err topic_reset(struct client *client,
-                                const char *group,
-                                struct client_topic *topic,
-                                int32_t partition,
-                                const struct position *place,
-                                struct pyr_error *reterr)
-{
-    uint32_t count = client_topic_partitions(client, topic);
-    bool is_all = partition == PYR_PARTITION_ALL;
-    struct client_group_offsets targets = {.topic = topic,
-                                           .first = is_all ? 0 : (uint32_t)partition,
-                                           .count = is_all ? count : 1};
-    if (targets.first >= count) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' has partitions 0 to %" PRIu32,
-                       client_topic_name(topic), count - 1);
-    }
-    int64_t *offsets = calloc(targets.count, sizeof *offsets);
-    if (!offsets) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
-    }
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < targets.count; index++) {
-        uint32_t number = targets.first + index;
-        err = position_resolve_offset(client, client_topic_partition(client, topic, number), place,
-                                      &offsets[index], reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "%s-%" PRIu32, client_topic_name(topic), number);
-            goto done;
-        }
-    }
-    ASSERT(offsets[0] >= 0);
-    targets.offsets = offsets;
-    err = client_group_reset(client, group, &targets, reterr);
-done:
-    free(offsets);
-    return err;
-}
-
 static enum pyr_err group_reset(struct pyr_client *client,
                                 const char *group,
                                 const char *name,
@@ -210,10 +169,35 @@ static enum pyr_err group_reset(struct pyr_client *client,
                                 const struct position *place,
                                 struct pyr_error *reterr)
 {
-    struct client_topic *topic = NULL;
-    TRY(api_topic_open(client, name, &topic, reterr));
-    enum pyr_err err = topic_reset(client->client, group, topic, partition, place, reterr);
-    client_topic_close(client->client, topic);
+    struct client *core = client->client;
+    bool is_all = partition == PYR_PARTITION_ALL;
+    struct client_group_offsets targets = {.first = is_all ? 0 : (uint32_t)partition};
+    struct client_partition *log = NULL;
+    int64_t *offsets = NULL;
+
+    enum pyr_err err =
+        api_partition_open(client, name, targets.first, &targets.topic, &log, reterr);
+    if (err != PYR_OK) {
+        goto done;
+    }
+    targets.count = is_all ? client_topic_partitions(core, targets.topic) : 1;
+    targets.offsets = offsets = calloc(targets.count, sizeof *offsets);
+    if (!offsets) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the partition offsets");
+        goto done;
+    }
+    for (uint32_t index = 0; index < targets.count; index++) {
+        log = client_topic_partition(core, targets.topic, targets.first + index);
+        err = position_resolve_offset(core, log, place, &offsets[index], reterr);
+        if (err != PYR_OK) {
+            err_wrap(reterr, "%s-%" PRIu32, name, targets.first + index);
+            goto done;
+        }
+    }
+    err = client_group_reset(core, group, &targets, reterr);
+done:
+    free(offsets);
+    client_topic_close(core, targets.topic);
     return err;
 }
 
@@ -356,7 +340,6 @@ static const struct wire_topic *topic_by_name(const struct wire_metadata_respons
 static void rows_add_committed(struct description *description)
 {
     const struct wire_topic *topic = NULL;
-    ASSERT(description->row_count == 0);
     for (uint32_t index = 0; index < description->offsets->offset_count; index++) {
         const struct wire_group_offset *row = &description->offsets->offsets[index];
         topic = topic_by_id(description->cluster, &row->topic, topic);
@@ -480,16 +463,17 @@ struct ends {
     struct client_topic **topics;
     struct client_partition **partitions;
     int64_t *offsets;
-    uint32_t topic_count;
 };
 
-/* Open the topics of the @count partitions in @rows, and look up each partition. Return false on
- * failure, for example if a topic was deleted. */
-static bool ends_open(struct client *client,
-                      const struct pyr_group_partition *rows,
-                      uint32_t count,
-                      struct ends *ends)
+/* Set the end offset and lag of the @count @rows. Both stay -1 if a topic cannot be opened or has
+ * fewer partitions now, for example because it was deleted. */
+static enum pyr_err ends_find(struct client *client,
+                              struct pyr_group_partition *rows,
+                              uint32_t count,
+                              const struct ends *ends,
+                              struct pyr_error *reterr)
 {
+    enum pyr_err err = PYR_OK;
     uint32_t topics = 0;
     for (uint32_t index = 0; index < count; index++) {
         if (index == 0 || rows[index].topic != rows[index - 1].topic) {
@@ -498,66 +482,31 @@ static bool ends_open(struct client *client,
     }
     if (client_topics_open(client, ends->names, topics, CLIENT_DESCRIBE_MS_MAX, ends->topics,
                            NULL) != PYR_OK) {
-        return false;
+        return PYR_OK;
     }
-    ends->topic_count = topics;
-    topics = 0;
-    bool all_exist = true;
-    for (uint32_t index = 0; index < count && all_exist; index++) {
-        if (index > 0 && rows[index].topic != rows[index - 1].topic) {
-            topics++;
+    for (uint32_t index = 0, topic = 0; index < count; index++) {
+        if (rows[index].topic != ends->names[topic]) {
+            topic++;
         }
-        all_exist = rows[index].partition < client_topic_partitions(client, ends->topics[topics]);
-        if (all_exist) {
-            ends->partitions[index] =
-                client_topic_partition(client, ends->topics[topics], rows[index].partition);
+        if (rows[index].partition >= client_topic_partitions(client, ends->topics[topic])) {
+            goto done;
+        }
+        ends->partitions[index] =
+            client_topic_partition(client, ends->topics[topic], rows[index].partition);
+    }
+    err = client_find_ends(client, ends->partitions, count, CLIENT_DESCRIBE_MS_MAX, ends->offsets,
+                           reterr);
+    for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
+        struct pyr_group_partition *row = &rows[index];
+        row->offset_end = ends->offsets[index];
+        if (row->offset >= 0 && row->offset_end >= 0) {
+            row->lag = MAX(row->offset_end - row->offset, 0);
         }
     }
-    return all_exist;
-}
-
-static void ends_close(struct client *client, struct ends *ends)
-{
-    for (uint32_t index = 0; index < ends->topic_count; index++) {
+done:
+    for (uint32_t index = 0; index < topics; index++) {
         client_topic_close(client, ends->topics[index]);
     }
-    free(ends->names);
-    free(ends->topics);
-    free(ends->partitions);
-    free(ends->offsets);
-}
-
-/* Set the end offset and lag of @row. An @end of -1 means unknown. */
-static void row_set_end(struct pyr_group_partition *row, int64_t end)
-{
-    ASSERT(row->lag == -1);
-    row->offset_end = end;
-    if (row->offset >= 0 && end >= 0) {
-        row->lag = end > row->offset ? end - row->offset : 0;
-    }
-}
-
-/* Fill in the end offset and lag of the @count @rows. */
-static enum pyr_err ends_fill(struct client *client,
-                              struct pyr_group_partition *rows,
-                              uint32_t count,
-                              struct pyr_error *reterr)
-{
-    struct ends ends = {.names = calloc(count + 1, sizeof *ends.names),
-                        .topics = calloc(count + 1, sizeof(struct client_topic *)),
-                        .partitions = calloc(count + 1, sizeof(struct client_partition *)),
-                        .offsets = calloc(count + 1, sizeof *ends.offsets)};
-    enum pyr_err err = PYR_OK;
-    if (!ends.names || !ends.topics || !ends.partitions || !ends.offsets) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the end offset lookup");
-    } else if (count > 0 && ends_open(client, rows, count, &ends)) {
-        err = client_find_ends(client, ends.partitions, count, CLIENT_DESCRIBE_MS_MAX, ends.offsets,
-                               reterr);
-        for (uint32_t index = 0; index < count && err == PYR_OK; index++) {
-            row_set_end(&rows[index], ends.offsets[index]);
-        }
-    }
-    ends_close(client, &ends);
     return err;
 }
 
@@ -581,11 +530,21 @@ static enum pyr_err description_build_result(struct client *client,
         group = group_of(description);
         free(description->rows);
     }
-    if (!group) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
+    uint32_t count = description->row_count;
+    const struct ends ends = {.names = calloc(count + 1, sizeof *ends.names),
+                              .topics = calloc(count + 1, sizeof(struct client_topic *)),
+                              .partitions = calloc(count + 1, sizeof(struct client_partition *)),
+                              .offsets = calloc(count + 1, sizeof *ends.offsets)};
+    enum pyr_err err;
+    if (group && ends.names && ends.topics && ends.partitions && ends.offsets) {
+        err = ends_find(client, bytes_unconst(group->partitions), count, &ends, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group description");
     }
-    enum pyr_err err =
-        ends_fill(client, bytes_unconst(group->partitions), description->row_count, reterr);
+    free(ends.names);
+    free(ends.topics);
+    free(ends.partitions);
+    free(ends.offsets);
     if (err == PYR_OK) {
         *ret_group = group;
     } else {

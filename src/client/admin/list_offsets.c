@@ -45,10 +45,7 @@ enum pyr_err list_offsets_result(const struct client_call *call,
     } else if (err == PYR_OK && call->response.kind == WIRE_FIND_OFFSET_RESPONSE) {
         offset = call->response.as.find_offset_response.offset;
     } else if (err != PYR_OK) {
-        if (reterr) {
-            *reterr = call->error;
-        }
-        return err;
+        return client_result(&call->error, reterr);
     }
     if (offset < 0) {
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -112,8 +109,7 @@ enum pyr_err client_find_ends(struct client *client,
     uint64_t deadline_ns = client_deadline_ns(client, timeout_ms);
     uint32_t capacity = MIN(count, CONCURRENT_LOOKUPS_MAX);
 
-    struct client_request *requests =
-        io_alloc(client->io, (capacity + 1) * sizeof *requests, _Alignof(struct client_request));
+    struct client_request *requests = CLIENT_NEW(client->io, struct client_request, capacity);
     if (!requests) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for offset requests");
     }

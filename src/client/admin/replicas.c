@@ -14,7 +14,6 @@
 
 #include "base/assert.h"
 #include "client/api.h"
-#include "client/result_arena.h"
 #include "io/io.h"
 
 /* The probes of one partition's replicas. */
@@ -23,24 +22,6 @@ struct probes {
     uint32_t count; /* Replica count. Leaving replicas come last. */
     struct client_request requests[2 * WIRE_REPLICAS_MAX];
 };
-
-/* Find partition @number in the single-topic metadata response @response. */
-static enum pyr_err row_find(const struct wire_message *response,
-                             uint32_t number,
-                             const struct wire_partition **ret_row,
-                             struct pyr_error *reterr)
-{
-    const struct wire_topic *topic = response->as.metadata_response.topics;
-    ASSERT(response->as.metadata_response.topic_count == 1);
-
-    if (number >= topic->partition_count) {
-        return err_set(reterr, PYR_ERR_INVALID, "topic '%.*s' has partitions 0 to %" PRIu32,
-                       (int)topic->name.count, (const char *)topic->name.data,
-                       topic->partition_count - 1);
-    }
-    *ret_row = &topic->partitions[number];
-    return PYR_OK;
-}
 
 /* -- Reading -- */
 
@@ -70,17 +51,16 @@ static void replicas_probe(struct client *client, struct probes *probes, uint32_
 static const struct wire_fetch_response *probe_result(const struct probes *probes, uint32_t index)
 {
     const struct client_call *call = &probes->requests[index].call;
-    ASSERT(index < probes->count);
 
     return call->error.code == PYR_ERR_OUT_OF_RANGE && call->response.kind == WIRE_FETCH_RESPONSE
                ? &call->response.as.fetch_response
                : NULL;
 }
 
-/* Return the index of the leader, or probes->count if no leader responded. */
-static uint32_t leader_find(const struct probes *probes)
+/* Return the status that the leader reported, or NULL if no leader responded. */
+static const struct wire_fetch_response *leader_find(const struct probes *probes)
 {
-    uint32_t leader = probes->count;
+    const struct wire_fetch_response *leader = NULL;
     uint32_t most = 0;
 
     for (uint32_t index = 0; index < probes->count; index++) {
@@ -93,7 +73,7 @@ static uint32_t leader_find(const struct probes *probes)
         }
         if (self && node_id_equal(self->leader, node) && followers > most) {
             most = followers;
-            leader = index;
+            leader = self;
         }
     }
     return leader;
@@ -102,17 +82,13 @@ static uint32_t leader_find(const struct probes *probes)
 /* Build the result in one allocation. Return NULL if out of memory. */
 static struct pyr_replicas *replicas_result(const struct probes *probes)
 {
-    size_t bytes = sizeof(struct pyr_replicas) + (probes->count * sizeof(struct pyr_replica));
-    uint32_t leader = leader_find(probes);
-    bool has_leader = leader < probes->count;
-    const struct wire_fetch_response *lead = has_leader ? probe_result(probes, leader) : NULL;
-    uint8_t *memory = malloc(bytes);
-    if (!memory) {
+    const struct wire_fetch_response *lead = leader_find(probes);
+    struct pyr_replicas *replicas =
+        malloc(sizeof *replicas + (probes->count * sizeof(struct pyr_replica)));
+    if (!replicas) {
         return NULL;
     }
-    struct result_arena arena = {memory, memory + bytes};
-    struct pyr_replicas *replicas = result_arena_alloc(&arena, 1, sizeof *replicas);
-    struct pyr_replica *rows = result_arena_alloc(&arena, probes->count, sizeof *rows);
+    struct pyr_replica *rows = (void *)(replicas + 1);
     for (uint32_t index = 0; index < probes->count; index++) {
         const struct client_call *call = &probes->requests[index].call;
         const struct wire_fetch_response *status = probe_result(probes, index);
@@ -129,12 +105,10 @@ static struct pyr_replicas *replicas_result(const struct probes *probes)
             rows[index].lag = lead->offset_end > from ? lead->offset_end - from : 0;
         }
     }
-    ASSERT(arena.at == arena.end);
-    *replicas =
-        (struct pyr_replicas){.leader = has_leader ? probes->requests[leader].call.node.value : 0,
-                              .is_moving = probes->row->is_moving,
-                              .replicas = rows,
-                              .replica_count = probes->count};
+    *replicas = (struct pyr_replicas){.leader = lead ? lead->leader.value : 0,
+                                      .is_moving = probes->row->is_moving,
+                                      .replicas = rows,
+                                      .replica_count = probes->count};
     return replicas;
 }
 
@@ -177,11 +151,15 @@ static enum pyr_err partition_metadata_fetch(struct pyr_client *client,
     TRY(api_check_topic(topic, reterr));
     enum pyr_err err = api_fetch_metadata(client->client, topic, ret_call, reterr);
     if (err == PYR_OK) {
-        err = row_find(&ret_call->response, partition, ret_row, reterr);
+        const struct wire_topic *found = ret_call->response.as.metadata_response.topics;
+        if (partition < found->partition_count) {
+            *ret_row = &found->partitions[partition];
+            return PYR_OK;
+        }
+        err = err_set(reterr, PYR_ERR_INVALID, "topic '%s' has partitions 0 to %" PRIu32, topic,
+                      found->partition_count - 1);
     }
-    if (err != PYR_OK) {
-        client_call_release(client->client, ret_call);
-    }
+    client_call_release(client->client, ret_call);
     return err;
 }
 
@@ -309,18 +287,18 @@ static enum pyr_err transfer_step(struct client *client,
     } else if (next->node != replicas->leader) {
         *node = next->node;
         err = err_set(reterr, PYR_ERR_BUSY, "node %" PRId32 " is not the leader yet", next->node);
-        if (replicas->leader > 0 && is_due) {
-            struct pyr_error error;
-            enum pyr_err asked = client_transfer_leadership(client, row->log, shard,
-                                                            (struct node_id){replicas->leader},
-                                                            (struct node_id){next->node}, &error);
-            *ret_requested_ns = now_ns;
-            if (asked != PYR_OK && !err_can_retry(asked)) {
-                err = err_set(reterr, asked, "%s", error.message);
-            }
+    }
+    const struct node_id leader = {replicas->leader};
+    pyr_replicas_free(replicas);
+    if (err == PYR_ERR_BUSY && leader.value > 0 && is_due) {
+        struct pyr_error error;
+        enum pyr_err asked = client_transfer_leadership(client, row->log, shard, leader,
+                                                        (struct node_id){*node}, &error);
+        *ret_requested_ns = now_ns;
+        if (asked != PYR_OK && !err_can_retry(asked)) {
+            return err_set(reterr, asked, "%s", error.message);
         }
     }
-    pyr_replicas_free(replicas);
     return err;
 }
 

@@ -15,11 +15,16 @@
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
 #include "client/result_arena.h"
-#include "io/io.h"
 
 ASSERT_STATIC(PYR_TABLE_INDEXES_BYTES == TABLE_INDEXES_BYTES_MAX + 1, "every list of indexes fits");
 
 /* -- Reading -- */
+
+/* Return the size of the node IDs of @row, padded so that the next array is aligned. */
+static size_t replicas_bytes(const struct wire_partition *row)
+{
+    return align_up(row->replica_count * sizeof(int32_t), _Alignof(struct pyr_partition));
+}
 
 /* Return the size of the pyr_cluster for @response, including its arrays and strings. */
 static size_t cluster_bytes(const struct wire_metadata_response *response)
@@ -34,8 +39,7 @@ static size_t cluster_bytes(const struct wire_metadata_response *response)
         const struct wire_topic *topic = &response->topics[index];
         bytes += sizeof(struct pyr_topic) + topic->name.count + 1;
         for (uint32_t number = 0; number < topic->partition_count; number++) {
-            bytes += sizeof(struct pyr_partition) +
-                     (topic->partitions[number].replica_count * sizeof(int32_t));
+            bytes += sizeof(struct pyr_partition) + replicas_bytes(&topic->partitions[number]);
         }
     }
     return bytes;
@@ -72,58 +76,44 @@ static struct pyr_topic_options options_of(const struct wire_topic *topic)
     return options;
 }
 
-/* Copy the partitions of @topic into @arena. Their node IDs go to *@replicas, which is
- * advanced. */
 static const struct pyr_partition *partitions_copy(struct result_arena *arena,
-                                                   const struct wire_topic *topic,
-                                                   int32_t **replicas)
+                                                   const struct wire_topic *topic)
 {
     struct pyr_partition *partitions =
         result_arena_alloc(arena, topic->partition_count, sizeof *partitions);
 
     for (uint32_t index = 0; index < topic->partition_count; index++) {
         const struct wire_partition *row = &topic->partitions[index];
-        struct pyr_partition *partition = &partitions[index];
-        *partition = (struct pyr_partition){.leader = row->leader.value,
-                                            .epoch = row->epoch,
-                                            .replicas = *replicas,
-                                            .replica_count = row->replica_count};
+        int32_t *replicas = result_arena_alloc(arena, 1, replicas_bytes(row));
+        partitions[index] = (struct pyr_partition){.leader = row->leader.value,
+                                                   .epoch = row->epoch,
+                                                   .replicas = replicas,
+                                                   .replica_count = row->replica_count};
         for (uint32_t number = 0; number < row->replica_count; number++) {
-            *(*replicas)++ = row->replicas[number].node.value;
+            replicas[number] = row->replicas[number].node.value;
         }
     }
     return partitions;
 }
 
-/* Convert @response to a pyr_cluster. Return NULL if out of memory. */
-static struct pyr_cluster *cluster_of(const struct wire_metadata_response *response)
+static enum pyr_err copy_cluster(const struct wire_metadata_response *response,
+                                 struct pyr_cluster **ret_cluster,
+                                 struct pyr_error *reterr)
 {
     size_t bytes = cluster_bytes(response);
     uint8_t *memory = malloc(bytes);
     if (!memory) {
-        return NULL;
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the cluster metadata");
     }
     struct result_arena arena = {memory, memory + bytes};
     struct pyr_cluster *cluster = result_arena_alloc(&arena, 1, sizeof *cluster);
     struct pyr_node *nodes = result_arena_alloc(&arena, response->node_count, sizeof *nodes);
     struct pyr_topic *topics = result_arena_alloc(&arena, response->topic_count, sizeof *topics);
-    size_t replica_count = 0;
-    for (uint32_t index = 0; index < response->topic_count; index++) {
-        for (uint32_t number = 0; number < response->topics[index].partition_count; number++) {
-            replica_count += response->topics[index].partitions[number].replica_count;
-        }
-    }
-    struct result_arena rows = arena;
-    for (uint32_t index = 0; index < response->topic_count; index++) {
-        (void)result_arena_alloc(&arena, response->topics[index].partition_count,
-                                 sizeof(struct pyr_partition));
-    }
-    int32_t *replicas = result_arena_alloc(&arena, replica_count, sizeof *replicas);
     for (uint32_t index = 0; index < response->topic_count; index++) {
         const struct wire_topic *row = &response->topics[index];
         topics[index] = (struct pyr_topic){.name = result_arena_string(&arena, row->name),
                                            .options = options_of(row),
-                                           .partitions = partitions_copy(&rows, row, &replicas)};
+                                           .partitions = partitions_copy(&arena, row)};
     }
     for (uint32_t index = 0; index < response->node_count; index++) {
         const struct wire_node *row = &response->nodes[index];
@@ -137,7 +127,8 @@ static struct pyr_cluster *cluster_of(const struct wire_metadata_response *respo
                                     .topics = topics,
                                     .topic_count = response->topic_count,
                                     .controller = response->controller.value};
-    return cluster;
+    *ret_cluster = cluster;
+    return PYR_OK;
 }
 
 enum pyr_err api_fetch_metadata(struct client *client,
@@ -159,12 +150,7 @@ enum pyr_err pyr_cluster_read(struct pyr_client *client,
 
     enum pyr_err err = api_fetch_metadata(client->client, topic, &call, reterr);
     if (err == PYR_OK) {
-        struct pyr_cluster *cluster = cluster_of(&call.response.as.metadata_response);
-        if (cluster) {
-            *ret_cluster = cluster;
-        } else {
-            err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the cluster metadata");
-        }
+        err = copy_cluster(&call.response.as.metadata_response, ret_cluster, reterr);
     }
     client_call_release(client->client, &call);
     return err;
@@ -245,13 +231,11 @@ enum pyr_err client_topic_set_named(struct client_topic_change *change,
     return PYR_OK;
 }
 
-/* Return in *@ret_is_old whether the controller may run version 0.1.0. */
+/* Learn the controller's version. Any request makes the client exchange a handshake with it. */
 static enum pyr_err probe_controller(struct client *client,
                                      const char *name,
-                                     bool *ret_is_old,
                                      struct pyr_error *reterr)
 {
-    /* Any request makes the client exchange a handshake with the controller. */
     struct wire_topic_name row = {bytes_of_text(name)};
     struct wire_message probe = {.kind = WIRE_METADATA,
                                  .as.metadata = {.topics = &row, .topic_count = 1}};
@@ -260,7 +244,6 @@ static enum pyr_err probe_controller(struct client *client,
                                .is_idempotent = true};
     enum pyr_err err = client_call_sync(client, &call, &probe, NULL, reterr);
     client_call_release(client, &call);
-    *ret_is_old = client_oldest_version(client) < WIRE_VERSION_CREATE_CONFIGS;
     return err;
 }
 
@@ -278,14 +261,13 @@ enum pyr_err client_topic_create(struct client *client,
                             .settings = change->fields ? *change->fields : defaults,
                             .configs = change->configs,
                             .config_count = change->config_count}};
-    bool is_old = false;
 
     TRY(api_check_topic(change->name, reterr));
     if (change->config_count > 0) {
-        TRY(probe_controller(client, change->name, &is_old, reterr));
-    }
-    if (is_old) {
-        TRY(topic_fields_downgrade(&message.as.topic_create, reterr));
+        TRY(probe_controller(client, change->name, reterr));
+        if (client_oldest_version(client) < WIRE_VERSION_CREATE_CONFIGS) {
+            TRY(topic_fields_downgrade(&message.as.topic_create, reterr));
+        }
     }
     enum pyr_err err = client_run(client, NULL, &message, NULL, reterr);
     if (err != PYR_OK && !(err == PYR_ERR_EXISTS && change->may_exist)) {

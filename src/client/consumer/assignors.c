@@ -27,7 +27,6 @@ static void clear_owners(struct assign *assign)
 static uint32_t subscriber_count(const struct assign *assign, uint32_t topic)
 {
     uint32_t subscribers = 0;
-    ASSERT(topic < assign->topic_count);
     for (uint32_t member = 0; member < assign->member_count; member++) {
         subscribers += assign->members[member].subscribes[topic];
     }
@@ -97,7 +96,6 @@ void assign_round_robin(struct assign *assign)
 static uint32_t least_loaded(const struct assign *assign, uint32_t topic)
 {
     uint32_t least = ASSIGN_UNOWNED;
-    ASSERT(topic < assign->topic_count);
     for (uint32_t member = 0; member < assign->member_count; member++) {
         const struct assign_member *one = &assign->members[member];
         if (one->subscribes[topic] &&

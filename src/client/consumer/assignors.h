@@ -34,7 +34,6 @@ struct assign_topic {
 };
 
 struct assign_member {
-    struct bytes id;
     const bool *subscribes; /* Per topic: whether the member subscribes. */
     uint32_t load;          /* Assigned partition count; set by the assignors. */
 };
@@ -45,10 +44,9 @@ struct assign {
     uint32_t topic_count;
     struct assign_member *members;
     uint32_t member_count;
-    uint32_t
-        /* Member index or ASSIGN_UNOWNED, per partition. The sticky assignor also reads it as the
-         * previous assignment. */
-        *owners;
+    /* Member index or ASSIGN_UNOWNED, per partition. The sticky assignor also reads it as the
+     * previous assignment. */
+    uint32_t *owners;
     uint32_t partition_count;
 };
 

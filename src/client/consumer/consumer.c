@@ -5,11 +5,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/assert.h"
 #include "client/consumer/internal.h"
-#include "io/io.h"
 
 void pyr_consumer_options_init(struct pyr_consumer_options *options)
 {
@@ -110,17 +108,16 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
     struct client *client = consumer->client->client;
     const struct position *place = &source->position;
     bool is_known = !place->is_time && place->offset >= 0;
-    const struct client_reader_options options = {
-        .partition = client_topic_partition(client, source->topic, source->number),
-        .offset = is_known ? place->offset : 0,
-        .epoch = is_known ? place->epoch : 0,
-        .needs_tombstones = consumer->needs_tombstones,
-        .level = consumer->options.level,
-        .lane = source->number,
-        .bytes_max = consumer->options.fetch_bytes,
-        .budget = &consumer->budget,
-        .on_response = consumer_notify,
-        .on_response_ctx = consumer};
+    const struct client_reader_options options = {.partition = source->partition,
+                                                  .offset = is_known ? place->offset : 0,
+                                                  .epoch = is_known ? place->epoch : 0,
+                                                  .needs_tombstones = consumer->needs_tombstones,
+                                                  .level = consumer->options.level,
+                                                  .lane = source->number,
+                                                  .bytes_max = consumer->options.fetch_bytes,
+                                                  .budget = &consumer->budget,
+                                                  .on_response = consumer_notify,
+                                                  .on_response_ctx = consumer};
     ASSERT(!source->reader);
 
     TRY(client_reader_open(client, &options, &source->reader, reterr));
@@ -152,6 +149,7 @@ enum pyr_err source_add(struct pyr_consumer *consumer,
         consumer->source_capacity = space;
     }
     TRY(api_topic_open(consumer->client, name, &source.topic, reterr));
+    source.partition = client_topic_partition(consumer->client->client, source.topic, number);
     consumer->sources[consumer->source_count++] = source;
     return PYR_OK;
 }
@@ -162,8 +160,6 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
                                 const struct position *place,
                                 struct pyr_error *reterr)
 {
-    struct client_partition *partition =
-        client_topic_partition(consumer->client->client, source->topic, source->number);
     int64_t offset = 0;
 
     source->position = *place;
@@ -174,7 +170,8 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     if (!source->reader) {
         return PYR_OK; /* No reader is open yet; the next poll opens one at the new position. */
     }
-    TRY(position_resolve_offset(consumer->client->client, partition, place, &offset, reterr));
+    TRY(position_resolve_offset(consumer->client->client, source->partition, place, &offset,
+                                reterr));
     client_reader_seek(source->reader, offset);
     source->is_end_reported = false;
     return PYR_OK;
@@ -196,10 +193,8 @@ static enum pyr_err source_assign(struct pyr_consumer *consumer,
     TRY(source_add(consumer, name, number, place, reterr));
     ASSERT(consumer->source_count > 0);
     struct source *source = &consumer->sources[consumer->source_count - 1];
-    struct client_partition *partition =
-        client_topic_partition(consumer->client->client, source->topic, number);
     source->position.is_time = false;
-    enum pyr_err err = position_resolve_offset(consumer->client->client, partition, place,
+    enum pyr_err err = position_resolve_offset(consumer->client->client, source->partition, place,
                                                &source->position.offset, reterr);
     if (err == PYR_OK) {
         err = source_open_reader(consumer, source, reterr);
@@ -263,16 +258,12 @@ enum pyr_err pyr_consumer_assign_time(struct pyr_consumer *consumer,
     return sources_assign(consumer, topic, partition, &place, reterr);
 }
 
-void sources_remove(struct pyr_consumer *consumer,
-                    const char *name,
-                    int32_t partition,
-                    bool is_group_assigned)
+void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t partition)
 {
     uint32_t kept = 0;
     for (uint32_t index = 0; index < consumer->source_count; index++) {
         struct source *source = &consumer->sources[index];
-        if (is_group_assigned ? source->assignment != NULL
-                              : source_matches(source, name, partition)) {
+        if (name ? source_matches(source, name, partition) : source->assignment != NULL) {
             source_close(consumer, source);
         } else {
             consumer->sources[kept++] = *source;
@@ -285,7 +276,7 @@ void sources_remove(struct pyr_consumer *consumer,
 void pyr_consumer_unassign(struct pyr_consumer *consumer, const char *topic, int32_t partition)
 {
     if (api_check_fork(consumer->client, NULL) == PYR_OK) {
-        sources_remove(consumer, topic, partition, false);
+        sources_remove(consumer, topic, partition);
     }
 }
 

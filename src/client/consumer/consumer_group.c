@@ -107,10 +107,10 @@ static enum pyr_err offsets_commit(struct pyr_consumer *consumer,
     }
     commit_wait(membership);
     struct client_commit_offset *rows = rows_make(consumer, &count);
-    enum pyr_err err =
-        rows ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
-    ASSERT(!atomic_load(&membership->is_committing));
-    if (count > 0 && is_blocking) {
+    enum pyr_err err = PYR_OK;
+    if (!rows) {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
+    } else if (count > 0 && is_blocking) {
         /* This commit supersedes a failed background commit. */
         membership->commit.error.code = PYR_OK;
         err = client_group_commit(membership->group, rows, count, timeout_ms, reterr);
@@ -266,7 +266,7 @@ static void on_revoked(void *ctx,
         (void)offsets_commit(consumer, true, CONSUMER_REVOKE_COMMIT_MS_MAX, NULL);
     }
     commit_wait(membership);
-    sources_remove(consumer, NULL, PYR_PARTITION_ALL, true);
+    sources_remove(consumer, NULL, PYR_PARTITION_ALL);
     membership->added = 0;
     membership->is_assignment_pending = false;
     membership->has_assignment = false;
@@ -305,7 +305,7 @@ enum pyr_err consumer_group_step(struct pyr_consumer *consumer,
     struct membership *membership = consumer->membership;
     uint64_t now_ns = io_now_mono_ns(consumer->client->io);
     uint64_t left_ms = deadline_ns > now_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
-    uint32_t wait_ms = left_ms < CONSUMER_STEP_MS_MAX ? (uint32_t)left_ms : CONSUMER_STEP_MS_MAX;
+    uint32_t wait_ms = (uint32_t)MIN(left_ms, CONSUMER_STEP_MS_MAX);
     TRY(client_group_step(membership->group, wait_ms, reterr));
 
     TRY(commit_error_take(membership, reterr));

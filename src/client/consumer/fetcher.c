@@ -240,8 +240,6 @@ static bool is_past_end(const struct client_reader *reader, int64_t offset)
 static bool divergence_check(struct client_reader *reader)
 {
     const struct wire_fetch_response *response = &reader->fetch.response.as.fetch_response;
-    ASSERT(!reader->is_fetching);
-
     reader->diverged_at = -1;
     if (reader->fetch.response.kind == WIRE_FETCH_RESPONSE && response->has_diverged) {
         /* epoch_history_truncate() modifies the history, so give it a copy. The reader must keep
@@ -254,56 +252,45 @@ static bool divergence_check(struct client_reader *reader)
     return reader->diverged_at >= 0;
 }
 
-/* Make the completed fetch the current response, and prefetch the next. */
+/* Make the completed fetch the current response. */
 static enum pyr_err response_accept(struct client_reader *reader, struct pyr_error *reterr)
 {
     struct client_call *fetch = &reader->fetch;
-    enum pyr_err err = fetch->error.code;
+    const struct wire_fetch_response *response = &fetch->response.as.fetch_response;
     ASSERT(!reader->is_fetching);
 
     if (fetch->response.kind == WIRE_FETCH_RESPONSE) {
-        reader->committed = fetch->response.as.fetch_response.offset_committed;
-        reader->start = fetch->response.as.fetch_response.offset_start;
+        reader->committed = response->offset_committed;
+        reader->start = response->offset_start;
     }
-    bool is_outside = !divergence_check(reader) && err == PYR_ERR_OUT_OF_RANGE;
+    bool is_outside = !divergence_check(reader) && fetch->error.code == PYR_ERR_OUT_OF_RANGE;
     bool is_behind = is_outside && reader->offset_next > reader->committed;
     reader->needs_leader_check =
         is_behind && !reader->needs_leader_check && reader->options.level == PYR_LEVEL_LOCAL;
     if (reader->needs_leader_check) {
-        err = PYR_OK; /* Retry at leader consistency. */
-    } else if (is_outside && (is_behind || reader->offset_next < reader->start)) {
-        (void)err_set(reterr, err,
-                      "offset %" PRId64 " is out of range: the log has %" PRId64 " to %" PRId64,
-                      reader->offset_next, fetch->response.as.fetch_response.offset_start,
-                      reader->committed - 1);
-    } else if (err != PYR_OK && reterr) {
-        *reterr = fetch->error;
+        return PYR_OK; /* Retry at leader consistency. */
     }
-    struct bytes batches = err == PYR_OK ? fetch->response.payload : (struct bytes){0};
-    int64_t offset_next = reader->offset_next;
-    if (err == PYR_OK) {
-        err = batches_validate(batches, &reader->history, &offset_next,
-                               fetch->response.as.fetch_response.offset_next, reterr);
+    if (is_outside && (is_behind || reader->offset_next < reader->start)) {
+        return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                       "offset %" PRId64 " is out of range: the log has %" PRId64 " to %" PRId64,
+                       reader->offset_next, reader->start, reader->committed - 1);
     }
-    if (err == PYR_OK && offset_next > reader->offset_next) {
-        reader->cleaned_to = fetch->response.as.fetch_response.cleaned_to;
+    TRY(client_result(&fetch->error, reterr));
+    int64_t offset_before = reader->offset_next;
+    TRY(batches_validate(fetch->response.payload, &reader->history, &reader->offset_next,
+                         response->offset_next, reterr));
+    if (reader->offset_next == offset_before) {
+        return PYR_OK;
     }
-    if (err == PYR_OK && batches.count > 0) {
+    reader->cleaned_to = response->cleaned_to;
+    if (fetch->response.payload.count > 0) {
         reader->frame = fetch->response_frame;
-        reader->rest = batches;
-        reader->offset_next = offset_next;
+        reader->rest = fetch->response.payload;
         fetch->response_frame = NULL;
-    } else if (err == PYR_OK && offset_next > reader->offset_next) {
-        reader->offset = offset_next;
-        reader->offset_next = offset_next;
+    } else {
+        reader->offset = reader->offset_next;
     }
-    client_call_release(reader->client, fetch);
-    bool has_more = !is_past_end(reader, reader->offset_next);
-    if (err == PYR_OK && reader->frame && has_more) {
-        /* If the prefetch cannot start, the next read starts it. */
-        (void)fetch_start(reader, NULL);
-    }
-    return err;
+    return PYR_OK;
 }
 
 /* Fetch until @reader has at least one unread batch, or has reached the end of its range. */
@@ -319,7 +306,13 @@ static enum pyr_err batches_fill(struct client_reader *reader,
         if (!fetch_wait(reader, deadline_ns)) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");
         }
-        TRY(response_accept(reader, reterr));
+        enum pyr_err err = response_accept(reader, reterr);
+        client_call_release(reader->client, &reader->fetch);
+        TRY(err);
+        if (reader->frame && !is_past_end(reader, reader->offset_next)) {
+            /* If the prefetch cannot start, the next read starts it. */
+            (void)fetch_start(reader, NULL);
+        }
     }
     return PYR_OK;
 }
@@ -336,7 +329,6 @@ static enum pyr_err records_decompress(struct client_reader *reader,
     enum batch_codec codec = batch_codec(header);
     size_t workspace_bytes = compress_decode_workspace_bytes(codec);
     size_t bytes = 0;
-    ASSERT(codec != BATCH_CODEC_NONE);
 
     TRY(compress_decoded_bytes_max(codec, compressed, &bytes, reterr));
     decompressed_free(reader);
@@ -375,7 +367,7 @@ static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *r
     if (is_read && batch_codec(&header) != BATCH_CODEC_NONE) {
         TRY(records_decompress(reader, &header, records, &records, reterr));
     }
-    reader->rest = (struct bytes){batch.data + header.bytes, batch.count - header.bytes};
+    reader->rest = bytes_after(batch, header.bytes);
     if (is_read) {
         record_iter_init(&reader->walk, &header, records);
         reader->is_walking = true;
@@ -569,13 +561,10 @@ enum pyr_err client_reader_open(struct client *client,
                                 struct client_reader **ret_reader,
                                 struct pyr_error *reterr)
 {
-    ASSERT(options->partition);
-
     if (options->offset < 0) {
         return err_set(reterr, PYR_ERR_INVALID, "offset %" PRId64 " is negative", options->offset);
     }
-    struct client_reader *reader =
-        io_alloc(client->io, sizeof *reader, _Alignof(struct client_reader));
+    struct client_reader *reader = CLIENT_NEW(client->io, struct client_reader, 1);
     if (!reader) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
     }

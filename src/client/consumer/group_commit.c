@@ -7,9 +7,7 @@
  */
 #include <string.h>
 
-#include "base/assert.h"
 #include "client/consumer/group_internal.h"
-#include "io/io.h"
 
 /* Initialize @row with the topic ID and partition number of @assignment. */
 static void row_init(struct client_group *group,
@@ -43,8 +41,7 @@ static enum pyr_err fetch_page(struct client_group *group,
                                struct pyr_error *reterr)
 {
     struct client_call call;
-    struct wire_group_offset *rows =
-        io_alloc(group->io, count * sizeof *rows, _Alignof(struct wire_group_offset));
+    struct wire_group_offset *rows = CLIENT_NEW(group->io, struct wire_group_offset, count);
     if (!rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the group's offsets");
     }
@@ -141,13 +138,11 @@ static struct wire_group_offset *rows_make(struct client_group *group,
                                            const struct client_commit_offset *rows,
                                            uint32_t count)
 {
-    struct wire_group_offset *wire_rows =
-        io_alloc(group->io, (count + 1) * sizeof *wire_rows, _Alignof(struct wire_group_offset));
+    struct wire_group_offset *wire_rows = CLIENT_NEW(group->io, struct wire_group_offset, count);
     for (uint32_t index = 0; index < count && wire_rows; index++) {
         row_init(group, rows[index].assignment, &wire_rows[index]);
         wire_rows[index].offset = rows[index].offset;
         wire_rows[index].epoch = rows[index].epoch;
-        wire_rows[index].metadata = rows[index].metadata;
     }
     return wire_rows;
 }
@@ -159,7 +154,6 @@ enum pyr_err client_group_commit_start(struct client_group *group,
                                        struct pyr_error *reterr)
 {
     struct wire_group_offset *wire_rows = rows_make(group, rows, count);
-    ASSERT(commit->done);
     if (!wire_rows) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an offset commit");
     }

@@ -5,12 +5,9 @@
 #ifndef CONSUMER_GROUP_INTERNAL_H
 #define CONSUMER_GROUP_INTERNAL_H
 
-#include <pthread.h>
-
-#include "base/prng.h"
-#include "base/time_units.h"
 #include "client/consumer/group_leader.h"
 #include "client/consumer/group_member.h"
+#include "client/internal.h"
 
 enum { MEMBER_ID_BYTES = 64 };
 
@@ -25,12 +22,6 @@ struct group_topic {
     const char *name;
     struct client_topic *topic;
     uint32_t partitions; /* Partition count at the last rebalance. */
-};
-
-/* A partition from the member's last assignment. */
-struct group_owned {
-    uint32_t topic; /* Index into client_group.topics. */
-    uint32_t number;
 };
 
 struct client_group {
@@ -55,8 +46,7 @@ struct client_group {
     struct group_assignments computed;
     struct client_assignment *assignments; /* Sorted by topic and partition. */
     uint32_t assignment_count;
-    struct group_owned
-        *owned; /* The last assignment, kept after revocation for the sticky assignor. */
+    struct subscription_part *owned; /* Kept after revocation, for the sticky assignor. */
     uint32_t owned_count;
     int32_t owned_generation;
 
@@ -67,7 +57,7 @@ struct client_group {
     bool is_lost;         /* The member's partitions may have been reassigned. */
     bool is_fenced;       /* Another member has taken this member's instance ID. */
     bool is_closing;
-    bool is_heartbeat_in_flight; /* A heartbeat is in flight. */
+    bool is_heartbeat_in_flight;
     bool is_committing;
     uint32_t callbacks_running; /* Commit callbacks that are running. */
     uint64_t stepped_ns;        /* Last call of client_group_step. */
@@ -90,11 +80,11 @@ void group_apply_verdict(struct client_group *group,
 
 /** Send @message to the coordinator and wait up to @timeout_ms (0: the client's timeout). The
  * caller must release @call. */
-MUST_CHECK enum pyr_err group_call_coordinator(struct client_group *group,
-                                               struct client_call *call,
-                                               struct wire_message *message,
-                                               uint32_t timeout_ms,
-                                               struct pyr_error *reterr);
+enum pyr_err group_call_coordinator(struct client_group *group,
+                                    struct client_call *call,
+                                    struct wire_message *message,
+                                    uint32_t timeout_ms,
+                                    struct pyr_error *reterr);
 
 /** Revoke the member's assignment, if it has one. */
 void group_revoke(struct client_group *group, bool is_lost);

@@ -5,15 +5,11 @@
 #include <string.h>
 
 #include "client/consumer/assignors.h"
-#include "io/io.h"
+#include "client/internal.h"
+#include "kv/entry.h"
 #include "record/consumer_protocol.h"
 
 enum { TOPIC_WAIT_MS = 1000 };
-
-/* One group member; points into the coordinator's join response. */
-struct row {
-    const struct wire_group_member *member;
-};
 
 /* The previous owner of a partition. If two members claim it, the later generation wins. */
 struct claim {
@@ -26,28 +22,19 @@ struct claim {
 struct table {
     struct client *client;
     struct io *io;
-    struct row *rows; /* Members, sorted by ID. */
+    struct wire_group_member *rows; /* Members, sorted by ID. */
     struct assign assign;
-    struct assign_topic *topics; /* Sorted by name. */
-    bool *subscribes;            /* Subscription matrix: member by topic. */
-    struct claim *claims;        /* The previous owner of each partition. */
+    struct assign_topic *topics;     /* Sorted by name. */
+    bool *subscribes;                /* Subscription matrix: member by topic. */
+    struct claim *claims;            /* The previous owner of each partition. */
+    struct subscription_part *parts; /* Scratch space for the partitions of one member. */
 };
-
-static int bytes_order(struct bytes left, struct bytes right)
-{
-    size_t common = MIN(left.count, right.count);
-    int order = common > 0 ? memcmp(left.data, right.data, common) : 0;
-    if (order != 0) {
-        return order;
-    }
-    return (left.count > right.count) - (left.count < right.count);
-}
 
 static int rows_order(const void *left, const void *right)
 {
-    const struct row *first = left;
-    const struct row *second = right;
-    return bytes_order(first->member->member, second->member->member);
+    const struct wire_group_member *first = left;
+    const struct wire_group_member *second = right;
+    return kv_compare(first->member, second->member);
 }
 
 /* Return the index of topic @name, or its insertion point. */
@@ -57,7 +44,7 @@ static uint32_t topic_lower_bound(const struct table *table, struct bytes name)
     uint32_t end = table->assign.topic_count;
     while (first < end) {
         uint32_t middle = first + ((end - first) / 2);
-        if (bytes_order(table->topics[middle].name, name) < 0) {
+        if (kv_compare(table->topics[middle].name, name) < 0) {
             first = middle + 1;
         } else {
             end = middle;
@@ -88,7 +75,6 @@ static void topics_add(struct table *table, const struct wire_group_member *row)
         if (is_known || count == CLIENT_GROUP_TOPICS_MAX) {
             continue;
         }
-        ASSERT(place <= count);
         memmove(&table->topics[place + 1], &table->topics[place],
                 (count - place) * sizeof *table->topics);
         table->topics[place] = (struct assign_topic){.name = name};
@@ -109,7 +95,6 @@ static enum pyr_err topic_count(struct client *client,
 {
     char name[TOPIC_NAME_BYTES_MAX + 1];
     struct client_topic *open = NULL;
-    ASSERT(topic->count == 0);
     if (topic->name.count == 0 || topic->name.count > TOPIC_NAME_BYTES_MAX) {
         return PYR_OK;
     }
@@ -130,8 +115,7 @@ static void member_fill(struct table *table, uint32_t member, const struct wire_
     struct bytes name;
     struct subscription_part part;
     bool *subscribes = table->subscribes + ((size_t)member * table->assign.topic_count);
-    table->assign.members[member] =
-        (struct assign_member){.id = row->member, .subscribes = subscribes};
+    table->assign.members[member].subscribes = subscribes;
     subscription_begin(&walk, row->metadata);
     while (subscription_topic(&walk, &name)) {
         uint32_t topic = topic_find(table, name);
@@ -166,15 +150,13 @@ static enum pyr_err table_fill(struct table *table,
 {
     struct assign *assign = &table->assign;
     assign->member_count = response->member_count;
-    table->rows =
-        io_alloc(table->io, response->member_count * sizeof *table->rows, _Alignof(max_align_t));
-    table->topics = io_alloc(table->io, (CLIENT_GROUP_TOPICS_MAX + 1) * sizeof *table->topics,
-                             _Alignof(max_align_t));
+    table->rows = CLIENT_NEW(table->io, struct wire_group_member, response->member_count);
+    table->topics = CLIENT_NEW(table->io, struct assign_topic, CLIENT_GROUP_TOPICS_MAX + 1);
     if (!table->rows || !table->topics) {
         return no_memory(reterr);
     }
     for (uint32_t member = 0; member < response->member_count; member++) {
-        table->rows[member].member = &response->members[member];
+        table->rows[member] = response->members[member];
         topics_add(table, &response->members[member]);
     }
     qsort(table->rows, response->member_count, sizeof *table->rows, rows_order);
@@ -184,13 +166,10 @@ static enum pyr_err table_fill(struct table *table,
         assign->partition_count += table->topics[topic].count;
     }
     size_t cells = (size_t)assign->member_count * assign->topic_count;
-    table->subscribes = io_alloc(table->io, cells + 1, 1);
-    table->claims = io_alloc(table->io, (assign->partition_count + 1) * sizeof *table->claims,
-                             _Alignof(max_align_t));
-    assign->owners = io_alloc(table->io, (assign->partition_count + 1) * sizeof *assign->owners,
-                              _Alignof(max_align_t));
-    assign->members =
-        io_alloc(table->io, assign->member_count * sizeof *assign->members, _Alignof(max_align_t));
+    table->subscribes = CLIENT_NEW(table->io, bool, cells);
+    table->claims = CLIENT_NEW(table->io, struct claim, assign->partition_count);
+    assign->owners = CLIENT_NEW(table->io, uint32_t, assign->partition_count);
+    assign->members = CLIENT_NEW(table->io, struct assign_member, assign->member_count);
     assign->topics = table->topics;
     if (!table->subscribes || !table->claims || !assign->owners || !assign->members) {
         return no_memory(reterr);
@@ -198,7 +177,7 @@ static enum pyr_err table_fill(struct table *table,
     ASSERT(assign->topic_count <= CLIENT_GROUP_TOPICS_MAX);
     memset(assign->owners, 0xff, assign->partition_count * sizeof *assign->owners);
     for (uint32_t member = 0; member < assign->member_count; member++) {
-        member_fill(table, member, table->rows[member].member);
+        member_fill(table, member, &table->rows[member]);
     }
     return PYR_OK;
 }
@@ -209,6 +188,7 @@ static void table_free(struct table *table)
     io_free(table->io, table->topics);
     io_free(table->io, table->subscribes);
     io_free(table->io, table->claims);
+    io_free(table->io, table->parts);
     io_free(table->io, table->assign.owners);
     io_free(table->io, table->assign.members);
 }
@@ -226,55 +206,46 @@ static void withhold_moved_partitions(struct table *table)
     }
 }
 
-/* Collect the partitions assigned to @member in @parts, and return their count. */
-static uint32_t parts_of(const struct table *table,
-                         uint32_t member,
-                         struct subscription_part *parts)
+/* Collect the partitions assigned to @member in table->parts, and return their count. */
+static uint32_t parts_of(const struct table *table, uint32_t member)
 {
     const struct assign_topic *topic = table->topics;
     uint32_t count = 0;
-    ASSERT(member < table->assign.member_count);
     for (uint32_t index = 0; index < table->assign.partition_count; index++) {
         while (index >= topic->first + topic->count) {
             topic++;
         }
         if (table->assign.owners[index] == member) {
-            parts[count++] =
+            table->parts[count++] =
                 (struct subscription_part){.topic = topic->name, .number = index - topic->first};
         }
     }
     return count;
 }
 
-/* Encode each member's assignment. Return false if out of memory. */
-static bool assignments_encode(const struct table *table, struct group_assignments *assignments)
+static enum pyr_err assignments_encode(struct table *table,
+                                       struct group_assignments *assignments,
+                                       struct pyr_error *reterr)
 {
-    uint32_t members = table->assign.member_count;
-    struct subscription_part *parts = io_alloc(
-        table->io, (table->assign.partition_count + 1) * sizeof *parts, _Alignof(max_align_t));
-    assignments->rows =
-        io_alloc(table->io, members * sizeof *assignments->rows, _Alignof(max_align_t));
-    if (!parts || !assignments->rows) {
-        io_free(table->io, parts);
-        return false;
-    }
+    assignments->count = table->assign.member_count;
+    assignments->rows = CLIENT_NEW(table->io, struct wire_group_assignment, assignments->count);
+    table->parts = CLIENT_NEW(table->io, struct subscription_part, table->assign.partition_count);
     size_t bytes = 0;
-    for (uint32_t member = 0; member < members; member++) {
-        bytes += assignment_put(parts, parts_of(table, member, parts), NULL);
+    for (uint32_t member = 0; table->parts && member < assignments->count; member++) {
+        bytes += assignment_put(table->parts, parts_of(table, member), NULL);
     }
-    assignments->texts = io_alloc(table->io, bytes, 1);
-    uint8_t *place = assignments->texts;
-    for (uint32_t member = 0; member < members && place; member++) {
-        size_t count = assignment_put(parts, parts_of(table, member, parts), place);
+    uint8_t *place = assignments->texts = CLIENT_NEW(table->io, uint8_t, bytes);
+    if (!assignments->rows || !table->parts || !place) {
+        return no_memory(reterr);
+    }
+    for (uint32_t member = 0; member < assignments->count; member++) {
+        size_t count = assignment_put(table->parts, parts_of(table, member), place);
         assignments->rows[member] =
-            (struct wire_group_assignment){.member = table->assign.members[member].id,
-                                           .assignment = {place, count}};
+            (struct wire_group_assignment){table->rows[member].member, {place, count}};
         place += count;
     }
-    ASSERT(!place || place == assignments->texts + bytes);
-    assignments->count = members;
-    io_free(table->io, parts);
-    return place != NULL;
+    ASSERT(place == assignments->texts + bytes);
+    return PYR_OK;
 }
 
 enum pyr_err group_assignments_compute(struct client *client,
@@ -307,7 +278,7 @@ enum pyr_err group_assignments_compute(struct client *client,
         if (bytes_equal(response->protocol, bytes_of_text(ASSIGNOR_COOPERATIVE))) {
             withhold_moved_partitions(&table);
         }
-        err = assignments_encode(&table, &assignments) ? PYR_OK : no_memory(reterr);
+        err = assignments_encode(&table, &assignments, reterr);
     }
     table_free(&table);
     if (err != PYR_OK) {

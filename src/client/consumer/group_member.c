@@ -8,25 +8,10 @@
 #include "client/consumer/group_member.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
-#include "base/assert.h"
 #include "client/consumer/group_internal.h"
-#include "io/io.h"
 #include "record/partitioner.h"
-
-static void group_lock(struct client_group *group)
-{
-    int error = pthread_mutex_lock(&group->lock);
-    ASSERT(error == 0);
-}
-
-static void group_unlock(struct client_group *group)
-{
-    int error = pthread_mutex_unlock(&group->lock);
-    ASSERT(error == 0);
-}
 
 /* -- The coordinator -- */
 
@@ -52,14 +37,10 @@ enum pyr_err client_find_coordinator(struct client *client,
     struct client_topic *topic = NULL;
     enum pyr_err err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
     if (err == PYR_ERR_NOT_FOUND && should_create) {
-        err = groups_topic_create(client, timeout_ms, reterr);
-        if (err == PYR_OK) {
-            err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
-        }
+        TRY(groups_topic_create(client, timeout_ms, reterr));
+        err = client_topic_open(client, GROUPS_TOPIC, timeout_ms, &topic, reterr);
     }
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(err);
     int32_t number =
         partitioner_partition(bytes_of_text(name), (int32_t)client_topic_partitions(client, topic));
     ret_coordinator->topic = topic;
@@ -98,35 +79,18 @@ void group_apply_verdict(struct client_group *group,
                          int32_t generation,
                          uint64_t sent_ns)
 {
-    group_lock(group);
-    if (generation != group->generation) { /* Stale: the member has rejoined since. */
-        group_unlock(group);
-        return;
-    }
-    switch (verdict) {
-    case WIRE_VERDICT_DONE:
-    case WIRE_VERDICT_WAIT:
+    (void)pthread_mutex_lock(&group->lock);
+    if (generation != group->generation) {
+        /* The verdict is stale: the member has rejoined since. */
+    } else if (verdict == WIRE_VERDICT_DONE || verdict == WIRE_VERDICT_WAIT ||
+               verdict == WIRE_VERDICT_REJOIN) {
         group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
-        break;
-    case WIRE_VERDICT_REJOIN:
-        group->confirmed_ns = MAX(sent_ns, group->confirmed_ns);
-        group->must_join = true;
-        break;
-    case WIRE_VERDICT_FENCED:
-        group->is_fenced = true;
+        group->must_join |= verdict == WIRE_VERDICT_REJOIN;
+    } else if (verdict <= WIRE_VERDICT_NO_GROUP) {
         group->is_lost = true;
-        break;
-    case WIRE_VERDICT_NO_MEMBER:
-    case WIRE_VERDICT_OLD:
-    case WIRE_VERDICT_PROTOCOL:
-    case WIRE_VERDICT_SESSION:
-    case WIRE_VERDICT_FULL:
-    case WIRE_VERDICT_HAS_MEMBERS:
-    case WIRE_VERDICT_NO_GROUP:
-        group->is_lost = true;
-        break;
+        group->is_fenced |= verdict == WIRE_VERDICT_FENCED;
     }
-    group_unlock(group);
+    (void)pthread_mutex_unlock(&group->lock);
 }
 
 /* -- Heartbeats -- */
@@ -140,11 +104,11 @@ static void heartbeat_done(struct client_call *call)
                             group->heartbeat_generation, group->heartbeat_ns);
     }
     client_call_release(group->client, call);
-    group_lock(group);
+    (void)pthread_mutex_lock(&group->lock);
     ASSERT(group->is_heartbeat_in_flight);
     group->is_heartbeat_in_flight = false;
     (void)pthread_cond_broadcast(&group->idle);
-    group_unlock(group);
+    (void)pthread_mutex_unlock(&group->lock);
 }
 
 static uint64_t heartbeat_interval_ns(const struct client_group *group)
@@ -157,7 +121,7 @@ static void heartbeat_run(struct client_timer *timer)
 {
     struct client_group *group = timer->ctx;
     uint64_t now_ns = io_now_mono_ns(group->io);
-    group_lock(group);
+    (void)pthread_mutex_lock(&group->lock);
     bool is_stuck = now_ns > group->stepped_ns + group->options.rebalance_ms * NS_PER_MS;
     bool is_due = !group->is_closing && !group->is_heartbeat_in_flight && group->generation > 0 &&
                   !group->is_lost && !is_stuck;
@@ -177,13 +141,10 @@ static void heartbeat_run(struct client_timer *timer)
                                  .ctx = group};
     }
     bool is_closing = group->is_closing;
-    group_unlock(group);
+    (void)pthread_mutex_unlock(&group->lock);
     if (is_due &&
         client_call_start(group->client, &group->heartbeat, &message, NULL, NULL) != PYR_OK) {
-        group_lock(group);
-        group->is_heartbeat_in_flight = false; /* Allow the next heartbeat. */
-        (void)pthread_cond_broadcast(&group->idle);
-        group_unlock(group);
+        heartbeat_done(&group->heartbeat); /* Allow the next heartbeat. */
     }
     if (!is_closing) {
         client_timer_start(group->client, timer, now_ns + heartbeat_interval_ns(group));
@@ -199,16 +160,14 @@ static const char *text_copy(char **place, const char *text)
         return NULL;
     }
     char *copy = *place;
-    size_t bytes = strlen(text) + 1;
-    memcpy(copy, text, bytes);
-    *place += bytes;
+    *place = stpcpy(copy, text) + 1;
     return copy;
 }
 
-/* Copy @options and their strings into @group, and apply defaults. */
-static enum pyr_err options_copy(struct client_group *group,
-                                 const struct client_group_options *options,
-                                 struct pyr_error *reterr)
+/* Copy @options and their strings into @group, apply defaults, and open the topics. */
+static enum pyr_err group_init(struct client_group *group,
+                               const struct client_group_options *options,
+                               struct pyr_error *reterr)
 {
     size_t bytes = strlen(options->name) + 1;
     bytes += options->instance ? strlen(options->instance) + 1 : 0;
@@ -216,8 +175,7 @@ static enum pyr_err options_copy(struct client_group *group,
         bytes += strlen(options->topics[index]) + 1;
     }
     group->texts = io_alloc(group->io, bytes, 1);
-    group->topics = io_alloc(group->io, options->topic_count * sizeof *group->topics,
-                             _Alignof(struct group_topic));
+    group->topics = CLIENT_NEW(group->io, struct group_topic, options->topic_count);
     if (!group->texts || !group->topics) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
     }
@@ -235,6 +193,12 @@ static enum pyr_err options_copy(struct client_group *group,
     }
     if (group->options.rebalance_ms == 0) {
         group->options.rebalance_ms = CLIENT_REBALANCE_MS_DEFAULT;
+    }
+    TRY(client_find_coordinator(group->client, options->name, true, 0, &group->coordinator,
+                                reterr));
+    for (uint32_t index = 0; index < options->topic_count; index++) {
+        struct group_topic *topic = &group->topics[index];
+        TRY(client_topic_open(group->client, topic->name, 0, &topic->topic, reterr));
     }
     return PYR_OK;
 }
@@ -292,11 +256,7 @@ enum pyr_err client_group_open(struct client *client,
                                struct pyr_error *reterr)
 {
     struct io *io = client_io(client);
-    enum pyr_err err = options_check(options, reterr);
-    ASSERT(options->on_assigned && options->on_revoked);
-    if (err != PYR_OK) {
-        return err;
-    }
+    TRY(options_check(options, reterr));
     struct client_group *group = io_alloc(io, sizeof *group, _Alignof(struct client_group));
     if (!group) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a group member");
@@ -306,19 +266,9 @@ enum pyr_err client_group_open(struct client *client,
     group->prng = prng_of(io_random_seed(io), 0);
     group->stepped_ns = io_now_mono_ns(io);
     group->timer = (struct client_timer){.run = heartbeat_run, .ctx = group};
-    int error = pthread_mutex_init(&group->lock, NULL);
-    ASSERT(error == 0);
-    error = pthread_cond_init(&group->idle, NULL);
-    ASSERT(error == 0);
-    err = options_copy(group, options, reterr);
-    if (err == PYR_OK) {
-        err = client_find_coordinator(client, group->options.name, true, 0, &group->coordinator,
-                                      reterr);
-    }
-    for (uint32_t index = 0; index < options->topic_count && err == PYR_OK; index++) {
-        err = client_topic_open(client, group->topics[index].name, 0, &group->topics[index].topic,
-                                reterr);
-    }
+    (void)pthread_mutex_init(&group->lock, NULL);
+    client_cond_init(&group->idle);
+    enum pyr_err err = group_init(group, options, reterr);
     if (err != PYR_OK) {
         group_free(group);
         return err;
@@ -328,43 +278,35 @@ enum pyr_err client_group_open(struct client *client,
     return PYR_OK;
 }
 
-/* Send a leave request. If it is lost, the session expires instead. */
-static void group_leave(struct client_group *group)
-{
-    struct client_call call;
-    struct wire_message message = {.kind = WIRE_GROUP_LEAVE,
-                                   .as.group_request = group_identity(group)};
-    ASSERT(!group->options.instance);
-    if (group_call_coordinator(group, &call, &message, CLIENT_STEP_MS_MORE, NULL) == PYR_OK) {
-        group->phase = GROUP_PHASE_UNJOINED;
-    }
-    client_call_release(group->client, &call);
-}
-
 void client_group_close(struct client_group *group)
 {
     if (!group) {
         return;
     }
-    group_lock(group);
+    (void)pthread_mutex_lock(&group->lock);
     group->is_closing = true;
     bool is_lost = group->is_lost || group->is_fenced;
-    group_unlock(group);
+    (void)pthread_mutex_unlock(&group->lock);
     client_timer_stop(group->client, &group->timer);
-    group_lock(group);
+    (void)pthread_mutex_lock(&group->lock);
     while (group->is_heartbeat_in_flight) {
         client_call_cancel(group->client, &group->heartbeat);
         (void)pthread_cond_wait(&group->idle, &group->lock);
     }
-    group_unlock(group);
+    (void)pthread_mutex_unlock(&group->lock);
     group_revoke(group, is_lost);
-    group_lock(group);
+    (void)pthread_mutex_lock(&group->lock);
     while (group->is_committing || group->callbacks_running > 0) {
         (void)pthread_cond_wait(&group->idle, &group->lock);
     }
-    group_unlock(group);
+    (void)pthread_mutex_unlock(&group->lock);
     if (group->phase != GROUP_PHASE_UNJOINED && !is_lost && !group->options.instance) {
-        group_leave(group);
+        /* If this request is lost, the session expires instead. */
+        struct client_call call;
+        struct wire_message message = {.kind = WIRE_GROUP_LEAVE,
+                                       .as.group_request = group_identity(group)};
+        (void)group_call_coordinator(group, &call, &message, CLIENT_STEP_MS_MORE, NULL);
+        client_call_release(group->client, &call);
     }
     group_free(group);
 }

@@ -103,9 +103,8 @@ const struct client_assignment *client_group_assignments(const struct client_gro
 /* An offset to commit. */
 struct client_commit_offset {
     const struct client_assignment *assignment;
-    int64_t offset;        /* Offset of the last processed record plus one. */
-    struct bytes metadata; /* Stored with the offset. */
-    int32_t epoch;         /* Leader epoch of the last processed record; 0: unknown. */
+    int64_t offset; /* Offset of the last processed record plus one. */
+    int32_t epoch;  /* Leader epoch of the last processed record; 0: unknown. */
 };
 
 /* An asynchronous offset commit. This struct must stay valid until its `done` callback runs. */

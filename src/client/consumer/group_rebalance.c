@@ -12,11 +12,8 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
-#include "base/assert.h"
 #include "client/consumer/group_internal.h"
-#include "io/io.h"
 #include "record/consumer_protocol.h"
 
 /* Kafka's assignor names, in the order of enum pyr_assignor. */
@@ -67,43 +64,24 @@ static uint8_t *subscription_make(struct client_group *group,
                                   size_t *ret_bytes)
 {
     uint32_t topics = group->options.topic_count;
-    struct bytes *names = io_alloc(group->io, topics * sizeof *names, _Alignof(struct bytes));
-    struct subscription_part *parts =
-        io_alloc(group->io, (owned_count + 1) * sizeof *parts, _Alignof(max_align_t));
-    uint8_t *data = NULL;
-    if (names && parts) {
-        for (uint32_t index = 0; index < topics; index++) {
-            names[index] = bytes_of_text(group->topics[index].name);
-        }
-        for (uint32_t index = 0; index < owned_count; index++) {
-            parts[index] = (struct subscription_part){
-                .topic = bytes_of_text(group->topics[group->owned[index].topic].name),
-                .number = group->owned[index].number};
-        }
-        const struct subscription subscription = {.topics = names,
-                                                  .topic_count = topics,
-                                                  .parts = parts,
-                                                  .part_count = owned_count,
-                                                  .generation = group->owned_generation};
-        *ret_bytes = subscription_put(&subscription, NULL);
-        data = io_alloc(group->io, *ret_bytes, 1);
-        if (data) {
-            size_t bytes = subscription_put(&subscription, data);
-            ASSERT(bytes == *ret_bytes);
-        }
+    struct bytes *names = CLIENT_NEW(group->io, struct bytes, topics);
+    if (!names) {
+        return NULL;
+    }
+    for (uint32_t index = 0; index < topics; index++) {
+        names[index] = bytes_of_text(group->topics[index].name);
+    }
+    const struct subscription subscription = {.topics = names,
+                                              .topic_count = topics,
+                                              .parts = group->owned,
+                                              .part_count = owned_count,
+                                              .generation = group->owned_generation};
+    uint8_t *data = io_alloc(group->io, subscription_put(&subscription, NULL), 1);
+    if (data) {
+        *ret_bytes = subscription_put(&subscription, data);
     }
     io_free(group->io, names);
-    io_free(group->io, parts);
     return data;
-}
-
-static void member_id_generate(struct client_group *group)
-{
-    ASSERT(group->phase == GROUP_PHASE_UNJOINED);
-    (void)snprintf(group->id, sizeof group->id, "pyralog-%016" PRIx64 "%016" PRIx64,
-                   prng_next(&group->prng), prng_next(&group->prng));
-    group->is_new = true;
-    group->phase = GROUP_PHASE_JOINING;
 }
 
 /* Handle a successful join response: adopt its generation, and compute the assignment if this
@@ -117,7 +95,6 @@ static enum pyr_err on_joined(struct client_group *group, struct pyr_error *rete
     group->is_lost = false;
     group->confirmed_ns = io_now_mono_ns(group->io);
     (void)pthread_mutex_unlock(&group->lock);
-    group->phase = GROUP_PHASE_SYNCING;
     group_assignments_free(group->client, &group->computed);
     for (uint32_t index = 0; index < group->options.topic_count; index++) {
         struct group_topic *topic = &group->topics[index];
@@ -125,15 +102,12 @@ static enum pyr_err on_joined(struct client_group *group, struct pyr_error *rete
     }
     bool is_leader = bytes_equal(response->group_leader, bytes_of_text(group->id));
     group->watches_growth = is_leader;
-    enum pyr_err err = PYR_OK;
     if (is_leader && !response->has_assignment && response->member_count > 0) {
-        err = group_assignments_compute(group->client, response, &group->computed, reterr);
+        /* After an error, rejoin: a GROUP_SYNC would give every member an empty assignment. */
+        TRY(group_assignments_compute(group->client, response, &group->computed, reterr));
     }
-    if (err != PYR_OK) {
-        /* Rejoin: sending GROUP_SYNC now would give every member an empty assignment. */
-        group->phase = GROUP_PHASE_JOINING;
-    }
-    return err;
+    group->phase = GROUP_PHASE_SYNCING;
+    return PYR_OK;
 }
 
 /* Send a join request, which the coordinator may hold for @wait_ms. */
@@ -144,8 +118,9 @@ static enum pyr_err join_send(struct client_group *group,
     size_t bytes = 0;
     size_t bare_bytes = 0;
     uint8_t *data = subscription_make(group, group->owned_count, &bytes);
-    uint8_t *bare = data ? subscription_make(group, 0, &bare_bytes) : NULL;
-    if (!bare) {
+    uint8_t *bare = subscription_make(group, 0, &bare_bytes);
+    if (!data || !bare) {
+        io_free(group->io, bare);
         io_free(group->io, data);
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while joining a group");
     }
@@ -162,20 +137,19 @@ static enum pyr_err join_send(struct client_group *group,
                                          .metadata = {data, bytes}};
     }
     const struct wire_group_request identity = group_identity(group);
-    struct wire_message message = {
-        .kind = WIRE_GROUP_JOIN,
-        .as.group_join = {.log = identity.log,
-                          .group = identity.group,
-                          .member = identity.member,
-                          .is_new = group->is_new,
-                          .instance = identity.instance,
-                          .client = bytes_of_text(client_name(group->client)),
-                          .session_ms = group->options.session_ms,
-                          .rebalance_ms = group->options.rebalance_ms,
-                          .wait_ms = wait_ms,
-                          .type = bytes_of_text("consumer"),
-                          .protocols = protocols,
-                          .protocol_count = PROTOCOLS + 1}};
+    struct wire_message message = {.kind = WIRE_GROUP_JOIN,
+                                   .as.group_join = {.log = identity.log,
+                                                     .group = identity.group,
+                                                     .member = identity.member,
+                                                     .is_new = group->is_new,
+                                                     .instance = identity.instance,
+                                                     .client = bytes_of_text(group->client->name),
+                                                     .session_ms = group->options.session_ms,
+                                                     .rebalance_ms = group->options.rebalance_ms,
+                                                     .wait_ms = wait_ms,
+                                                     .type = bytes_of_text("consumer"),
+                                                     .protocols = protocols,
+                                                     .protocol_count = PROTOCOLS + 1}};
     ASSERT(group->phase == GROUP_PHASE_JOINING);
     client_call_release(group->client, &group->join);
     enum pyr_err err = group_call_coordinator(group, &group->join, &message,
@@ -190,7 +164,7 @@ static enum pyr_err on_rejected(struct client_group *group,
                                 enum wire_verdict verdict,
                                 struct pyr_error *reterr)
 {
-    switch (verdict) {
+    switch ((uint32_t)verdict) {
     case WIRE_VERDICT_DONE:
     case WIRE_VERDICT_WAIT:
         return PYR_OK;
@@ -208,15 +182,10 @@ static enum pyr_err on_rejected(struct client_group *group,
         return err_set(reterr, PYR_ERR_CONDITION,
                        "fenced: instance ID '%s' is in use by another member",
                        group->options.instance);
-    case WIRE_VERDICT_PROTOCOL:
-    case WIRE_VERDICT_SESSION:
-    case WIRE_VERDICT_FULL:
-    case WIRE_VERDICT_HAS_MEMBERS:
-    case WIRE_VERDICT_NO_GROUP:
-        break;
+    default:
+        ASSERT(!reterr || reterr->code != PYR_OK);
+        return PYR_ERR_CONDITION;
     }
-    ASSERT(!reterr || reterr->code != PYR_OK);
-    return PYR_ERR_CONDITION;
 }
 
 static enum pyr_err join_step(struct client_group *group,
@@ -224,7 +193,10 @@ static enum pyr_err join_step(struct client_group *group,
                               struct pyr_error *reterr)
 {
     if (group->phase == GROUP_PHASE_UNJOINED) {
-        member_id_generate(group);
+        (void)snprintf(group->id, sizeof group->id, "pyralog-%016" PRIx64 "%016" PRIx64,
+                       prng_next(&group->prng), prng_next(&group->prng));
+        group->is_new = true;
+        group->phase = GROUP_PHASE_JOINING;
     }
     enum pyr_err err = join_send(group, wait_ms, reterr);
     if (err != PYR_OK && err != PYR_ERR_CONDITION) {
@@ -238,8 +210,10 @@ static enum pyr_err join_step(struct client_group *group,
      * over before that, its successor knows a restarted static member only by its old ID, and would
      * fence the new ID if the flag were clear. */
     group->is_new = group->is_new && verdict == WIRE_VERDICT_WAIT;
-    return verdict == WIRE_VERDICT_DONE ? on_joined(group, reterr)
-                                        : on_rejected(group, verdict, reterr);
+    if (verdict != WIRE_VERDICT_DONE) {
+        return on_rejected(group, verdict, reterr);
+    }
+    return on_joined(group, reterr);
 }
 
 /* -- Syncing -- */
@@ -255,12 +229,11 @@ static uint32_t topic_named(const struct client_group *group, struct bytes name)
     return index;
 }
 
-/* Decode @assignment into @assignments and @owned, unless they are NULL. Return the partition
- * count. */
+/* Decode @assignment into @assignments and @owned. Return the partition count. */
 static uint32_t assignment_read(struct client_group *group,
                                 struct bytes assignment,
                                 struct client_assignment *assignments,
-                                struct group_owned *owned)
+                                struct subscription_part *owned)
 {
     struct subscription_walk walk;
     struct subscription_part part;
@@ -276,14 +249,13 @@ static uint32_t assignment_read(struct client_group *group,
             group->watches_growth = true;
             continue;
         }
-        if (assignments && owned) {
-            assignments[count] = (struct client_assignment){
-                .topic = group->topics[index].name,
-                .number = part.number,
-                .partition = client_topic_partition(group->client, topic, part.number),
-                .offset = -1};
-            owned[count] = (struct group_owned){index, part.number};
-        }
+        assignments[count] = (struct client_assignment){
+            .topic = group->topics[index].name,
+            .number = part.number,
+            .partition = client_topic_partition(group->client, topic, part.number),
+            .offset = -1};
+        owned[count] =
+            (struct subscription_part){bytes_of_text(group->topics[index].name), part.number};
         count++;
     }
     return count;
@@ -294,18 +266,16 @@ static enum pyr_err assignment_adopt(struct client_group *group,
                                      struct bytes assignment,
                                      struct pyr_error *reterr)
 {
-    uint32_t count = assignment_read(group, assignment, NULL, NULL);
-    struct client_assignment *assignments =
-        io_alloc(group->io, (count + 1) * sizeof *assignments, _Alignof(struct client_assignment));
-    struct group_owned *owned =
-        io_alloc(group->io, (count + 1) * sizeof *owned, _Alignof(struct group_owned));
-    enum pyr_err err = assignments && owned ? PYR_OK
-                                            : err_set(reterr, PYR_ERR_NO_MEMORY,
-                                                      "out of memory for the assigned partitions");
-    if (err == PYR_OK) {
-        uint32_t again = assignment_read(group, assignment, assignments, owned);
-        count = MIN(again, count);
+    /* Each partition takes at least its number in the encoded assignment. */
+    uint32_t count = (uint32_t)(assignment.count / sizeof(int32_t));
+    struct client_assignment *assignments = CLIENT_NEW(group->io, struct client_assignment, count);
+    struct subscription_part *owned = CLIENT_NEW(group->io, struct subscription_part, count);
+    enum pyr_err err;
+    if (assignments && owned) {
+        count = assignment_read(group, assignment, assignments, owned);
         err = group_fetch_offsets(group, assignments, count, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the assigned partitions");
     }
     if (err != PYR_OK) {
         io_free(group->io, assignments);
@@ -339,7 +309,6 @@ static enum pyr_err sync_step(struct client_group *group,
                                                      .wait_ms = wait_ms,
                                                      .shares = group->computed.rows,
                                                      .share_count = group->computed.count}};
-    ASSERT(group->phase == GROUP_PHASE_SYNCING);
     enum pyr_err err =
         group_call_coordinator(group, &call, &message, wait_ms + CLIENT_STEP_MS_MORE, reterr);
     if (err == PYR_OK || err == PYR_ERR_CONDITION) {
@@ -390,20 +359,15 @@ enum pyr_err client_group_step(struct client_group *group,
     (void)pthread_mutex_unlock(&group->lock);
     if (is_fenced) {
         group_revoke(group, true);
-        return err_set(reterr, PYR_ERR_CONDITION,
-                       "fenced: instance ID '%s' is in use by another member",
-                       group->options.instance);
+        return on_rejected(group, WIRE_VERDICT_FENCED, reterr);
     }
-    bool is_first = true;
-    while (group->phase != GROUP_PHASE_STABLE) {
+    for (bool is_first = true; group->phase != GROUP_PHASE_STABLE; is_first = false) {
         now_ns = io_now_mono_ns(group->io);
         if (!is_first && now_ns >= deadline_ns) {
             return err_set(reterr, PYR_ERR_TIMEOUT, "the group is rebalancing");
         }
-        is_first = false;
         uint64_t left_ms = now_ns < deadline_ns ? (deadline_ns - now_ns) / NS_PER_MS : 0;
-        uint32_t wait_ms =
-            left_ms < CLIENT_FETCH_WAIT_MS ? (uint32_t)left_ms : CLIENT_FETCH_WAIT_MS;
+        uint32_t wait_ms = (uint32_t)MIN(left_ms, CLIENT_FETCH_WAIT_MS);
         if (group->phase == GROUP_PHASE_SYNCING) {
             TRY(sync_step(group, wait_ms, reterr));
         } else {

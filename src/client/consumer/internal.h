@@ -25,12 +25,12 @@ struct position {
 struct source {
     struct client_topic *topic;
     uint32_t number;
-    struct position position; /* Start position. */
+    struct client_partition *partition;
+    struct position position;
     /* True once the start offset has been looked up and, if required, committed. */
     bool is_started;
     bool is_paused;
-    const struct client_assignment
-        *assignment;            /* The group's assignment; NULL: assigned manually. */
+    const struct client_assignment *assignment; /* NULL unless the group assigned the partition. */
     int64_t offset_returned;    /* Offset after the last returned record; -1: none. */
     int64_t offset_processed;   /* Offset after the last processed record; -1: none. */
     int64_t offset_to_commit;   /* Offset for the next commit; -1: none. */
@@ -86,12 +86,8 @@ MUST_CHECK enum pyr_err source_open_reader(struct pyr_consumer *consumer,
                                            struct source *source,
                                            struct pyr_error *reterr);
 
-/** Stop reading some partitions. If @is_group_assigned, remove all that the group assigned.
- * Otherwise remove those that match topic @name and @partition. */
-void sources_remove(struct pyr_consumer *consumer,
-                    const char *name,
-                    int32_t partition,
-                    bool is_group_assigned);
+/** Stop reading @partition of the topic @name or, if @name is NULL, all that the group assigned. */
+void sources_remove(struct pyr_consumer *consumer, const char *name, int32_t partition);
 
 /* -- Groups -- */
 

@@ -10,7 +10,6 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "base/time_units.h"
 #include "client/consumer/internal.h"
 #include "io/io.h"
 #include "record/public_record.h"
@@ -175,12 +174,12 @@ static enum pyr_err source_resolve_start(struct pyr_consumer *consumer,
     if (source->is_started) {
         return PYR_OK;
     }
-    enum pyr_err err = client_reader_resolve(source->reader, 0, reterr);
-    if (err == PYR_OK && source->assignment && is_relative) {
-        err = consumer_group_commit_start_offset(consumer, source);
+    TRY(client_reader_resolve(source->reader, 0, reterr));
+    if (source->assignment && is_relative) {
+        TRY(consumer_group_commit_start_offset(consumer, source));
     }
-    source->is_started = err == PYR_OK;
-    return err;
+    source->is_started = true;
+    return PYR_OK;
 }
 
 /* Poll the assigned partition @source without blocking. Returns PYR_ERR_TIMEOUT if it has nothing
@@ -264,18 +263,10 @@ static enum pyr_err poll_prepare(struct pyr_consumer *consumer, struct pyr_error
         ASSERT(source->offset_returned >= -1); /* -1: no record was returned yet. */
         source->offset_processed = source->offset_returned;
     }
-    return consumer->records
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a poll's records");
-}
-
-/* Return when a poll should stop sleeping. A group member wakes before @deadline_ns to handle
- * rebalances. */
-static uint64_t poll_until_ns(const struct pyr_consumer *consumer, uint64_t deadline_ns)
-{
-    uint64_t step_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
-
-    return consumer->membership && step_ns < deadline_ns ? step_ns : deadline_ns;
+    if (!consumer->records) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a poll's records");
+    }
+    return PYR_OK;
 }
 
 enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
@@ -303,7 +294,9 @@ enum pyr_err pyr_consumer_poll(struct pyr_consumer *consumer,
         if (err != PYR_ERR_TIMEOUT) {
             return err;
         }
-        uint64_t until_ns = poll_until_ns(consumer, deadline_ns);
+        /* A group member wakes before the deadline to handle rebalances. */
+        uint64_t step_ns = io_now_mono_ns(consumer->client->io) + CONSUMER_GROUP_NS;
+        uint64_t until_ns = consumer->membership ? MIN(step_ns, deadline_ns) : deadline_ns;
         has_time = events_wait(consumer, events, until_ns) || until_ns < deadline_ns;
     }
     return err_set(reterr, PYR_ERR_TIMEOUT, "timed out waiting for records");

@@ -3,35 +3,10 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <time.h>
 
-#include "base/assert.h"
-#include "base/time_units.h"
-#include "io/io.h"
 #include "record/compress.h"
 #include "record/partitioner.h"
 #include "record/public_record.h"
-
-/* -- Waiting -- */
-
-void producer_lock(struct pyr_producer *producer)
-{
-    int error = pthread_mutex_lock(&producer->lock);
-    ASSERT(error == 0);
-}
-
-void producer_unlock(struct pyr_producer *producer)
-{
-    int error = pthread_mutex_unlock(&producer->lock);
-    ASSERT(error == 0);
-}
-
-void producer_wait(struct pyr_producer *producer, uint64_t until_ns)
-{
-    ASSERT(until_ns != IO_TIME_NEVER);
-
-    (void)client_cond_wait(&producer->ended, &producer->lock, until_ns);
-}
 
 static uint64_t now_ns_of(const struct pyr_producer *producer)
 {
@@ -55,7 +30,7 @@ static void batch_report(struct producer_batch *pending)
     ASSERT(!pending->batch.frame);
 
     if (pending->append.error.code != PYR_OK) {
-        err_wrap(&pending->append.error, "%s-%" PRIu32, producer->name, queue->number);
+        err_wrap(&pending->append.error, "%s-%" PRIu32, producer->topic->name, queue->number);
     }
     api_callback_enter(producer->client, &self);
     if (producer->observer && !producer->observer(producer->observer_ctx, &delivery)) {
@@ -124,11 +99,11 @@ static void batch_send(struct producer_batch *pending)
     if (err != PYR_OK) {
         append->receipt =
             (struct pyr_receipt){.offset = -1, .offset_end = -1, .partition = queue->number};
-        producer_lock(producer);
+        (void)pthread_mutex_lock(&producer->lock);
         pending->queue_next = producer->failed;
         producer->failed = pending;
         client_timer_start(client, &producer->timer, 0);
-        producer_unlock(producer);
+        (void)pthread_mutex_unlock(&producer->lock);
     }
 }
 
@@ -186,9 +161,9 @@ static void queue_send_ready(struct partition_queue *queue)
     while ((pending = queue_pop_ready(queue)) != NULL) {
         queue->is_sending = true;
         producer->senders++;
-        producer_unlock(producer);
+        (void)pthread_mutex_unlock(&producer->lock);
         batch_send(pending);
-        producer_lock(producer);
+        (void)pthread_mutex_lock(&producer->lock);
         ASSERT(queue->is_sending);
         queue->is_sending = false;
         producer->senders--;
@@ -204,13 +179,13 @@ static void batch_on_done(struct client_append *append)
     ASSERT(pending->is_closed);
 
     batch_report(pending);
-    producer_lock(producer);
+    (void)pthread_mutex_lock(&producer->lock);
     ASSERT(queue->in_flight > 0);
     queue->in_flight--;
     queue_send_ready(queue);
     /* Free the batch last, because pyr_producer_close waits until no batch is left. */
     batch_free(pending);
-    producer_unlock(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
 }
 
 void accumulator_flush(struct pyr_producer *producer)
@@ -227,10 +202,10 @@ void accumulator_flush(struct pyr_producer *producer)
 /* Complete the batches that failed before they were sent. */
 static void failures_report(struct pyr_producer *producer)
 {
-    producer_lock(producer);
+    (void)pthread_mutex_lock(&producer->lock);
     struct producer_batch *failed = producer->failed;
     producer->failed = NULL;
-    producer_unlock(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
     while (failed) {
         struct producer_batch *next = failed->queue_next;
         ASSERT(failed->append.error.code != PYR_OK);
@@ -246,7 +221,7 @@ void accumulator_on_timer(struct client_timer *timer)
     uint64_t now_ns = now_ns_of(producer);
 
     failures_report(producer);
-    producer_lock(producer);
+    (void)pthread_mutex_lock(&producer->lock);
     for (uint32_t index = 0; index < producer->queue_count; index++) {
         struct partition_queue *queue = producer->queues[index];
         if (!queue || !queue->first) {
@@ -263,7 +238,7 @@ void accumulator_on_timer(struct client_timer *timer)
     if (next_ns != IO_TIME_NEVER) {
         client_timer_start(producer->client->client, timer, next_ns);
     }
-    producer_unlock(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
 }
 
 /* -- Accumulating -- */
@@ -298,7 +273,6 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
                                  struct pyr_error *reterr)
 {
     struct client *client = producer->client->client;
-    ASSERT(!producer->queues[number]);
 
     const struct pyr_producer_options *options = &producer->options;
     const struct client_producer_options inner = {
@@ -323,8 +297,7 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
     }
     if (workspace > 0) {
         uintptr_t end = (uintptr_t)(queue + 1);
-        size_t gap = (COMPRESS_WORKSPACE_ALIGNMENT - end % COMPRESS_WORKSPACE_ALIGNMENT) %
-                     COMPRESS_WORKSPACE_ALIGNMENT;
+        size_t gap = align_up(end, COMPRESS_WORKSPACE_ALIGNMENT) - end;
         queue->workspace = (struct bytes_mut){(uint8_t *)(queue + 1) + gap, workspace};
     }
     queue->producer = producer;
@@ -351,17 +324,6 @@ static enum pyr_err listeners_grow(struct producer_batch *pending, struct pyr_er
     return PYR_OK;
 }
 
-/* Return the end of the linger time, capped at half the time to @deadline_ns to leave time for
- * delivery. */
-static uint64_t linger_until_ns(const struct pyr_producer *producer, uint64_t deadline_ns)
-{
-    uint64_t now_ns = now_ns_of(producer);
-    uint64_t half_ns = deadline_ns > now_ns ? (deadline_ns - now_ns) / 2 : 0;
-    uint64_t linger_ns = producer->options.linger_ms * NS_PER_MS;
-
-    return now_ns + MIN(linger_ns, half_ns);
-}
-
 /* Add a new batch with space for the records in @args to the end of @queue. The caller holds the
  * producer's lock. Returns PYR_ERR_BUSY if the producer's memory limit is reached. */
 static enum pyr_err batch_create(struct partition_queue *queue,
@@ -370,9 +332,7 @@ static enum pyr_err batch_create(struct partition_queue *queue,
 {
     struct pyr_producer *producer = queue->producer;
     const struct pyr_producer_options *options = &producer->options;
-    size_t capacity = args->needs_own_batch || args->bytes > options->batch_bytes
-                          ? args->bytes
-                          : options->batch_bytes;
+    size_t capacity = args->needs_own_batch ? args->bytes : MAX(args->bytes, options->batch_bytes);
     ASSERT(!queue->last || queue->last->is_closed);
 
     if (producer->first && producer->bytes + capacity > options->memory_bytes_max) {
@@ -402,7 +362,10 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     pending->append.deadline_ns = args->deadline_ns;
     pending->expected_end = args->expected_end;
     pending->append.expected_end = args->expected_end >= 0 ? &pending->expected_end : NULL;
-    pending->due_ns = linger_until_ns(producer, args->deadline_ns);
+    /* Linger for at most half of the remaining time, to leave time for delivery. */
+    uint64_t now_ns = now_ns_of(producer);
+    uint64_t half_ns = args->deadline_ns > now_ns ? (args->deadline_ns - now_ns) / 2 : 0;
+    pending->due_ns = now_ns + MIN(options->linger_ms * (uint64_t)NS_PER_MS, half_ns);
     pending->previous = producer->last;
     *(producer->last ? &producer->last->next : &producer->first) = pending;
     producer->last = pending;

@@ -26,6 +26,7 @@
 #include <stdatomic.h>
 
 #include "client/api.h"
+#include "client/internal.h"
 #include "client/producer/partition_producer.h"
 
 /* A delivery callback for the records [@first, @end) of a batch. */
@@ -79,7 +80,6 @@ struct partition_queue {
 struct pyr_producer {
     struct pyr_client *client;
     struct client_topic *topic;
-    char *name; /* Topic name. */
     struct pyr_producer_options options;
     pyr_observer_fn *observer;
     void *observer_ctx;
@@ -93,7 +93,7 @@ struct pyr_producer {
     uint32_t next_partition;         /* Partition for the next record without a key. */
     uint32_t senders;                /* Threads that are currently sending. */
     uint64_t records_accepted;
-    uint64_t batches_created;     /* Batches created so far. */
+    uint64_t batches_created;
     uint64_t bytes;               /* Total capacity of all pending batches. */
     struct producer_batch *first; /* Oldest pending batch. */
     struct producer_batch *last;
@@ -118,15 +118,6 @@ struct append_args {
     uint64_t deadline_ns;
     int64_t now_ms; /* The timestamp for records that have none. */
 };
-
-/** Lock @producer. */
-void producer_lock(struct pyr_producer *producer);
-
-/** Unlock @producer. */
-void producer_unlock(struct pyr_producer *producer);
-
-/** Wait until a batch completes or @until_ns passes. The caller must hold the lock. */
-void producer_wait(struct pyr_producer *producer, uint64_t until_ns);
 
 /**
  * Copy the records of @append_args into a batch, and send that partition's ready batches. The

@@ -5,10 +5,6 @@
  */
 #include "client/producer/partition_producer.h"
 
-#include <errno.h>
-#include <pthread.h>
-#include <semaphore.h>
-
 #include "client/internal.h"
 #include "record/compress.h"
 
@@ -141,13 +137,11 @@ static void sequence_reset(struct client_producer *producer,
 static enum pyr_err producer_id_renew(struct client_producer *producer, struct pyr_error *reterr)
 {
     struct client_producer_id number;
-    enum pyr_err err =
-        client_producer_id_request(producer->client, producer->options.timeout_ms, &number, reterr);
-    ASSERT(!producer->stream.first);
-    if (err == PYR_OK) {
-        sequence_reset(producer, &number);
-    }
-    return err;
+    ASSERT(list_is_empty(&producer->stream.calls));
+    TRY(client_producer_id_request(producer->client, producer->options.timeout_ms, &number,
+                                   reterr));
+    sequence_reset(producer, &number);
+    return PYR_OK;
 }
 
 enum pyr_err client_producer_open(struct client *client,
@@ -155,10 +149,7 @@ enum pyr_err client_producer_open(struct client *client,
                                   struct client_producer **ret_producer,
                                   struct pyr_error *reterr)
 {
-    struct client_producer *producer =
-        io_alloc(client->io, sizeof *producer, _Alignof(struct client_producer));
-    ASSERT(options->partition);
-
+    struct client_producer *producer = CLIENT_NEW(client->io, struct client_producer, 1);
     if (!producer) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
@@ -187,7 +178,7 @@ enum pyr_err client_producer_open(struct client *client,
 void client_producer_close(struct client_producer *producer)
 {
     if (producer) {
-        ASSERT(!producer->stream.first);
+        ASSERT(list_is_empty(&producer->stream.calls));
         (void)pthread_mutex_destroy(&producer->lock);
         io_free(producer->client->io, producer);
     }
@@ -226,7 +217,7 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     }
     client_lock(client);
     bool is_broken = producer->stream.is_broken;
-    bool is_empty = !producer->stream.first;
+    bool is_empty = list_is_empty(&producer->stream.calls);
     if (is_broken && is_empty) {
         producer->stream = (struct client_stream){0};
     }
@@ -240,11 +231,12 @@ static enum pyr_err stream_renew(struct client_producer *producer, struct pyr_er
     }
     /* Each failed batch increments the 16-bit producer epoch, which has now run out. */
     if (producer->stamp.producer_epoch == INT16_MAX) {
-        return producer->owns_id
-                   ? producer_id_renew(producer, reterr)
-                   : err_set(reterr, PYR_ERR_FAILED,
-                             "each failed batch increments the producer epoch, which is now at its "
-                             "maximum; open a new producer");
+        if (producer->owns_id) {
+            return producer_id_renew(producer, reterr);
+        }
+        return err_set(reterr, PYR_ERR_FAILED,
+                       "each failed batch increments the producer epoch, which is now at its "
+                       "maximum; open a new producer");
     }
     producer->stamp.producer_epoch++;
     producer->stamp.base_sequence = 0;
@@ -276,8 +268,7 @@ static enum pyr_err append_start(struct client_producer *producer,
         .payload = payload_seal(batch, &producer->stamp),
         .as.produce = {.log = client_partition_log(producer->client, options->partition),
                        .acks = acks[options->acks],
-                       .timeout_ms = left_ms < CLIENT_RESPONSE_MS_MAX ? (uint32_t)left_ms
-                                                                      : CLIENT_RESPONSE_MS_MAX,
+                       .timeout_ms = (uint32_t)MIN(left_ms, CLIENT_RESPONSE_MS_MAX),
                        .token = producer->token,
                        .is_strict = !options->is_plain,
                        .expected_end = append->expected_end ? *append->expected_end : WIRE_NONE}};
@@ -335,19 +326,13 @@ enum pyr_err client_produce(struct client_producer *producer,
                             struct pyr_error *reterr)
 {
     sem_t wake;
-    int error = sem_init(&wake, 0, 0);
+    (void)sem_init(&wake, 0, 0);
     struct client_append append = {.done = produce_done, .ctx = &wake};
-    ASSERT(error == 0);
 
     enum pyr_err err = client_produce_start(producer, batch, &append, reterr);
     if (err == PYR_OK) {
-        while (sem_wait(&wake) != 0) {
-            ASSERT(errno == EINTR);
-        }
-        err = append.error.code;
-        if (err != PYR_OK && reterr) {
-            *reterr = append.error;
-        }
+        client_sem_wait(&wake);
+        err = client_result(&append.error, reterr);
         if (err == PYR_OK && ret_receipt) {
             *ret_receipt = append.receipt;
         }

@@ -3,15 +3,10 @@
  * The public producer API: validates arguments, passes records to the accumulator, and waits for
  * results.
  */
-#include <errno.h>
 #include <inttypes.h>
-#include <semaphore.h>
 #include <stdlib.h>
-#include <string.h>
 
-#include "base/assert.h"
 #include "client/producer/accumulator.h"
-#include "io/io.h"
 #include "record/public_record.h"
 
 void pyr_producer_options_init(struct pyr_producer_options *options)
@@ -61,7 +56,6 @@ static void producer_free(struct pyr_producer *producer)
     (void)pthread_cond_destroy(&producer->ended);
     (void)pthread_mutex_destroy(&producer->lock);
     free(producer->queues);
-    free(producer->name);
     free(producer);
 }
 
@@ -77,14 +71,12 @@ static enum pyr_err producer_init(struct pyr_producer *producer,
         TRY(client_producer_id_request(client, producer->options.timeout_ms, &producer->number,
                                        reterr));
     }
-    producer->name = strdup(name);
-    if (accumulator_grow(producer)) { /* Spread producers over the partitions. */
-        producer->next_partition =
-            (uint32_t)(io_random_seed(producer->client->io) % producer->partition_count);
+    if (!accumulator_grow(producer)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
     }
-    return producer->name && producer->queues
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a producer");
+    /* Spread producers over the partitions. */
+    producer->next_partition = (uint32_t)(io_random_seed(client->io) % producer->partition_count);
+    return PYR_OK;
 }
 
 enum pyr_err pyr_producer_open(struct pyr_client *client,
@@ -123,14 +115,15 @@ void pyr_producer_close(struct pyr_producer *producer)
     if (!producer || api_check_fork(producer->client, NULL) != PYR_OK) {
         return;
     }
-    producer_lock(producer);
+    (void)pthread_mutex_lock(&producer->lock);
     while (producer->first || producer->senders > 0) {
         accumulator_flush(producer);
         if (producer->first || producer->senders > 0) {
-            producer_wait(producer, api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
+            (void)client_cond_wait(&producer->ended, &producer->lock,
+                                   api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
         }
     }
-    producer_unlock(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
     client_timer_stop(producer->client->client, &producer->timer);
     ASSERT(producer->bytes == 0);
     producer_free(producer);
@@ -153,9 +146,9 @@ void pyr_producer_observe(struct pyr_producer *producer, pyr_observer_fn *observ
 static bool has_partition(struct pyr_producer *producer, int32_t number)
 {
     if (number >= 0 && (uint32_t)number >= producer->partition_count) {
-        producer_lock(producer);
+        (void)pthread_mutex_lock(&producer->lock);
         (void)accumulator_grow(producer);
-        producer_unlock(producer);
+        (void)pthread_mutex_unlock(&producer->lock);
     }
     return number >= 0 && (uint32_t)number < producer->partition_count;
 }
@@ -190,8 +183,8 @@ static enum pyr_err append_prepare(struct pyr_producer *producer,
     }
     if (given->partition != PYR_PARTITION_ANY && !has_partition(producer, given->partition)) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32, producer->name,
-                       producer->partition_count - 1, given->partition);
+                       "topic '%s' has partitions 0 to %" PRIu32 ", not %" PRId32,
+                       producer->topic->name, producer->partition_count - 1, given->partition);
     }
     return PYR_OK;
 }
@@ -202,7 +195,7 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
                                    struct pyr_error *reterr)
 {
     TRY(append_prepare(producer, given, reterr));
-    producer_lock(producer);
+    (void)pthread_mutex_lock(&producer->lock);
     enum pyr_err err = accumulator_append(producer, given, reterr);
     while (err == PYR_ERR_BUSY && !api_is_in_callback(producer->client)) {
         uint64_t now_ns = io_now_mono_ns(producer->client->io);
@@ -210,14 +203,15 @@ static enum pyr_err append_enqueue(struct pyr_producer *producer,
             break;
         }
         /* A closed batch will free its memory anyway. Flushing meanwhile would send every new batch
- * with a single record. */
+         * with a single record. */
         if (producer->first && !producer->first->is_closed) {
             accumulator_flush(producer);
         }
-        producer_wait(producer, MIN(now_ns + PRODUCER_SPACE_NS, given->deadline_ns));
+        (void)client_cond_wait(&producer->ended, &producer->lock,
+                               MIN(now_ns + PRODUCER_SPACE_NS, given->deadline_ns));
         err = accumulator_append(producer, given, reterr);
     }
-    producer_unlock(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
     ASSERT(err != PYR_ERR_TOO_LARGE);
     return err;
 }
@@ -246,19 +240,13 @@ static enum pyr_err append_and_wait(struct pyr_producer *producer,
     struct waiter waiter = {.error.code = PYR_OK};
     given->is_blocking = true;
     TRY(append_begin(producer, given, reterr));
-    int failure = sem_init(&waiter.wake, 0, 0);
-    ASSERT(failure == 0);
+    (void)sem_init(&waiter.wake, 0, 0);
 
     given->listener = (struct listener){.delivered = waiter_wake, .ctx = &waiter};
     enum pyr_err err = append_enqueue(producer, given, reterr);
     if (err == PYR_OK) {
-        while (sem_wait(&waiter.wake) != 0) {
-            ASSERT(errno == EINTR);
-        }
-        err = waiter.error.code;
-        if (err != PYR_OK && reterr) {
-            *reterr = waiter.error;
-        }
+        client_sem_wait(&waiter.wake);
+        err = client_result(&waiter.error, reterr);
         if (err == PYR_OK && ret_receipt) {
             *ret_receipt = waiter.receipt;
         }
@@ -339,18 +327,16 @@ enum pyr_err pyr_producer_flush(struct pyr_producer *producer, struct pyr_error 
     if (api_is_in_callback(producer->client)) {
         return err_set(reterr, PYR_ERR_INVALID, "cannot flush from a delivery callback");
     }
-    producer_lock(producer);
+    (void)pthread_mutex_lock(&producer->lock);
     uint64_t last = producer->batches_created;
     accumulator_flush(producer);
     while (producer->first && producer->first->number <= last) {
-        producer_wait(producer, api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
+        (void)client_cond_wait(&producer->ended, &producer->lock,
+                               api_deadline_ns(producer->client, CLIENT_RESPONSE_MS_MAX));
     }
-    enum pyr_err err = producer->first_error.code;
-    if (err != PYR_OK && reterr) {
-        *reterr = producer->first_error;
-    }
+    enum pyr_err err = client_result(&producer->first_error, reterr);
     producer->first_error.code = PYR_OK;
-    producer_unlock(producer);
+    (void)pthread_mutex_unlock(&producer->lock);
     return err;
 }
 
@@ -367,17 +353,13 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
                                                    : "the topic has no such partition");
     }
     struct client *client = producer->client->client;
-    struct client_partition *place = client_topic_partition(client, producer->topic, partition);
-    struct client_call call = {.target = CLIENT_LEADER, .partition = place, .is_idempotent = true};
-    struct wire_message message = {
-        .kind = WIRE_RAISE_TOKEN,
-        .as.raise_token = {.log = client_partition_log(client, place),
-                           .token = producer->options.token,
-                           .timeout_ms = client_request_timeout_ms(client)}};
-    enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
-    client_call_release(client, &call);
+    const struct client_route route = {
+        .partition = client_topic_partition(client, producer->topic, partition)};
+    struct wire_message message = {.kind = WIRE_RAISE_TOKEN,
+                                   .as.raise_token.token = producer->options.token};
+    enum pyr_err err = client_run(client, &route, &message, NULL, reterr);
     if (err != PYR_OK) {
-        err_wrap(reterr, "%s-%" PRIu32, producer->name, partition);
+        err_wrap(reterr, "%s-%" PRIu32, producer->topic->name, partition);
     }
     return err;
 }

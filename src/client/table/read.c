@@ -56,7 +56,7 @@ struct served_reader {
 };
 
 /* One kind of read. `prepare` fills in a request to @partition and returns its query, or returns
- * NULL to skip the partition. `accept` processes a successful response. */
+ * NULL to skip the partition. `accept`, unless it is NULL, processes a successful response. */
 struct read_steps {
     struct wire_table_query *(*prepare)(struct served_reader *reader,
                                         uint32_t partition,
@@ -176,6 +176,8 @@ static enum pyr_err requests_run(struct served_reader *reader,
             cursor->version = cursor->is_pinned ? cursor->version : response->version_end;
             cursor->is_pinned = reader->is_pinned;
             served_observe(reader->table, partitions[index], response->version_end);
+        }
+        if (err == PYR_OK && steps->accept) {
             err = steps->accept(reader, partitions[index], response, arg, reterr);
         }
         client_call_release(client, call);
@@ -274,15 +276,13 @@ static struct wire_table_query *lookup_prepare(struct served_reader *reader,
 {
     const struct lookup *lookup = arg;
     const struct cursor *cursor = &reader->cursors[partition];
-    size_t count = cursor->key_end - cursor->key_next;
+    uint32_t count = (uint32_t)MIN(cursor->key_end - cursor->key_next, REQUEST_KEYS_MAX);
     if (count == 0) {
         return NULL;
     }
-    *message = (struct wire_message){.kind = WIRE_TABLE_READ,
-                                     .as.table_read = {.keys = lookup->keys + cursor->key_next,
-                                                       .key_count = count < REQUEST_KEYS_MAX
-                                                                        ? (uint32_t)count
-                                                                        : REQUEST_KEYS_MAX}};
+    *message = (struct wire_message){
+        .kind = WIRE_TABLE_READ,
+        .as.table_read = {.keys = lookup->keys + cursor->key_next, .key_count = count}};
     return &message->as.table_read.query;
 }
 
@@ -546,26 +546,16 @@ static struct wire_table_query *version_prepare(struct served_reader *reader,
     return &message->as.table_read.query;
 }
 
-static enum pyr_err version_accept(struct served_reader *reader,
-                                   uint32_t partition,
-                                   const struct wire_table_entries *response,
-                                   void *arg,
-                                   struct pyr_error *reterr)
-{
-    (void)response;
-    (void)reterr;
-    if (arg) {
-        ((int64_t *)arg)[partition] = reader->cursors[partition].version;
-    }
-    return PYR_OK;
-}
-
 enum pyr_err served_versions(struct served_reader *reader,
                              int64_t *ret_versions,
                              struct pyr_error *reterr)
 {
-    static const struct read_steps steps = {version_prepare, version_accept};
-    return read_partitions(reader, &steps, ret_versions, reterr);
+    static const struct read_steps steps = {version_prepare, NULL};
+    TRY(read_partitions(reader, &steps, NULL, reterr));
+    for (uint32_t index = 0; ret_versions && index < reader->table->partition_count; index++) {
+        ret_versions[index] = reader->cursors[index].version;
+    }
+    return PYR_OK;
 }
 
 void served_set_pinned(struct served_reader *reader, bool is_pinned)

@@ -67,11 +67,6 @@ struct placement {
     bool has_key;
 };
 
-static int printed_bytes(struct bytes key)
-{
-    return key.count < 64 ? (int)key.count : 64;
-}
-
 /* Add @key to @placement, and fail unless it is in the same partition as the earlier keys. */
 static enum pyr_err place_key(struct placement *placement,
                               struct bytes key,
@@ -90,22 +85,9 @@ static enum pyr_err place_key(struct placement *placement,
     return err_set(reterr, PYR_ERR_INVALID,
                    "an atomic write or transaction must stay within one partition, but key '%.*s' "
                    "is in partition %" PRIu32 " and key '%.*s' is in partition %" PRIu32 "%s",
-                   printed_bytes(first), (const char *)first.data, placement->partition,
-                   printed_bytes(key), (const char *)key.data, partition,
+                   (int)MIN(first.count, 64), (const char *)first.data, placement->partition,
+                   (int)MIN(key.count, 64), (const char *)key.data, partition,
                    is_tagged ? "; give the keys the same {tag}" : "");
-}
-
-static enum pyr_err place_read_set(struct placement *placement,
-                                   const struct kv_read_set *reads,
-                                   struct pyr_error *reterr)
-{
-    for (size_t index = 0; index < reads->key_count; index++) {
-        TRY(place_key(placement, reads->keys[index].key, reterr));
-    }
-    for (size_t index = 0; index < reads->range_count; index++) {
-        TRY(place_key(placement, reads->ranges[index].first, reterr));
-    }
-    return PYR_OK;
 }
 
 /* Convert the changes of @call to @rows, and place them and the read set in one partition. */
@@ -137,8 +119,11 @@ static enum pyr_err encode_changes(struct placement *placement,
             TRY(place_key(placement, rows[index].key, reterr));
         }
     }
-    if (call->reads) {
-        TRY(place_read_set(placement, call->reads, reterr));
+    for (size_t index = 0; call->reads && index < call->reads->key_count; index++) {
+        TRY(place_key(placement, call->reads->keys[index].key, reterr));
+    }
+    for (size_t index = 0; call->reads && index < call->reads->range_count; index++) {
+        TRY(place_key(placement, call->reads->ranges[index].first, reterr));
     }
     return PYR_OK;
 }

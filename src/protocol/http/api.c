@@ -53,8 +53,7 @@ enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *re
     enum pyr_err err = PYR_OK;
     if (api->is_stopping) {
         err = err_set(reterr, PYR_ERR_CLOSED, "the node is stopping");
-    }
-    if (err == PYR_OK && !request->login && !api->client) {
+    } else if (!request->login && !api->client) {
         err = http_api_open_client(api, &(struct client_login){0}, &api->client, reterr);
     }
     request->client = request->login ? request->client : api->client;

@@ -160,10 +160,8 @@ struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *
 
 enum pyr_err body_finish(const cJSON *object, struct pyr_error *error)
 {
+    TRY(error->code);
     if (!cJSON_IsObject(object)) {
-        if (error->code) {
-            return error->code;
-        }
         return err_set(error, PYR_ERR_INVALID,
                        "each element of an array in the body must be an object");
     }

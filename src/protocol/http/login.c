@@ -43,12 +43,11 @@ enum login_state { LOGIN_FREE, LOGIN_QUEUED, LOGIN_PENDING, LOGIN_READY, LOGIN_D
 
 struct http_login {
     enum login_state state;
-    struct digest key; /* Of the secret. */
+    struct digest key; /* The digest of the secret. */
     uint32_t references;
     bool is_audited;
     uint64_t used_ns;
-    char caller
-        [HTTP_ADDRESS_BYTES]; /* The port is 0, because a host's connections share the login. */
+    char caller[HTTP_ADDRESS_BYTES]; /* With port 0: a host's connections share the login. */
     struct pyr_client *client;
     struct pyr_error error; /* Why a pending login was dropped. */
     char user[WIRE_USER_BYTES_MAX + 1];

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol/http/records.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "admin/format.h"
@@ -97,6 +96,27 @@ void records_put_receipt(FILE *out,
     json_finish(&json);
 }
 
+static enum pyr_err append_records(struct http_request *request,
+                                   const struct pyr_append *append,
+                                   struct client_topic **ret_topic,
+                                   struct pyr_error *reterr)
+{
+    struct pyr_producer *producer = NULL;
+    struct pyr_receipt receipt = {.offset = 0};
+    struct pyr_producer_options options;
+    pyr_producer_options_init(&options);
+    /* A producer ID for each request would displace those of real producers from the partition. */
+    options.is_idempotent = false;
+    TRY(body_finish(request->state, reterr));
+    TRY(topic_open(request, ret_topic, reterr));
+    TRY(pyr_producer_open(request->client, request->args[0], &options, &producer, reterr));
+    enum pyr_err err = pyr_producer_append_if(producer, append, &receipt, reterr);
+    pyr_producer_close(producer);
+    records_put_receipt(request->out, request->args[0], &receipt,
+                        receipt.offset_end - receipt.offset);
+    return err;
+}
+
 enum pyr_err records_produce(struct http_request *request, struct pyr_error *reterr)
 {
     cJSON *body = request->state;
@@ -114,32 +134,10 @@ enum pyr_err records_produce(struct http_request *request, struct pyr_error *ret
         upload_add(upload, record, reterr);
     }
     append.record_count = upload->record_count;
-    /* A producer ID for each request would displace those of real producers from the partition. */
-    struct pyr_producer_options options;
-    pyr_producer_options_init(&options);
-    options.is_idempotent = false;
-    struct pyr_producer *producer = NULL;
-    struct pyr_receipt receipt = {.offset = 0};
     struct client_topic *topic = NULL;
-    enum pyr_err err = body_finish(body, reterr);
-    if (err != PYR_OK) {
-        goto done;
-    }
-    err = topic_open(request, &topic, reterr);
-    if (err != PYR_OK) {
-        goto done;
-    }
-    err = pyr_producer_open(request->client, request->args[0], &options, &producer, reterr);
-    if (err != PYR_OK) {
-        goto done;
-    }
-    err = pyr_producer_append_if(producer, &append, &receipt, reterr);
-done:
-    pyr_producer_close(producer);
+    enum pyr_err err = append_records(request, &append, &topic, reterr);
     client_topic_close(request->client->client, topic);
     free(upload);
-    records_put_receipt(request->out, request->args[0], &receipt,
-                        receipt.offset_end - receipt.offset);
     return err;
 }
 

@@ -107,8 +107,7 @@ static struct bytes user_of(struct bytes principal)
 {
     size_t count = strlen(USER_PREFIX);
     bool is_user = principal.count > count && memcmp(principal.data, USER_PREFIX, count) == 0;
-    return is_user ? (struct bytes){principal.data + count, principal.count - count}
-                   : (struct bytes){0};
+    return is_user ? bytes_after(principal, count) : (struct bytes){0};
 }
 
 static struct bytes principal_of(struct kafka_call *call, const struct wire_access *acl)
@@ -213,15 +212,11 @@ void kafka_handle_create_acls(struct kafka_call *call)
 
 /* Add the deletions of the ACLs that match @wanted to @changes, and list them in @result. */
 static void delete_matching(struct kafka_call *call,
-                            const struct kafka_delete_acls_filter *wanted,
+                            const struct kafka_describe_acls_request *wanted,
                             struct kafka_delete_acls_result *result,
                             struct changes *changes)
 {
-    const struct kafka_describe_acls_request filter = {
-        wanted->resource_type_filter, wanted->resource_name_filter, wanted->pattern_type_filter,
-        wanted->principal_filter,     wanted->host_filter,          wanted->operation,
-        wanted->permission_type};
-    const struct access_table found = find_acls(call, &filter);
+    const struct access_table found = find_acls(call, wanted);
     if (changes->count + found.count > WIRE_ACCESS_CHANGES_MAX) {
         kafka_reject(KAFKA_OUTCOME(result), KAFKA_POLICY_VIOLATION,
                      "a request can delete at most 4096 ACLs; use narrower filters");
@@ -284,14 +279,13 @@ static int32_t iterations_of(struct kafka_call *call, struct bytes user, uint32_
 /* Describe the passwords of @user in @row. Return false if there is none. */
 static bool describe_user(struct kafka_call *call, struct bytes user, struct kafka_scram_user *row)
 {
-    struct kafka_scram_info *infos = KAFKA_ROWS(call, row, credential_infos, CREDENTIAL_SHA_512);
+    struct kafka_scram_info *infos = KAFKA_RESERVE(call, row, credential_infos, CREDENTIAL_SHA_512);
     row->user = kafka_copy(call, user);
-    row->credential_infos_count = 0;
     for (uint32_t type = CREDENTIAL_SHA_256; type <= CREDENTIAL_SHA_512; type++) {
         int32_t iterations = iterations_of(call, user, type);
-        infos[row->credential_infos_count] = (struct kafka_scram_info){(int8_t)type, iterations};
         if (iterations > 0) {
-            row->credential_infos_count++;
+            infos[row->credential_infos_count++] =
+                (struct kafka_scram_info){(int8_t)type, iterations};
         }
     }
     return row->credential_infos_count > 0;
@@ -373,8 +367,7 @@ static void alter_users(struct kafka_call *call)
     struct changes *changes = changes_create(call, count);
     struct kafka_outcome outcome;
 
-    KAFKA_ROWS(call, &call->response.alter_scram, results, count);
-    call->response.alter_scram.results_count = 0;
+    KAFKA_RESERVE(call, &call->response.alter_scram, results, count);
     for (uint32_t index = 0; index < request->deletions_count; index++) {
         const struct wire_access entry = {.kind = ACCESS_CREDENTIAL,
                                           .is_deletion = true,
@@ -446,11 +439,10 @@ static void describe_quotas(struct kafka_call *call)
                    KAFKA_OUTCOME(response))) {
         return;
     }
-    struct kafka_quota_entry *rows = KAFKA_ROWS(call, response, entries, all.count);
+    struct kafka_quota_entry *rows = KAFKA_RESERVE(call, response, entries, all.count);
     struct kafka_quota_value *values = NULL;
     const struct bytes none = {0};
     struct bytes user = none;
-    response->entries_count = 0;
     for (uint32_t index = 0; index < all.count; index++) {
         const struct wire_access *quota = &all.entries[index];
         if (!matches_quota(request, quota)) {
@@ -462,8 +454,7 @@ static void describe_quotas(struct kafka_call *call)
             user = kafka_copy(call, quota->user);
             *KAFKA_ROWS(call, row, entity, 1) =
                 (struct kafka_quota_entity){bytes_of_text(USER_ENTITY), is_default ? none : user};
-            values = KAFKA_ROWS(call, row, values, QUOTA_TYPE_COUNT);
-            row->values_count = 0;
+            values = KAFKA_RESERVE(call, row, values, QUOTA_TYPE_COUNT);
         }
         const union quota_bits value = {.rate = (double)quota->number};
         values[rows[response->entries_count - 1].values_count++] =

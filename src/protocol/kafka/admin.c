@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "kv/entry.h"
+
 /* Minimum timeout of a topic admin request. Some clients send 0 to avoid waiting for new partitions
  * to elect leaders, but they still expect the request to be carried out. */
 enum { TIMEOUT_MS_MIN = 10000 };
@@ -113,10 +115,7 @@ static int compare_keys(const void *left, const void *right)
     const struct bytes *one = *(const struct bytes *const *)left;
     const struct bytes *other = *(const struct bytes *const *)right;
 
-    if (one->count != other->count) {
-        return one->count < other->count ? -1 : 1;
-    }
-    int order = one->count > 0 ? memcmp(one->data, other->data, one->count) : 0;
+    int order = kv_compare(*one, *other);
     return order != 0 ? order : (one > other) - (one < other);
 }
 

@@ -95,6 +95,11 @@ void *kafka_alloc_rows(struct kafka_call *call, enum kafka_struct type, size_t c
      (parent)->name =                            \
          kafka_alloc_rows(call, KAFKA_STRUCT_OF(parent, name), (parent)->name##_count))
 
+/* Like KAFKA_ROWS, but leave <name>_count at 0, for a handler that adds up to @count rows. */
+#define KAFKA_RESERVE(call, parent, name, count) \
+    ((parent)->name##_count = 0,                 \
+     (parent)->name = kafka_alloc_rows(call, KAFKA_STRUCT_OF(parent, name), count))
+
 /** Return a copy of @text. Null stays null. */
 struct bytes kafka_copy(struct kafka_call *call, struct bytes text);
 

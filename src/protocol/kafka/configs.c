@@ -127,11 +127,11 @@ static void describe_topic(const struct description *description, const struct c
         if (is_broker && cluster->is_set[CLUSTER_CONFIG_TOPIC + key]) {
             continue; /* describe_settings() adds it. */
         }
-        struct kafka_describe_configs_config *config =
-            name && kafka_config_source(topic, key, &source)
-                ? add_config(description, name, bytes_of_text(topic_config_value(topic, key).text),
-                             info->type)
-                : NULL;
+        if (!name || !kafka_config_source(topic, key, &source)) {
+            continue;
+        }
+        struct kafka_describe_configs_config *config = add_config(
+            description, name, bytes_of_text(topic_config_value(topic, key).text), info->type);
         if (!config) {
             continue;
         }
@@ -229,17 +229,14 @@ static void describe_resource(const struct description *description)
         type == RESOURCE_TOPIC ? view_topic_by_name(service_metadata(call->broker), name) : NULL;
     bool is_broker = type == RESOURCE_BROKER && check_broker(call, name, outcome);
 
-    if (!kafka_check(call,
-                     (struct acl_action){ACL_DESCRIBE_CONFIGS,
-                                         type == RESOURCE_TOPIC ? ACL_TOPIC : ACL_CLUSTER,
-                                         type == RESOURCE_TOPIC ? name : (struct bytes){0}},
-                     outcome)) {
+    const struct acl_action on_topic = {ACL_DESCRIBE_CONFIGS, ACL_TOPIC, name};
+    const struct acl_action on_cluster = {ACL_DESCRIBE_CONFIGS, ACL_CLUSTER, {0}};
+    if (!kafka_check(call, type == RESOURCE_TOPIC ? on_topic : on_cluster, outcome)) {
         return;
     }
     if (topic || is_broker) {
-        KAFKA_ROWS(call, description->result, configs,
-                   topic ? TOPIC_CONFIG_COUNT : BROKER_CONFIGS_MAX);
-        description->result->configs_count = 0;
+        KAFKA_RESERVE(call, description->result, configs,
+                      topic ? TOPIC_CONFIG_COUNT : BROKER_CONFIGS_MAX);
     }
     if (topic) {
         describe_topic(description, &topic->topic);

@@ -384,9 +384,8 @@ static bool start_reads(struct kafka_call *call)
         const struct kafka_fetch_request_topic *topic = &request->topics[t];
         const struct view_topic *known = count > 1 ? view_topic_by_name(view, topic->topic) : NULL;
         struct kafka_fetch_response_partition *rows =
-            KAFKA_ROWS(call, &topics[t], partitions, topic->partitions_count);
+            KAFKA_RESERVE(call, &topics[t], partitions, topic->partitions_count);
         topics[t].topic = topic->topic;
-        topics[t].partitions_count = 0;
         for (uint32_t p = 0; p < topic->partitions_count; p++) {
             const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
             bool is_new = kafka_partition_set_add(seen, view_partition(known, wanted->partition));

@@ -62,7 +62,6 @@ struct group_op *kafka_group_op(struct kafka_call *call,
     request->op.log = partition->log;
     request->op.shard_key = partition->shard_key;
     request->group = group;
-    *ret_error = KAFKA_NONE;
     return request;
 }
 

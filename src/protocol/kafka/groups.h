@@ -25,4 +25,7 @@ struct group_op *kafka_group_op(struct kafka_call *call,
 /** Return the error code for the completed group operation @op. */
 int16_t kafka_group_error(const struct op *op);
 
+/** A kafka_op_fn that stores the error code of the group operation @op in the int16_t at @ctx. */
+void kafka_store_group_error(struct kafka_call *call, struct op *op, void *ctx);
+
 #endif /* KAFKA_GROUPS_H */

@@ -64,60 +64,32 @@ static void on_described(struct kafka_call *call, struct op *op, void *ctx)
     service_release(op);
 }
 
-static void start_describe(struct kafka_call *call, uint32_t index)
-{
-    const struct kafka_describe_groups_request *request = &call->request.describe_groups;
-    struct kafka_describe_groups_response_group *result =
-        &call->response.describe_groups.groups[index];
-    int16_t error = KAFKA_NONE;
-    struct group_op *describe =
-        kafka_group_op(call, OP_GROUP_DESCRIBE, request->groups[index], &error);
-
-    result->group_id = request->groups[index];
-    if (request->include_authorized_operations) {
-        result->authorized_operations =
-            (int32_t)session_operations(call->session, ACL_GROUP, result->group_id);
-    }
-    if (describe) {
-        kafka_submit(call, &describe->op, on_described, result);
-    } else {
-        describe_failed(call, result, error);
-    }
-}
-
 void kafka_handle_describe_groups(struct kafka_call *call)
 {
-    uint32_t count = call->request.describe_groups.groups_count;
+    const struct kafka_describe_groups_request *request = &call->request.describe_groups;
 
-    KAFKA_ROWS(call, &call->response.describe_groups, groups, count);
-    for (uint32_t index = 0; index < count; index++) {
-        start_describe(call, index);
+    KAFKA_ROWS(call, &call->response.describe_groups, groups, request->groups_count);
+    for (uint32_t index = 0; index < request->groups_count; index++) {
+        struct kafka_describe_groups_response_group *result =
+            &call->response.describe_groups.groups[index];
+        int16_t error = KAFKA_NONE;
+        struct group_op *describe =
+            kafka_group_op(call, OP_GROUP_DESCRIBE, request->groups[index], &error);
+
+        result->group_id = request->groups[index];
+        if (request->include_authorized_operations) {
+            result->authorized_operations =
+                (int32_t)session_operations(call->session, ACL_GROUP, result->group_id);
+        }
+        if (describe) {
+            kafka_submit(call, &describe->op, on_described, result);
+        } else {
+            describe_failed(call, result, error);
+        }
     }
 }
 
 /* -- DeleteGroups -- */
-
-static void on_deleted(struct kafka_call *call, struct op *op, void *ctx)
-{
-    struct kafka_delete_groups_result *result = ctx;
-
-    (void)call;
-    result->error_code = kafka_group_error(op);
-}
-
-static void start_delete(struct kafka_call *call, uint32_t index)
-{
-    struct kafka_delete_groups_result *result = &call->response.delete_groups.results[index];
-
-    result->group_id = call->request.delete_groups.groups_names[index];
-    struct group_op *deletion =
-        kafka_group_op(call, OP_GROUP_DELETE, result->group_id, &result->error_code);
-    if (deletion) {
-        kafka_submit(call, &deletion->op, on_deleted, result);
-    } else if (result->error_code == KAFKA_INVALID_GROUP_ID) {
-        result->error_code = KAFKA_GROUP_ID_NOT_FOUND;
-    }
-}
 
 void kafka_handle_delete_groups(struct kafka_call *call)
 {
@@ -125,7 +97,16 @@ void kafka_handle_delete_groups(struct kafka_call *call)
 
     KAFKA_ROWS(call, &call->response.delete_groups, results, count);
     for (uint32_t index = 0; index < count; index++) {
-        start_delete(call, index);
+        struct kafka_delete_groups_result *result = &call->response.delete_groups.results[index];
+
+        result->group_id = call->request.delete_groups.groups_names[index];
+        struct group_op *deletion =
+            kafka_group_op(call, OP_GROUP_DELETE, result->group_id, &result->error_code);
+        if (deletion) {
+            kafka_submit(call, &deletion->op, kafka_store_group_error, &result->error_code);
+        } else if (result->error_code == KAFKA_INVALID_GROUP_ID) {
+            result->error_code = KAFKA_GROUP_ID_NOT_FOUND;
+        }
     }
 }
 
@@ -148,7 +129,7 @@ static bool is_same_name(struct bytes text, struct bytes name)
     return is_same;
 }
 
-/* Return whether the filter of @count @names is empty or contains @name. */
+/* Return whether the filter of @count @names is empty or contains @name, ignoring case. */
 static bool passes_filter(const struct bytes *names, uint32_t count, struct bytes name)
 {
     bool is_found = count == 0;
@@ -207,8 +188,7 @@ static void list_pages(struct kafka_call *call)
     for (const struct page *page = call->state; page; page = page->previous) {
         count_max += page->list.result.group_list_response.group_count;
     }
-    KAFKA_ROWS(call, response, groups, count_max);
-    response->groups_count = 0;
+    KAFKA_RESERVE(call, response, groups, count_max);
     for (const struct page *page = call->state; page; page = page->previous) {
         const struct wire_group_list_response *list = &page->list.result.group_list_response;
         for (uint32_t index = 0; index < list->group_count; index++) {

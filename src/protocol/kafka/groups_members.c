@@ -4,8 +4,7 @@
  */
 #include "protocol/kafka/groups.h"
 
-/* Store the error code of @op in the int16_t at @ctx. */
-static void store_error(struct kafka_call *call, struct op *op, void *ctx)
+void kafka_store_group_error(struct kafka_call *call, struct op *op, void *ctx)
 {
     (void)call;
     *(int16_t *)ctx = kafka_group_error(op);
@@ -148,7 +147,7 @@ void kafka_handle_heartbeat(struct kafka_call *call)
         heartbeat->member = request->member_id;
         heartbeat->instance = request->group_instance_id;
         heartbeat->generation = request->generation_id;
-        kafka_submit(call, &heartbeat->op, store_error, error);
+        kafka_submit(call, &heartbeat->op, kafka_store_group_error, error);
     }
 }
 
@@ -205,6 +204,6 @@ void kafka_handle_leave_group(struct kafka_call *call)
         kafka_group_op(call, OP_GROUP_LEAVE, request->group_id, &response->error_code);
     if (leave) {
         leave->member = request->member_id;
-        kafka_submit(call, &leave->op, store_error, &response->error_code);
+        kafka_submit(call, &leave->op, kafka_store_group_error, &response->error_code);
     }
 }

@@ -84,7 +84,7 @@ static uint32_t add_commits(struct kafka_call *call,
             error = KAFKA_OFFSET_METADATA_TOO_LARGE;
         }
         errors[index] = (struct kafka_partition_error){given->partition_index, error};
-        rows[count].offset = given->committed_offset < 0 ? -1 : given->committed_offset;
+        rows[count].offset = MAX(given->committed_offset, -1);
         rows[count].epoch = MAX(0, given->committed_leader_epoch);
         rows[count].metadata = given->committed_metadata;
         if (error == KAFKA_NONE) {
@@ -239,9 +239,7 @@ static void list_all(struct kafka_call *call,
 {
     const struct wire_group_offset *rows = fetch->result.offsets_response.offsets;
     uint32_t row_count = fetch->result.offsets_response.offset_count;
-    uint32_t count = 0;
-
-    KAFKA_ROWS(call, result, topics, row_count);
+    KAFKA_RESERVE(call, result, topics, row_count);
     for (uint32_t first = 0, end = 0; first < row_count; first = end) {
         while (end < row_count &&
                memcmp(&rows[end].topic, &rows[first].topic, sizeof rows->topic) == 0) {
@@ -252,7 +250,7 @@ static void list_all(struct kafka_call *call,
         if (!topic) {
             continue;
         }
-        struct kafka_offset_fetch_response_topic *listed = &result->topics[count++];
+        struct kafka_offset_fetch_response_topic *listed = &result->topics[result->topics_count++];
         listed->name = kafka_copy(call, topic->name);
         KAFKA_ROWS(call, listed, partitions, end - first);
         for (uint32_t index = first; index < end; index++) {
@@ -260,7 +258,6 @@ static void list_all(struct kafka_call *call,
             fill_offset(call, &listed->partitions[index - first], &rows[index]);
         }
     }
-    result->topics_count = count;
 }
 
 /* Complete @result, whose error code is set. @fetch is NULL if there are no offsets to report. */
@@ -377,20 +374,6 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
     kafka_submit(call, &fetch->op, on_offsets_fetched, group);
 }
 
-static void start_fetch(struct kafka_call *call, uint32_t index)
-{
-    struct group_fetch *group = KAFKA_NEW(call, struct group_fetch, 1);
-
-    group->wanted = &call->request.offset_fetch.groups[index];
-    group->result = &call->response.offset_fetch.groups[index];
-    group->result->group_id = group->wanted->group_id;
-    for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
-        group->row_count += group->wanted->topics[at].partition_indexes_count;
-    }
-    group->rows = KAFKA_NEW(call, struct wire_group_offset, group->row_count);
-    submit_fetch(call, group);
-}
-
 void kafka_handle_offset_fetch(struct kafka_call *call)
 {
     struct kafka_offset_fetch_request *request = &call->request.offset_fetch;
@@ -403,6 +386,14 @@ void kafka_handle_offset_fetch(struct kafka_call *call)
     }
     KAFKA_ROWS(call, &call->response.offset_fetch, groups, request->groups_count);
     for (uint32_t index = 0; index < request->groups_count; index++) {
-        start_fetch(call, index);
+        struct group_fetch *group = KAFKA_NEW(call, struct group_fetch, 1);
+        group->wanted = &request->groups[index];
+        group->result = &call->response.offset_fetch.groups[index];
+        group->result->group_id = group->wanted->group_id;
+        for (uint32_t at = 0; at < group->wanted->topics_count; at++) {
+            group->row_count += group->wanted->topics[at].partition_indexes_count;
+        }
+        group->rows = KAFKA_NEW(call, struct wire_group_offset, group->row_count);
+        submit_fetch(call, group);
     }
 }

@@ -51,8 +51,7 @@ void kafka_handle_api_versions(struct kafka_call *call)
     /* After UNSUPPORTED_VERSION, list only ApiVersions itself. Otherwise franz-go does not
      * retry. */
     bool lists_all = response->error_code != KAFKA_UNSUPPORTED_VERSION;
-    struct kafka_api_version *rows = KAFKA_ROWS(call, response, api_keys, KAFKA_API_KEY_END);
-    response->api_keys_count = 0;
+    struct kafka_api_version *rows = KAFKA_RESERVE(call, response, api_keys, KAFKA_API_KEY_END);
     for (int32_t key = 0; key < KAFKA_API_KEY_END; key++) {
         const struct kafka_api *api = kafka_api_of(key);
         if (api && is_advertised(session, key) && (lists_all || key == KAFKA_API_ApiVersions)) {

@@ -77,9 +77,8 @@ static void brokers_fill(struct kafka_call *call,
                          struct kafka_metadata_response *response)
 {
     struct kafka_metadata_response_broker *rows =
-        KAFKA_ROWS(call, response, brokers, view->node_count);
+        KAFKA_RESERVE(call, response, brokers, view->node_count);
 
-    response->brokers_count = 0;
     response->cluster_id = cluster_id_of(call, view);
     for (uint32_t index = 0; index < view->node_count; index++) {
         const struct cluster_node *node = &view->nodes[index];
@@ -245,9 +244,10 @@ static void respond(struct kafka_call *call)
     for (uint32_t index = 0; index < lookup->topic_count; index++) {
         const struct wanted *wanted = &lookup->topics[index];
         const struct view_topic *topic = view_topic_by_name(view, wanted->name);
-        int16_t refusal = (int16_t)(wanted->name.data ? kafka_authorize(call, ACL_DESCRIBE,
-                                                                        ACL_TOPIC, wanted->name)
-                                                      : KAFKA_NONE);
+        int16_t refusal = KAFKA_NONE;
+        if (wanted->name.data) {
+            refusal = kafka_authorize(call, ACL_DESCRIBE, ACL_TOPIC, wanted->name);
+        }
         if (topic && refusal == KAFKA_NONE) {
             topic_fill(call, view, topic, &rows[index]);
             continue;

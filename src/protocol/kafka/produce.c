@@ -229,14 +229,13 @@ static void on_producer_id(struct kafka_call *call, struct op *op, void *ctx)
 
     if (op->status == STATUS_OK) {
         response->producer_id = ((struct message_op *)op)->result.producer_id_response.producer;
+        response->producer_epoch = 0;
     } else if (op->status == STATUS_CLUSTER_DENIED) {
         response->error_code = kafka_error_of(op->status);
-        response->producer_epoch = -1;
     } else if (kafka_remaining_ms(call, PRODUCER_ID_WAIT_MS) > 0) {
         kafka_sleep(call, PRODUCER_ID_RETRY_MS, kafka_handle_init_producer_id);
     } else {
         response->error_code = KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
-        response->producer_epoch = -1;
     }
 }
 
@@ -245,6 +244,7 @@ void kafka_handle_init_producer_id(struct kafka_call *call)
     const struct kafka_init_producer_id_request *request = &call->request.init_producer_id;
     struct kafka_init_producer_id_response *response = &call->response.init_producer_id;
 
+    response->producer_epoch = -1;
     if ((request->producer_id == -1) != (request->producer_epoch == -1) ||
         (request->transactional_id.data && request->transactional_id.count == 0)) {
         response->error_code = KAFKA_INVALID_REQUEST;
@@ -252,13 +252,10 @@ void kafka_handle_init_producer_id(struct kafka_call *call)
         /* Transactions are not supported. Return this error code because clients give up on it at
          * once, whereas they would retry most other codes forever. */
         response->error_code = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+    } else {
+        struct message_op *id = KAFKA_NEW(call, struct message_op, 1);
+        id->op.kind = OP_PRODUCER_ID;
+        id->args.producer_id.producer = -1; /* Without transactions, the id is always a new one. */
+        kafka_submit(call, &id->op, on_producer_id, response);
     }
-    if (response->error_code != KAFKA_NONE) {
-        response->producer_epoch = -1;
-        return;
-    }
-    struct message_op *id = KAFKA_NEW(call, struct message_op, 1);
-    id->op.kind = OP_PRODUCER_ID;
-    id->args.producer_id.producer = -1; /* Without transactions, a producer always gets a new id. */
-    kafka_submit(call, &id->op, on_producer_id, response);
 }

@@ -218,8 +218,7 @@ static void list_topic(struct kafka_call *call,
         view_topic_by_name(service_metadata(call->broker), wanted->name);
 
     row->name = wanted->name;
-    KAFKA_ROWS(call, row, partitions, wanted->partition_indexes_count);
-    row->partitions_count = 0;
+    KAFKA_RESERVE(call, row, partitions, wanted->partition_indexes_count);
     for (uint32_t at = 0; at < wanted->partition_indexes_count; at++) {
         const struct view_partition *partition =
             view_partition(topic, wanted->partition_indexes[at]);
@@ -243,8 +242,7 @@ static void list_reassignments(struct kafka_call *call)
         kafka_report_missing(call, KAFKA_OUTCOME(response));
         return;
     }
-    KAFKA_ROWS(call, response, topics, wanted.count);
-    response->topics_count = 0;
+    KAFKA_RESERVE(call, response, topics, wanted.count);
     for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_ongoing_topic_reassignment *row = &response->topics[response->topics_count];
         list_topic(call, &wanted.topics[index], row);
@@ -345,8 +343,7 @@ static void start_topic_elections(struct kafka_call *call,
     bool is_for_all = !call->request.elect_leaders.topic_partitions;
 
     result->topic = wanted->name;
-    KAFKA_ROWS(call, result, partition_result, wanted->partition_indexes_count);
-    result->partition_result_count = 0;
+    KAFKA_RESERVE(call, result, partition_result, wanted->partition_indexes_count);
     for (uint32_t at = 0; at < wanted->partition_indexes_count; at++) {
         struct kafka_elect_leaders_response_partition *row =
             &result->partition_result[result->partition_result_count];
@@ -433,8 +430,7 @@ static void describe_topic_usage(struct kafka_call *call,
         view_topic_by_name(service_metadata(call->broker), wanted->name);
 
     row->name = wanted->name;
-    KAFKA_ROWS(call, row, partitions, wanted->partition_indexes_count);
-    row->partitions_count = 0;
+    KAFKA_RESERVE(call, row, partitions, wanted->partition_indexes_count);
     for (uint32_t at = 0; at < wanted->partition_indexes_count; at++) {
         int32_t number = wanted->partition_indexes[at];
         const struct log_usage *usage = find_usage(call, view_partition(topic, number));
@@ -451,8 +447,7 @@ static void describe_log_dir(struct kafka_call *call)
     struct selection wanted = select_partitions(call, request->topics, request->topics_count);
     struct kafka_describe_log_dirs_result *result = call->response.describe_log_dirs.results;
 
-    KAFKA_ROWS(call, result, topics, wanted.count);
-    result->topics_count = 0;
+    KAFKA_RESERVE(call, result, topics, wanted.count);
     for (uint32_t index = 0; index < wanted.count; index++) {
         struct kafka_describe_log_dirs_topic *row = &result->topics[result->topics_count];
         describe_topic_usage(call, &wanted.topics[index], row);

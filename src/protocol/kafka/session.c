@@ -150,17 +150,6 @@ static bool needs_login(const struct call_state *state)
            key != KAFKA_API_SaslAuthenticate && !session_is_logged_in(state->call.session);
 }
 
-static enum pyr_err decode(struct call_state *state, struct pyr_error *reterr)
-{
-    struct bytes frame = state->frame.bytes;
-    if (!state->is_bare) {
-        return kafka_decode_request(frame, &state->region, &state->call.request, reterr);
-    }
-    state->call.request.sasl_authenticate.auth_bytes =
-        (struct bytes){frame.data + KAFKA_PREFIX_BYTES, frame.count - KAFKA_PREFIX_BYTES};
-    return PYR_OK;
-}
-
 static void start(struct call_state *state)
 {
     struct kafka_call *call = &state->call;
@@ -184,7 +173,13 @@ static void start(struct call_state *state)
     }
     struct pyr_error error;
     (void)call_charge(state);
-    enum pyr_err err = decode(state, &error);
+    enum pyr_err err = PYR_OK;
+    if (state->is_bare) {
+        call->request.sasl_authenticate.auth_bytes =
+            bytes_after(state->frame.bytes, KAFKA_PREFIX_BYTES);
+    } else {
+        err = kafka_decode_request(state->frame.bytes, &state->region, &call->request, &error);
+    }
     (void)call_charge(state);
     kafka_set_defaults(api->response, &call->response);
     if (err == PYR_ERR_UNSUPPORTED && api->key == KAFKA_API_ApiVersions) {
@@ -247,7 +242,7 @@ static enum pyr_err encode_bare(struct call_state *state,
     struct bytes *pieces = region_alloc(&state->region, 2, sizeof *pieces);
     uint8_t *prefix = region_alloc(&state->region, KAFKA_PREFIX_BYTES, 1);
     if (!pieces || !prefix) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a SASL message");
     }
     put_be32(prefix, (uint32_t)message.count);
     pieces[0] = (struct bytes){prefix, KAFKA_PREFIX_BYTES};

@@ -31,8 +31,7 @@ static void on_created(struct kafka_call *call, struct op *op, void *ctx)
     row->num_partitions = topic->partition_count;
     row->replication_factor = (int16_t)topic->rules.voter_count;
     struct kafka_create_topics_response_config *configs =
-        KAFKA_ROWS(call, row, configs, TOPIC_CONFIG_COUNT);
-    row->configs_count = 0;
+        KAFKA_RESERVE(call, row, configs, TOPIC_CONFIG_COUNT);
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         struct kafka_create_topics_response_config *config = &configs[row->configs_count];
         if (kafka_config_source(topic, key, &config->config_source)) {
@@ -122,8 +121,7 @@ void kafka_handle_create_topics(struct kafka_call *call)
         names[index] = request->topics[index].name;
     }
     const uint32_t *counts = kafka_count_keys(call, names, request->topics_count);
-    KAFKA_ROWS(call, response, topics, request->topics_count);
-    response->topics_count = 0;
+    KAFKA_RESERVE(call, response, topics, request->topics_count);
     for (uint32_t index = 0; index < request->topics_count; index++) {
         if (counts[index] == 0) {
             continue;
@@ -195,8 +193,7 @@ void kafka_handle_delete_topics(struct kafka_call *call)
     }
     const uint32_t *counts =
         kafka_count_keys(call, request->topics_count > 0 ? keys : request->topic_names, count);
-    KAFKA_ROWS(call, response, responses, count);
-    response->responses_count = 0;
+    KAFKA_RESERVE(call, response, responses, count);
     for (uint32_t index = 0; index < count; index++) {
         if (counts[index] == 0) {
             continue;
@@ -261,8 +258,7 @@ void kafka_handle_create_partitions(struct kafka_call *call)
         names[index] = request->topics[index].name;
     }
     const uint32_t *counts = kafka_count_keys(call, names, request->topics_count);
-    KAFKA_ROWS(call, response, results, request->topics_count);
-    response->results_count = 0;
+    KAFKA_RESERVE(call, response, results, request->topics_count);
     for (uint32_t index = 0; index < request->topics_count; index++) {
         if (counts[index] == 0) {
             continue;

@@ -70,8 +70,7 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
                              const struct wire_fetch *args,
                              struct pyr_error *reterr)
 {
-    fetch->bounds.start.value =
-        -1; /* Reported if the fetch fails before it reaches its partition. */
+    fetch->bounds.start.value = -1; /* Reported if the fetch does not reach its partition. */
     fetch->offset.value = args->offset;
     fetch->op.timeout_ms = args->wait_ms;
     fetch->level = (enum read_level)args->level;

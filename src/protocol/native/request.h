@@ -45,7 +45,7 @@ struct native_request {
     } as;
 
     struct protocol_session *session;
-    struct native_request *next; /* In the session's queue of requests that wait to start. */
+    struct list_node link; /* In the session's queue of requests that wait to start. */
     struct broker_frame frame;
     uint64_t correlation;
     enum wire_kind kind;

@@ -27,8 +27,7 @@ struct protocol_session {
     void *connection;
     uint32_t references; /* One for each request, and one until the connection closes. */
     uint32_t large_count;
-    struct native_request *waiting_first; /* Requests that wait because of LARGE_RESPONSES_MAX. */
-    struct native_request *waiting_last;
+    struct list waiting;   /* Requests that wait because of LARGE_RESPONSES_MAX. */
     uint64_t announced_ns; /* The end of the last pause that the client was told of. */
     bool is_closed;
 };
@@ -97,14 +96,6 @@ static void request_start(struct native_request *request)
     service_submit(&session->session, &request->as.op);
 }
 
-static struct native_request *waiting_pop(struct protocol_session *session)
-{
-    struct native_request *request = session->waiting_first;
-
-    session->waiting_first = request->next;
-    return request;
-}
-
 static void request_free(struct native_request *request)
 {
     struct protocol_session *session = request->session;
@@ -112,8 +103,8 @@ static void request_free(struct native_request *request)
     if (request->is_large) {
         session->large_count--;
     }
-    if (request->is_large && session->waiting_first) {
-        request_start(waiting_pop(session));
+    if (request->is_large && !list_is_empty(&session->waiting)) {
+        request_start(container_of(list_pop_front(&session->waiting), struct native_request, link));
     }
     if (request->head.data != request->head_space) {
         io_free(session->session.broker->io, request->head.data);
@@ -201,7 +192,7 @@ static void on_op_done(struct op *op)
     struct native_request *request = op->ctx;
     bool has_response = !request->session->is_closed && native_has_response(request);
 
-    if (has_response && request->head.count == 0) {
+    if (has_response) {
         native_encode_result(request);
     }
     announce_pause(request->session);
@@ -211,9 +202,8 @@ static void on_op_done(struct op *op)
     }
     /* The session outlives the request, because its connection is still open. */
     struct protocol_session *session = request->session;
-    const char *reason = "the login has failed";
     request_finish(request, true);
-    session->host->disconnect(session->connection, reason);
+    session->host->disconnect(session->connection, "the login has failed");
 }
 
 /* -- Requests -- */
@@ -285,8 +275,7 @@ static void request_admit(struct native_request *request)
         return;
     }
     request->as.op.timer.stage = TRACE_QUEUE;
-    *(session->waiting_first ? &session->waiting_last->next : &session->waiting_first) = request;
-    session->waiting_last = request;
+    list_push_back(&session->waiting, &request->link);
 }
 
 static bool session_admit(struct protocol_session *session,
@@ -367,8 +356,9 @@ static struct session *service_session(struct protocol_session *session)
 static void session_close(struct protocol_session *session)
 {
     session->is_closed = true;
-    while (session->waiting_first) {
-        struct native_request *request = waiting_pop(session);
+    while (!list_is_empty(&session->waiting)) {
+        struct native_request *request =
+            container_of(list_pop_front(&session->waiting), struct native_request, link);
         /* The request never started, so large_count does not include it. */
         request->is_large = false;
         request_finish(request, false);
