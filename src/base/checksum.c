@@ -12,10 +12,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 
-/* The Castagnoli polynomial 0x1EDC6F41, bit-reflected. */
-#define POLYNOMIAL 0x82F63B78U
-
-enum { SLICES = 8, BYTE_VALUES = 256, CRC_BITS = 32 };
+enum { SLICES = 8, BYTE_VALUES = 256 };
 
 #define BIT(index, bit, entry) (((index) >> (bit)&1U) ? (entry) : 0U)
 #define ENTRY(n, a, b, c, d, e, f, g, h)                                                       \

@@ -24,36 +24,35 @@ static const struct err_row err_rows[] = {
 
 static const struct err_row *err_row_find(enum pyr_err err)
 {
+    static const struct err_row unknown = {.exit_status = 1,
+                                           .name = "PYR_ERR_UNKNOWN",
+                                           .text = "unknown error"};
     for (size_t index = 0; index < COUNT_OF(err_rows); index++) {
         if (err_rows[index].err == err) {
             return &err_rows[index];
         }
     }
-    return NULL;
+    return &unknown;
 }
 
 const char *err_name(enum pyr_err err)
 {
-    const struct err_row *row = err_row_find(err);
-    return row ? row->name : "PYR_ERR_UNKNOWN";
+    return err_row_find(err)->name;
 }
 
 const char *err_text(enum pyr_err err)
 {
-    const struct err_row *row = err_row_find(err);
-    return row ? row->text : "unknown error";
+    return err_row_find(err)->text;
 }
 
 bool err_can_retry(enum pyr_err err)
 {
-    const struct err_row *row = err_row_find(err);
-    return row ? row->can_retry : false;
+    return err_row_find(err)->can_retry;
 }
 
 int err_exit_status(enum pyr_err err)
 {
-    const struct err_row *row = err_row_find(err);
-    return row ? row->exit_status : 1;
+    return err_row_find(err)->exit_status;
 }
 
 enum pyr_err err_set(struct pyr_error *reterr, enum pyr_err err, const char *format, ...)

@@ -59,9 +59,7 @@ void histogram_record(struct histogram *histogram, uint64_t value, uint64_t time
     if (histogram->count == 0 || value < histogram->min) {
         histogram->min = value;
     }
-    if (value > histogram->max) {
-        histogram->max = value;
-    }
+    histogram->max = MAX(value, histogram->max);
     histogram->count += times;
     histogram->sum += value * times;
     histogram->buckets[index_of(value)] += times;
@@ -77,9 +75,7 @@ void histogram_merge(struct histogram *histogram, const struct histogram *other)
     if (histogram->count == 0 || other->min < histogram->min) {
         histogram->min = other->min;
     }
-    if (other->max > histogram->max) {
-        histogram->max = other->max;
-    }
+    histogram->max = MAX(other->max, histogram->max);
     histogram->count += other->count;
     histogram->sum += other->sum;
     histogram->too_large += other->too_large;

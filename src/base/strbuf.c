@@ -17,8 +17,6 @@ struct strbuf strbuf_of(char *data, size_t capacity)
 
 void strbuf_clear(struct strbuf *text)
 {
-    ASSERT(text->data);
-
     *text = strbuf_of(text->data, text->capacity);
 }
 

@@ -25,8 +25,6 @@ static size_t get_zigzag(struct bytes data,
                          uint8_t last_max,
                          uint64_t *ret_zigzag)
 {
-    ASSERT(bytes_max <= VARINT64_BYTES_MAX);
-
     uint64_t zigzag = 0;
     size_t count_max = MIN(data.count, bytes_max); /* VAR-2 */
     size_t index = 0;

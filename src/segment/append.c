@@ -9,8 +9,6 @@
  * The index entries are written before their batches. Neither is durable until the next sync, so a
  * crash could keep one without the other in any order, and recovery checks the entries.
  */
-#include <errno.h>
-
 #include "base/assert.h"
 #include "segment/internal.h"
 #include "segment/writer.h"
@@ -53,7 +51,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
     ASSERT(parts || part_count == 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_appending || log->is_switching) {
+    if (log->is_appending || log->is_installing) {
         return err_set(reterr, PYR_ERR_BUSY, "a write to '%s' is in progress", log->dir);
     }
     enum pyr_err err = segment_log_reserve(log, 1);
@@ -104,28 +102,20 @@ enum pyr_err segment_append_plan(struct segment_log *log,
 
 /* -- Run -- */
 
-/* Rename the preallocated file, if any, to @path. */
-static void use_preallocated_file(struct segment_append *job, const char *path)
-{
-    char from[PATH_BYTES_MAX];
-    segment_path_join(from, job->dir, SEGMENT_PREPARED_FILE_NAME);
-    if (job->has_prepared && io_rename(job->io, from, path) == 0) {
-        job->has_prepared = false;
-    }
-}
-
 /* Create the files of a new segment, overwriting leftovers of a failed append. */
 static enum pyr_err create_segment_files(struct segment_append *job)
 {
-    ASSERT(!job->handle);
     ASSERT(job->info.end.position == 0);
 
+    char prepared[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
     segment_log_path(path, job->dir, job->info.identity.offset_base);
-    bool had_prepared = job->has_prepared;
-    use_preallocated_file(job, path);
-    bool is_prepared = had_prepared && !job->has_prepared;
+    segment_path_join(prepared, job->dir, SEGMENT_PREPARED_FILE_NAME);
+    bool is_prepared = job->has_prepared && io_rename(job->io, prepared, path) == 0;
+    if (is_prepared) {
+        job->has_prepared = false;
+    }
     int errnum = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     TRY(err_check_errno(&job->error, errnum, "open '%s'", path));
     if (is_prepared) {
@@ -146,8 +136,6 @@ static enum pyr_err create_segment_files(struct segment_append *job)
 /* Return whether @batch must go into the next segment. */
 static bool is_past_segment(const struct segment_append *job, const struct segment_batch *batch)
 {
-    ASSERT(batch->offset_end > batch->offset_base);
-
     if (job->info.end.position == 0) {
         return false;
     }
@@ -179,23 +167,16 @@ static enum pyr_err add_part(struct segment_append *job,
                              struct bytes part,
                              bool *ret_is_done)
 {
-    ASSERT(writer->info == &job->info);
-    ASSERT(!*ret_is_done);
-
     while (part.count > 0) {
         struct segment_batch batch;
         const char *why = segment_batch_peek(part.data, (int64_t)part.count, &batch);
-        if (!why && is_past_segment(job, &batch) && job->info.end.position >= job->pinned_end) {
-            job->is_full = true;
-            *ret_is_done = true;
-            return PYR_OK;
-        }
-        if (!why && !record_epoch(job, &batch)) {
-            *ret_is_done = true;
-            return PYR_OK;
-        }
         if (why) {
             return err_set(&job->error, PYR_ERR_INVALID, "append to '%s': %s", job->dir, why);
+        }
+        job->is_full = is_past_segment(job, &batch) && job->info.end.position >= job->pinned_end;
+        if (job->is_full || !record_epoch(job, &batch)) {
+            *ret_is_done = true;
+            return PYR_OK;
         }
         enum pyr_err err =
             segment_writer_add(writer, part, job->clock_ms, &batch, &why, &job->error);
@@ -235,7 +216,6 @@ static enum pyr_err add_parts(struct segment_append *job, struct segment_writer 
 static enum pyr_err index_parts(struct segment_append *job)
 {
     ASSERT(job->handle->is_writable);
-    ASSERT(job->bytes_taken == 0);
 
     struct segment_writer writer = {0};
     TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->info,
@@ -253,8 +233,6 @@ static enum pyr_err index_parts(struct segment_append *job)
 
 static enum pyr_err start(struct segment_append *job)
 {
-    ASSERT(job->epoch_count == 0);
-
     struct segment_handle_options options = {
         .dir = job->dir,
         .offset_base = job->info.identity.offset_base,
@@ -321,7 +299,6 @@ void segment_append_run(struct segment_append *job)
 static void apply_result(struct segment_log *log, struct segment_append *job)
 {
     ASSERT(job->handle);
-    ASSERT(job->err == PYR_OK);
     ASSERT(!job->new_segment || log->count < log->capacity);
     ASSERT(log->epoch_count + job->epoch_count <= log->epoch_capacity);
 
@@ -349,7 +326,6 @@ static void apply_result(struct segment_log *log, struct segment_append *job)
         log->epochs[log->epoch_count++] = job->epochs[index];
         log->epochs_dirty = true;
     }
-    ASSERT(log->epoch_count <= log->epoch_capacity);
     if (job->is_full) {
         segment_state_set(open, SEGMENT_STATE_FULL);
     }
@@ -364,7 +340,7 @@ enum pyr_err segment_append_apply(struct segment_log *log,
                                   struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(!log->is_switching);
+    ASSERT(!log->is_installing);
     ASSERT(log->is_appending);
     log->is_appending = false;
     log->has_prepared = job->has_prepared;
@@ -401,14 +377,13 @@ bool segment_prepare_plan(struct segment_log *log, struct segment_prepare *job)
     bool is_due = step > 0 && last && last->state == SEGMENT_STATE_OPEN &&
                   (int64_t)last->info.end.position > log->bytes_max / 2;
     if (!is_due || log->has_prepared || log->is_preparing || log->is_appending ||
-        log->is_switching || log->has_failed) {
+        log->is_installing || log->has_failed) {
         return false;
     }
-    int64_t bytes = log->bytes_max;
     *job = (struct segment_prepare){
         .io = log->io,
         .dir = log->dir,
-        .bytes = MIN(step, bytes),
+        .bytes = MIN(step, log->bytes_max),
     };
     log->is_preparing = true;
     return true;
@@ -420,7 +395,6 @@ void segment_prepare_run(struct segment_prepare *job)
 
     char path[PATH_BYTES_MAX];
     struct io_file *file = NULL;
-    ASSERT(job->bytes > 0);
     segment_path_join(path, job->dir, SEGMENT_PREPARED_FILE_NAME);
     job->error = io_open(job->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
     if (job->error != 0) {

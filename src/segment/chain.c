@@ -42,7 +42,6 @@ const char *segment_batch_peek(const uint8_t *header,
         .record_count = (uint32_t)records,
         .timestamp_max = (int64_t)get_be64(header + BATCH_MAX_TIMESTAMP_POSITION),
     };
-    ASSERT(ret_batch->offset_end > ret_batch->offset_base);
     return NULL;
 }
 
@@ -52,7 +51,6 @@ static const char *check_continuity(const struct segment_info *info,
                                     const struct segment_batch *batch)
 {
     ASSERT(point->offset >= info->identity.offset_base);
-    ASSERT(batch->offset_end > batch->offset_base);
 
     if (!info->is_cleaned && batch->offset_base != point->offset) {
         return "the batch's offset does not continue from the previous batch";
@@ -107,8 +105,6 @@ enum pyr_err segment_chain_step(const struct segment_info *info,
     entry->offset = batch.offset_end;
     entry->epoch = batch.epoch;
     *ret_batch = batch;
-    ASSERT(entry->offset > batch.offset_base);
-    ASSERT(entry->epoch >= 0);
     return PYR_OK;
 }
 

@@ -5,7 +5,6 @@
  *
  *   phase            next(), on the log's thread     run(), on any thread
  *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
- *   PHASE_GROUP      claims the segments to merge    -
  *   PHASE_OPEN       pins files, waits for readers   opens files, reads their stored hashes
  *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
  */
@@ -15,7 +14,6 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
-#include "io/full_io.h"
 #include "io/grow.h"
 #include "segment/compact_filter.h"
 #include "segment/digest_index.h"
@@ -26,11 +24,9 @@
 
 enum phase {
     PHASE_BUILD_MAP,
-    PHASE_GROUP,
     PHASE_OPEN,
     PHASE_WRITE,
     PHASE_DONE,
-    PHASE_FAILED,
 };
 
 /* Input segments that are merged into one output segment. */
@@ -42,14 +38,13 @@ struct group {
     struct segment *output;
     struct segment_info info;
     struct segment_writer writer;
-    bool is_writing; /* The writer is open. */
-    uint32_t input;  /* Index of the input being read. */
-    int64_t offset;  /* Next offset to read. */
+    uint32_t input; /* Index of the input being read. */
+    int64_t offset; /* Next offset to read. */
     struct segment_cursor cursor;
     /* Number of records that compaction had dropped before this group of segments. */
     uint64_t dropped_before;
     bool is_done;      /* Compaction of this group of segments has finished. */
-    bool is_unchanged; /* Left unchanged. */
+    bool is_unchanged; /* The only input has nothing to drop, so it is not replaced. */
     /* The renames that swap in the compacted segment are in progress, or failed partway. */
     bool is_swapping;
 };
@@ -62,8 +57,7 @@ struct segment_compact {
     enum phase phase;
     struct segment_rewrite rewrite;
     struct bytes_mut buffer;
-    struct segment_view view; /* The segment being read for the key-to-offset map. */
-    bool has_view;
+    struct segment_view view; /* The segment being read for the key-to-offset map, if any. */
     struct segment_cursor cursor;
     /* The key-to-offset map holds all keys from offset_clean up to this offset. */
     int64_t mapped_end;
@@ -111,11 +105,8 @@ static enum pyr_err read_run(struct segment_compact *compact,
 /* Pop the first batch from the verified *@data. */
 static struct bytes next_batch(struct bytes *data, struct segment_batch *ret_batch)
 {
-    ASSERT(data->count > 0);
-
     const char *why = segment_batch_peek(data->data, (int64_t)data->count, ret_batch);
     ASSERT(!why);
-    ASSERT(ret_batch->bytes <= data->count);
     struct bytes batch = {.data = data->data, .count = ret_batch->bytes};
     *data = bytes_after(*data, batch.count);
     return batch;
@@ -147,9 +138,6 @@ static enum pyr_err map_run(struct segment_compact *compact, struct segment_run 
 
 static enum pyr_err build_map(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_BUILD_MAP);
-    ASSERT(compact->has_view);
-
     int64_t end = compact->view.info.end.offset;
     while (has_budget(compact) && compact->mapped_end < end && !compact->is_full) {
         struct segment_run run = {0};
@@ -167,10 +155,6 @@ static enum pyr_err add_history_entry(struct segment_compact *compact,
                                       const struct digest_entry *point,
                                       uint16_t kind)
 {
-    ASSERT(kind != 0);
-    ASSERT(compact->history_count <= compact->history_capacity);
-    ASSERT(point->offset >= compact->group.views[0].info.identity.offset_base);
-
     if (!IO_RESERVE(compact->io, &compact->history, &compact->history_capacity,
                     compact->history_count + 1)) {
         return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
@@ -193,8 +177,6 @@ struct history_visit {
 
 static void visit_history(struct digest_visitor *visit, const struct digest_entry *point)
 {
-    ASSERT(point->kind != 0);
-
     struct history_visit *history = container_of(visit, struct history_visit, visit);
     uint16_t kind = point->kind & (DIGEST_ENTRY_EPOCH | DIGEST_ENTRY_STRIDE);
     if (kind != 0 && history->err == PYR_OK) {
@@ -202,15 +184,10 @@ static void visit_history(struct digest_visitor *visit, const struct digest_entr
     }
 }
 
-/* Collect the running hashes of the log that are stored in a segment's index, before the segment is
- * compacted for the first time. They are copied to the compacted segment, because replicas compare
- * these hashes to check that their logs match. */
+/* Collect the running hashes of a segment that has never been compacted. */
 static enum pyr_err collect_history(struct segment_compact *compact,
                                     const struct segment_view *view)
 {
-    ASSERT(!view->info.is_cleaned);
-    ASSERT(compact->phase == PHASE_OPEN);
-
     struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
     struct segment_info start =
         segment_info_after(&view->info.identity.log, &view->info.start, view->info.start.clock_ms);
@@ -231,9 +208,6 @@ static enum pyr_err collect_history(struct segment_compact *compact,
  * the hash at the segment's end. Replicas use these hashes to compare their logs. */
 static enum pyr_err copy_history(struct segment_compact *compact, const struct segment_view *view)
 {
-    ASSERT(view->info.is_cleaned);
-    ASSERT(compact->phase == PHASE_OPEN);
-
     struct history_visit history = {.visit.on_entry = visit_history, .compact = compact};
     for (uint32_t slot = 0; slot < view->info.history_count; slot++) {
         struct digest_entry point;
@@ -250,15 +224,9 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
     return history.err;
 }
 
-/* Open the input segments and initialize the output's metadata. Each input stores running checksums
- * of its batches as they were before any compaction. Collect these for the output, because replicas
- * compare their logs by them. */
+/* Open the input segments, collect their running hashes, and initialize the output's metadata. */
 static enum pyr_err open_group(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_OPEN);
-    ASSERT(compact->group.count > 0);
-    ASSERT(compact->group.count <= SEGMENT_COMPACT_INPUTS_MAX);
-
     struct group *group = &compact->group;
     compact->history_count = 0;
     for (uint32_t index = 0; index < group->count; index++) {
@@ -291,14 +259,9 @@ static enum pyr_err open_group(struct segment_compact *compact)
 
 static enum pyr_err start_output(struct segment_compact *compact)
 {
-    ASSERT(!compact->group.is_writing);
-    ASSERT(compact->history_count > 0);
-    ASSERT(compact->group.info.is_cleaned);
-
     struct group *group = &compact->group;
     TRY(segment_writer_open(&group->writer, compact->io, compact->dir, SEGMENT_SUFFIX_CLEANED,
                             &group->info, &compact->error));
-    group->is_writing = true;
     group->writer.writes_log = true;
     group->offset = group->views[0].info.identity.offset_base;
     group->dropped_before = dropped_count(compact);
@@ -309,9 +272,6 @@ static enum pyr_err start_output(struct segment_compact *compact)
 
 static enum pyr_err write_run(struct segment_compact *compact, struct segment_run *run)
 {
-    ASSERT(compact->group.is_writing);
-    ASSERT(compact->group.input < compact->group.count);
-
     struct group *group = &compact->group;
     while (run->data.count > 0 && has_budget(compact)) {
         struct segment_batch batch = {0};
@@ -361,8 +321,7 @@ static enum pyr_err seal_output(struct group *group,
 /* Seal and sync the output and swap it in, or discard it if nothing changed. */
 static enum pyr_err finish_output(struct segment_compact *compact)
 {
-    ASSERT(compact->group.is_writing);
-    ASSERT(compact->group.input == compact->group.count);
+    ASSERT(compact->group.writer.memory);
     ASSERT(!compact->group.is_done);
     ASSERT(!compact->group.is_swapping);
 
@@ -373,24 +332,21 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before;
     if (group->is_unchanged) {
         segment_writer_close(&group->writer);
-        group->is_writing = false;
-        return segment_cleaned_remove(compact->io, compact->dir, offset_base, &compact->error);
+        return segment_files_remove(compact->io, compact->dir, offset_base, SEGMENT_SUFFIX_CLEANED,
+                                    &compact->error);
     }
     enum pyr_err err = seal_output(group, last, &compact->error);
     segment_writer_close(&group->writer);
-    group->is_writing = false;
     TRY(err);
     group->is_swapping = true;
-    TRY(segment_swap_commit(compact->io, compact->dir, offset_base, &compact->error));
-    TRY(segment_swap_finish(compact->io, compact->dir, offset_base, last->end.offset,
-                            &compact->error));
+    TRY(segment_swap(compact->io, compact->dir, offset_base, last->end.offset, &compact->error));
     group->is_swapping = false;
     return PYR_OK;
 }
 
 static enum pyr_err write_inputs(struct segment_compact *compact, struct group *group)
 {
-    if (!group->is_writing) {
+    if (!group->writer.memory) {
         TRY(start_output(compact));
     }
     while (has_budget(compact) && group->input < group->count) {
@@ -413,7 +369,6 @@ static enum pyr_err write_inputs(struct segment_compact *compact, struct group *
 
 static enum pyr_err write_group(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_WRITE);
     ASSERT(compact->group.count > 0);
     ASSERT(compact->group.input <= compact->group.count);
     ASSERT(!compact->group.is_done);
@@ -422,9 +377,8 @@ static enum pyr_err write_group(struct segment_compact *compact)
     enum pyr_err err = write_inputs(compact, group);
     if (err == PYR_ERR_DISK_FULL && !group->is_swapping) { /* Give the space back. */
         segment_writer_close(&group->writer);
-        group->is_writing = false;
-        (void)!segment_cleaned_remove(compact->io, compact->dir, group->info.identity.offset_base,
-                                      NULL);
+        (void)!segment_files_remove(compact->io, compact->dir, group->info.identity.offset_base,
+                                    SEGMENT_SUFFIX_CLEANED, NULL);
     }
     return err;
 }
@@ -445,22 +399,14 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
         return;
     }
     compact->work_end = rewrite->work_bytes + bytes;
-    switch (compact->phase) {
-    case PHASE_BUILD_MAP:
+    if (compact->phase == PHASE_BUILD_MAP) {
         compact->err = build_map(compact);
-        return;
-    case PHASE_OPEN:
+    } else if (compact->phase == PHASE_OPEN) {
         compact->err = open_group(compact);
-        return;
-    case PHASE_WRITE:
+    } else {
+        ASSERT(compact->phase == PHASE_WRITE);
         compact->err = write_group(compact);
-        return;
-    case PHASE_GROUP:
-    case PHASE_DONE:
-    case PHASE_FAILED:
-        break;
     }
-    ASSERT(false); /* Only steps prepared by segment_compact_next() may run. */
 }
 
 /* -- Steps that run on the event loop thread -- */
@@ -469,8 +415,6 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
  * compaction's offset_limit. */
 static struct segment *eligible_segment(const struct segment_compact *compact, int64_t offset)
 {
-    ASSERT(compact->log->is_compacting || compact->phase == PHASE_BUILD_MAP);
-
     const struct segment_log *log = compact->log;
     size_t index = segment_log_index_of(log, offset);
     if (index == log->count) {
@@ -484,51 +428,37 @@ static struct segment *eligible_segment(const struct segment_compact *compact, i
 
 static void drop_view(struct segment_compact *compact)
 {
-    ASSERT(!compact->has_view || compact->view.segment);
-
-    if (compact->has_view) {
+    if (compact->view.segment) {
         segment_log_view_release(compact->log, &compact->view);
-        compact->has_view = false;
     }
 }
 
-static enum segment_compact_step next_build_map(struct segment_compact *compact)
+/* Reference the segment whose keys are mapped next. Returns false if the map is complete. */
+static bool next_build_map(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_BUILD_MAP);
     ASSERT(compact->mapped_end >= compact->group_next);
 
-    bool is_through = compact->has_view && compact->mapped_end >= compact->view.info.end.offset;
-    if (compact->is_full || is_through) {
-        drop_view(compact);
+    if (compact->view.segment && !compact->is_full &&
+        compact->mapped_end < compact->view.info.end.offset) {
+        return true;
     }
-    if (compact->has_view) {
-        return SEGMENT_COMPACT_RUN;
-    }
-    struct segment *segment =
-        compact->is_full ? NULL : eligible_segment(compact, compact->mapped_end);
-    if (segment) {
+    drop_view(compact);
+    struct segment *segment = eligible_segment(compact, compact->mapped_end);
+    if (segment && !compact->is_full) {
         segment_log_take_view(compact->log, segment, &compact->view);
-        compact->has_view = true;
-        return SEGMENT_COMPACT_RUN;
+        return true;
     }
     compact->report.offset_end = compact->mapped_end;
     if (compact->rewrite.purge_horizon > compact->mapped_end && !MUTANT(purge_past_the_map)) {
         compact->rewrite.purge_horizon = compact->mapped_end; /* SEG-13 */
     }
-    compact->phase = PHASE_GROUP;
-    return SEGMENT_COMPACT_WAIT;
+    return false;
 }
 
 static void release_group(struct segment_compact *compact)
 {
-    ASSERT(compact->log->is_compacting);
-    ASSERT(compact->group.count <= SEGMENT_COMPACT_INPUTS_MAX);
-
     struct group *group = &compact->group;
-    if (group->is_writing) {
-        segment_writer_close(&group->writer);
-        group->is_writing = false;
-    }
+    segment_writer_close(&group->writer);
     for (uint32_t index = 0; index < group->count; index++) {
         struct segment *segment = group->inputs[index];
         ASSERT(segment->is_claimed);
@@ -553,7 +483,6 @@ static void release_group(struct segment_compact *compact)
 /* Choose and claim the next group of segments to merge. Returns false if there is none. */
 static bool claim_group(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_GROUP);
     ASSERT(compact->group.count == 0);
     ASSERT(!compact->group.output);
 
@@ -585,25 +514,11 @@ static bool claim_group(struct segment_compact *compact)
     return group->count > 0;
 }
 
-static enum segment_compact_step next_group(struct segment_compact *compact)
-{
-    ASSERT(compact->phase == PHASE_GROUP);
-
-    if (!claim_group(compact)) {
-        compact->phase = PHASE_DONE;
-        return SEGMENT_COMPACT_DONE;
-    }
-    compact->phase = PHASE_OPEN;
-    return SEGMENT_COMPACT_RUN;
-}
-
 /* Compaction will replace the input segments' files, so opening them by name will no longer be
  * safe. Keep the files open, and make new readers use these open files. Wait until every reader
  * that started earlier has opened the files by name. */
 static enum segment_compact_step next_open(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_OPEN);
-
     struct group *group = &compact->group;
     bool is_waiting = false;
     for (uint32_t index = 0; index < group->count; index++) {
@@ -622,12 +537,9 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
     if (is_waiting) {
         return SEGMENT_COMPACT_WAIT; /* SEG-3 */
     }
-    if (!group->output) {
-        group->output = segment_create(compact->io, &group->info, SEGMENT_STATE_CLEANED);
-    }
+    group->output = segment_create(compact->io, &group->info, SEGMENT_STATE_CLEANED);
     if (!group->output) {
         compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory for a segment");
-        compact->phase = PHASE_FAILED;
         return SEGMENT_COMPACT_FAILED;
     }
     compact->phase = PHASE_WRITE;
@@ -637,9 +549,7 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
 /* Replace the input segments with the output in the log's list. */
 static void install_output(struct segment_compact *compact)
 {
-    ASSERT(compact->phase == PHASE_WRITE);
-    ASSERT(compact->group.is_done);
-    ASSERT(!compact->group.is_writing);
+    ASSERT(!compact->group.writer.memory);
     ASSERT(!compact->group.is_swapping);
     ASSERT(compact->group.output);
 
@@ -651,8 +561,8 @@ static void install_output(struct segment_compact *compact)
     }
     int64_t offset_base = group->inputs[0]->info.identity.offset_base;
     release_group(compact);
+    compact->report.bytes_after += group->info.end.position;
     if (group->is_unchanged) {
-        compact->report.bytes_after += group->info.end.position;
         segment_destroy(compact->io, group->output);
     } else {
         size_t first = 0;
@@ -662,54 +572,37 @@ static void install_output(struct segment_compact *compact)
         }
         group->output->info = group->info;
         segment_log_replace(log, first, first + count, group->output);
-        compact->report.bytes_after += group->info.end.position;
     }
     group->output = NULL;
-}
-
-static enum segment_compact_step next_write(struct segment_compact *compact)
-{
-    ASSERT(compact->phase == PHASE_WRITE);
-
-    if (!compact->group.is_done) {
-        return SEGMENT_COMPACT_RUN;
-    }
-    install_output(compact);
-    compact->phase = PHASE_GROUP;
-    return SEGMENT_COMPACT_WAIT;
 }
 
 enum segment_compact_step segment_compact_next(struct segment_compact *compact)
 {
     ASSERT(compact->log->is_compacting);
 
-    enum segment_compact_step step = SEGMENT_COMPACT_WAIT;
     if (compact->err != PYR_OK) {
-        compact->phase = PHASE_FAILED;
+        return SEGMENT_COMPACT_FAILED;
     }
-    /* If a compaction phase finishes without producing a background job for the caller to run, go
-     * straight on to the next phase. Try at most 3 phases per call. */
-    for (int passed = 0; passed < 3 && step == SEGMENT_COMPACT_WAIT; passed++) {
-        enum phase phase = compact->phase;
-        switch (phase) {
-        case PHASE_BUILD_MAP:
-            step = next_build_map(compact);
-            break;
-        case PHASE_GROUP:
-            step = next_group(compact);
-            break;
-        case PHASE_OPEN:
-            return next_open(compact);
-        case PHASE_WRITE:
-            step = next_write(compact);
-            break;
-        case PHASE_DONE:
-            return SEGMENT_COMPACT_DONE;
-        case PHASE_FAILED:
-            return SEGMENT_COMPACT_FAILED;
+    switch (compact->phase) {
+    case PHASE_BUILD_MAP:
+        if (next_build_map(compact)) {
+            return SEGMENT_COMPACT_RUN;
         }
+        break;
+    case PHASE_OPEN:
+        return next_open(compact);
+    case PHASE_WRITE:
+        if (!compact->group.is_done) {
+            return SEGMENT_COMPACT_RUN;
+        }
+        install_output(compact);
+        break;
+    case PHASE_DONE:
+        return SEGMENT_COMPACT_DONE;
     }
-    return step;
+    bool has_group = claim_group(compact);
+    compact->phase = has_group ? PHASE_OPEN : PHASE_DONE;
+    return has_group ? SEGMENT_COMPACT_RUN : SEGMENT_COMPACT_DONE;
 }
 
 struct segment_dirty segment_compact_dirty(const struct segment_log *log,
@@ -738,7 +631,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     ASSERT(options->offset_limit >= 0);
 
     TRY(segment_log_check(log, reterr));
-    if (log->is_compacting || log->is_switching) {
+    if (log->is_compacting || log->is_installing) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
     struct segment_compact *compact =

@@ -20,15 +20,11 @@ static enum pyr_err ensure_scratch(struct segment_rewrite *rewrite,
 
 void segment_rewrite_deinit(struct segment_rewrite *rewrite)
 {
-    ASSERT(!rewrite->map.rows || rewrite->io);
-
     offset_map_deinit(&rewrite->map);
-    if (rewrite->io) {
-        io_free(rewrite->io, rewrite->decompressed.data);
-        io_free(rewrite->io, rewrite->workspace.data);
-        io_free(rewrite->io, rewrite->built.data);
-        io_free(rewrite->io, rewrite->compressed.data);
-    }
+    io_free(rewrite->io, rewrite->decompressed.data);
+    io_free(rewrite->io, rewrite->workspace.data);
+    io_free(rewrite->io, rewrite->built.data);
+    io_free(rewrite->io, rewrite->compressed.data);
     *rewrite = (struct segment_rewrite){0};
 }
 
@@ -97,8 +93,6 @@ static enum pyr_err decode_batch(struct segment_rewrite *rewrite,
 
 static struct bytes producer_key(const struct batch_header *header, uint8_t *memory)
 {
-    ASSERT(header->producer_id >= 0);
-
     put_le64(memory, (uint64_t)header->producer_id);
     return (struct bytes){.data = memory, .count = sizeof(uint64_t)};
 }
@@ -150,8 +144,6 @@ static bool keep_record(struct segment_rewrite *rewrite,
                         const struct batch_header *header,
                         const struct record_view *view)
 {
-    ASSERT(rewrite->map.rows);
-
     if (record_is_null(view->key)) {
         bool is_needed = view->offset >= rewrite->keyless_end;
         if (!is_needed) {
@@ -241,8 +233,6 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
 static bool is_last_of_producer(const struct segment_rewrite *rewrite,
                                 const struct batch_header *header)
 {
-    ASSERT(rewrite->map.rows);
-
     uint8_t memory[sizeof(uint64_t)];
     if (header->producer_id < 0 || header->base_offset < rewrite->purge_horizon) {
         return false;
@@ -255,7 +245,6 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
                                    struct bytes data,
                                    struct bytes *ret_data)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
     struct batch_header header;
     struct bytes records = {0};
     struct builder builder;

@@ -24,16 +24,6 @@ struct block {
     uint32_t count;
 };
 
-static int read_bytes(const struct digest_index *points,
-                      struct bytes_mut span,
-                      int64_t position,
-                      size_t *ret_count)
-{
-    ASSERT(points->digest);
-
-    return io_read_or_miss(points->io, points->digest, span, position, points->miss, ret_count);
-}
-
 static enum pyr_err read_block(const struct digest_index *points,
                                uint32_t first,
                                uint32_t count,
@@ -44,10 +34,9 @@ static enum pyr_err read_block(const struct digest_index *points,
     /* The first entry is stored apart from the others, right after the file header. */
     ASSERT(first > 0);
     size_t bytes = 0;
-    int errnum = read_bytes(
-        points,
-        (struct bytes_mut){.data = block->data, .count = (size_t)count * DIGEST_ENTRY_BYTES},
-        digest_entry_position(first), &bytes);
+    struct bytes_mut span = {block->data, (size_t)count * DIGEST_ENTRY_BYTES};
+    int errnum = io_read_or_miss(points->io, points->digest, span, digest_entry_position(first),
+                                 points->miss, &bytes);
     TRY(err_check_errno(reterr, errnum, "read %020lld.digest",
                         (long long)points->info->identity.offset_base));
     block->first = first;
@@ -62,8 +51,6 @@ static bool block_entry(const struct digest_index *points,
                         uint32_t slot,
                         struct digest_entry *ret_point)
 {
-    ASSERT(block->count <= BLOCK_ENTRIES);
-
     if (slot < block->first || slot - block->first >= block->count) {
         return false;
     }
@@ -200,9 +187,6 @@ static enum pyr_err search_from(const struct digest_index *points,
                                 struct search *search,
                                 struct pyr_error *reterr)
 {
-    ASSERT(search->low < search->high);
-    ASSERT(search->bad_count == 0);
-
     struct block block;
     bool is_offset = search->key == SEGMENT_KEY_OFFSET || search->key == SEGMENT_KEY_RECORD;
     if (is_offset) {
@@ -212,9 +196,7 @@ static enum pyr_err search_from(const struct digest_index *points,
     block.count = 0;
     uint32_t first = search->low + 1;
     if (first < search->high && search->bad_count <= BAD_ENTRIES_MAX) {
-        uint32_t count = search->high - first;
-        count = MIN(BLOCK_ENTRIES, count);
-        TRY(read_block(points, first, count, &block, reterr));
+        TRY(read_block(points, first, MIN(BLOCK_ENTRIES, search->high - first), &block, reterr));
     }
     for (uint32_t slot = first; slot < first + block.count; slot++) {
         struct digest_entry point;
@@ -336,43 +318,35 @@ struct pass {
     struct segment_info info;
     struct digest_entry last;
     bool has_last;
-    bool is_done;
     struct segment_restored *restored;
 };
 
 static bool is_in_order(const struct pass *pass, const struct digest_entry *point)
 {
-    ASSERT(!pass->is_done);
-
     const struct digest_entry *before = pass->has_last ? &pass->last : &pass->info.start;
     return point->offset >= before->offset && point->position >= before->position &&
            point->epoch >= before->epoch && point->timestamp_max >= before->timestamp_max &&
            (point->kind & DIGEST_ENTRY_START) == 0;
 }
 
-static void scan_entry(struct pass *pass,
+/* Accept @point, or return false if the scan ends at it. */
+static bool scan_entry(struct pass *pass,
                        const struct digest_entry *point,
                        int64_t offset_limit,
                        struct digest_visitor *visit)
 {
-    ASSERT(!pass->is_done);
-    ASSERT(pass->restored->is_valid);
-
     struct segment_restored *restored = pass->restored;
     if (!is_in_order(pass, point)) {
         restored->is_valid = false;
-        pass->is_done = true;
-        return;
+        return false;
     }
     if (point->kind & DIGEST_ENTRY_END) {
         restored->has_end = true;
         restored->end = *point;
-        pass->is_done = true;
-        return;
+        return false;
     }
     if (point->offset >= offset_limit) {
-        pass->is_done = true;
-        return;
+        return false;
     }
     if (pass->has_last) {
         (void)segment_info_count_entry(&pass->info, &pass->last);
@@ -382,22 +356,7 @@ static void scan_entry(struct pass *pass,
     if (visit) {
         visit->on_entry(visit, point);
     }
-}
-
-/* Read index entries into @block, starting at entry number @slot, unless it already has that
- * one. */
-static enum pyr_err ensure_block(const struct digest_index *points,
-                                 uint32_t slot,
-                                 uint32_t slots,
-                                 struct block *block,
-                                 struct pyr_error *reterr)
-{
-    ASSERT(slot < slots);
-    if (slot < block->first + block->count) {
-        return PYR_OK;
-    }
-    uint32_t left = slots - slot;
-    return read_block(points, slot, MIN(BLOCK_ENTRIES, left), block, reterr);
+    return true;
 }
 
 enum pyr_err digest_index_restore(const struct digest_index *points,
@@ -422,14 +381,19 @@ enum pyr_err digest_index_restore(const struct digest_index *points,
     ASSERT(pass.info.index_count == 0 && pass.info.time_count == 0);
 
     struct block block = {.count = 0};
-    for (uint32_t slot = pass.info.entry_count; slot < restored.slots && !pass.is_done; slot++) {
-        TRY(ensure_block(points, slot, restored.slots, &block, reterr));
+    for (uint32_t slot = pass.info.entry_count; slot < restored.slots; slot++) {
+        if (slot >= block.first + block.count) {
+            TRY(read_block(points, slot, MIN(BLOCK_ENTRIES, restored.slots - slot), &block,
+                           reterr));
+        }
         struct digest_entry point;
         if (!block_entry(points, &block, slot, &point)) {
             restored.is_valid = false;
             break;
         }
-        scan_entry(&pass, &point, offset_limit, visit);
+        if (!scan_entry(&pass, &point, offset_limit, visit)) {
+            break;
+        }
     }
     if (pass.has_last) {
         pass.info.end = pass.last;

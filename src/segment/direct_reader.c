@@ -2,7 +2,6 @@
 #include "segment/direct_reader.h"
 
 #include <errno.h>
-#include <inttypes.h>
 
 #include "base/assert.h"
 #include "io/full_io.h"
@@ -40,9 +39,6 @@ void direct_reader_close(struct direct_reader *reader, struct io *io)
 /* Fill the buffer, starting at the block that contains @position. */
 static int fill_buffer(struct direct_reader *reader, struct io *io, int64_t position)
 {
-    ASSERT(reader->file);
-    ASSERT(position < reader->position_end);
-
     uint64_t first = align_down((uint64_t)position, BLOCK_BYTES);
     uint64_t wanted = align_up((uint64_t)reader->position_end - first, BLOCK_BYTES);
     struct bytes_mut span = reader->buffer;
@@ -53,34 +49,28 @@ static int fill_buffer(struct direct_reader *reader, struct io *io, int64_t posi
     uint64_t true_bytes = (uint64_t)reader->position_end - first;
     reader->position = (int64_t)first;
     reader->count = got < true_bytes ? got : (size_t)true_bytes;
-    reader->bytes_read += reader->count;
     return 0;
 }
 
-int direct_reader_read(struct direct_reader *reader,
-                       struct io *io,
-                       struct bytes_mut span,
-                       int64_t position,
-                       size_t *ret_count)
+/* Read @span at @position. *@ret_count is short only at the end of the data. */
+static int read_through_buffer(struct direct_reader *reader,
+                               struct io *io,
+                               struct bytes_mut span,
+                               int64_t position,
+                               size_t *ret_count)
 {
-    ASSERT(reader->file);
-    ASSERT(position >= 0);
-    ASSERT(span.data);
-
     size_t done = 0;
     while (done < span.count && position + (int64_t)done < reader->position_end) {
         int64_t at = position + (int64_t)done;
         bool is_inside = at >= reader->position && at < reader->position + (int64_t)reader->count;
-        int errnum = is_inside ? 0 : fill_buffer(reader, io, at);
-        if (errnum != 0) {
-            return errnum;
+        if (!is_inside) {
+            TRY_ERRNO(fill_buffer(reader, io, at));
         }
         if (at >= reader->position + (int64_t)reader->count) {
             break; /* The file is shorter than expected. */
         }
         size_t skipped = (size_t)(at - reader->position);
-        size_t count = reader->count - skipped;
-        count = MIN(count, span.count - done);
+        size_t count = MIN(reader->count - skipped, span.count - done);
         memcpy(span.data + done, reader->buffer.data + skipped, count);
         done += count;
     }
@@ -132,7 +122,7 @@ int segment_view_read_raw(const struct segment_view *view,
 
     if (view->direct_reader &&
         !(view->direct_reader->uses_page_cache && is_cached(view, position, span.count))) {
-        return direct_reader_read(view->direct_reader, view->io, span, position, ret_count);
+        return read_through_buffer(view->direct_reader, view->io, span, position, ret_count);
     }
     return io_read_or_miss(view->io, view->handle->log, span, position, view->miss, ret_count);
 }

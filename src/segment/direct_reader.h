@@ -26,7 +26,6 @@ struct direct_reader {
     int64_t position;        /* File position of the buffered data. */
     size_t count;            /* Bytes buffered. */
     int64_t position_end;    /* Never read at or past this position. */
-    uint64_t bytes_read;     /* Total read from files. */
     bool uses_page_cache;    /* Use the page cache for data that is already there. */
 };
 
@@ -38,14 +37,6 @@ MUST_CHECK enum pyr_err direct_reader_open(struct direct_reader *reader,
 
 /** Close the file if it is open, keeping the buffered data. Blocks. */
 void direct_reader_close(struct direct_reader *reader, struct io *io);
-
-/** Read @span at @position. *@ret_count is short only at the end of the data. Blocks. Returns 0 or
- * an errno value. */
-MUST_CHECK int direct_reader_read(struct direct_reader *reader,
-                                  struct io *io,
-                                  struct bytes_mut span,
-                                  int64_t position,
-                                  size_t *ret_count);
 
 /** Read like segment_view_read, but without adding to the page cache. Uncached data goes through
  * the block-aligned buffer @buffer. Blocks. */

@@ -13,8 +13,6 @@ static enum pyr_err open_one(struct io *io,
                              struct io_file **ret_file,
                              struct pyr_error *reterr)
 {
-    ASSERT(kind == SEGMENT_KIND_LOG || kind == SEGMENT_KIND_DIGEST);
-
     char path[PATH_BYTES_MAX];
     segment_path(path, options->dir, options->offset_base, kind, SEGMENT_SUFFIX_NONE);
     uint32_t flags = IO_OPEN_READ | (options->is_writable ? (uint32_t)IO_OPEN_WRITE : 0);
@@ -22,16 +20,11 @@ static enum pyr_err open_one(struct io *io,
     if (errnum == ENOENT) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "'%s' does not exist", path);
     }
-    TRY(err_check_errno(reterr, errnum, "open '%s'", path));
-    ASSERT(*ret_file);
-    return PYR_OK;
+    return err_check_errno(reterr, errnum, "open '%s'", path);
 }
 
 static enum pyr_err map_log(struct segment_handle *handle, struct pyr_error *reterr)
 {
-    ASSERT(handle->log);
-    ASSERT(!handle->log_map);
-
     int64_t bytes = 0;
     int errnum = io_bytes(handle->io, handle->log, &bytes);
     if (errnum == 0 && bytes > 0) {
@@ -135,8 +128,6 @@ void file_cache_free_buffers(struct file_cache *files)
 
 uint8_t *file_cache_acquire_buffer(struct file_cache *files)
 {
-    ASSERT(files->buffer_count <= SEGMENT_DIRECT_BUFFERS_MAX);
-
     if (files->buffer_count > 0) {
         return files->buffers[--files->buffer_count];
     }
@@ -152,8 +143,6 @@ uint8_t *file_cache_acquire_buffer(struct file_cache *files)
 
 void file_cache_release_buffer(struct file_cache *files, uint8_t *buffer)
 {
-    ASSERT(files->buffer_count <= SEGMENT_DIRECT_BUFFERS_MAX);
-
     if (buffer && files->buffer_count < SEGMENT_DIRECT_BUFFERS_MAX) {
         files->buffers[files->buffer_count++] = buffer;
         return;

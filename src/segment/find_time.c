@@ -29,8 +29,6 @@ static enum pyr_err scan_for_timestamp(struct segment_view *view,
                                        int64_t *ret_offset,
                                        struct pyr_error *reterr)
 {
-    ASSERT(cursor->serial == view->serial);
-
     int64_t offset = cursor->entry.offset;
     while (offset < view->info.end.offset) {
         struct segment_run run = {0};

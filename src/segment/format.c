@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/format.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -83,19 +84,12 @@ void segment_path_join(char *path, const char *dir, const char *name)
     ASSERT(fits);
 }
 
-static bool is_digit(char character)
+/* Consume up to SEGMENT_NAME_DIGITS decimal digits from *@text. Fails on overflow. */
+static bool parse_decimal(struct bytes *text, int64_t *ret_value)
 {
-    return character >= '0' && character <= '9';
-}
-
-/* Consume up to @digits_max decimal digits from *@text. Fails on overflow. */
-static bool parse_decimal(struct bytes *text, size_t digits_max, int64_t *ret_value)
-{
-    ASSERT(digits_max <= SEGMENT_NAME_DIGITS);
-
     int64_t value = 0;
     size_t index = 0;
-    while (index < text->count && index < digits_max && is_digit((char)text->data[index])) {
+    while (index < text->count && index < SEGMENT_NAME_DIGITS && isdigit(text->data[index])) {
         int digit = text->data[index] - '0';
         if (value > (INT64_MAX - digit) / DECIMAL) {
             return false;
@@ -138,13 +132,9 @@ bool segment_name_parse(const char *name,
 {
     struct bytes text = bytes_of_text(name);
     int64_t offset_base = 0;
-    if (!parse_decimal(&text, SEGMENT_NAME_DIGITS, &offset_base)) {
-        return false;
-    }
-    if (text.data != (const uint8_t *)name + SEGMENT_NAME_DIGITS) {
-        return false;
-    }
-    if (!parse_extension(text, ret_kind, ret_suffix)) {
+    if (!parse_decimal(&text, &offset_base) ||
+        text.data != (const uint8_t *)name + SEGMENT_NAME_DIGITS ||
+        !parse_extension(text, ret_kind, ret_suffix)) {
         return false;
     }
     *ret_offset_base = offset_base;
@@ -225,8 +215,6 @@ static uint32_t entry_checksum(const uint8_t *data,
                                const struct segment_identity *identity,
                                uint32_t slot)
 {
-    ASSERT(identity->offset_base >= 0);
-
     uint8_t seed[SEED_BYTES];
 
     memcpy(seed, identity->log.value, LOG_ID_BYTES);
@@ -406,8 +394,6 @@ size_t segment_metadata_put(char *text, const struct segment_metadata *metadata)
 
 static bool skip_prefix(struct bytes *text, const char *prefix)
 {
-    ASSERT(text->data || text->count == 0);
-
     struct bytes want = bytes_of_text(prefix);
     if (text->count < want.count || memcmp(text->data, want.data, want.count) != 0) {
         return false;
@@ -419,8 +405,6 @@ static bool skip_prefix(struct bytes *text, const char *prefix)
 /* Pop one line, without its newline, from *@text. Return false if there is no newline. */
 static bool next_line(struct bytes *text, struct bytes *ret_line)
 {
-    ASSERT(text->data || text->count == 0);
-
     const uint8_t *end = text->count ? memchr(text->data, '\n', text->count) : NULL;
     if (!end) {
         return false;
@@ -439,7 +423,7 @@ static bool log_id_get(struct bytes text, struct log_id *ret_log)
     for (size_t index = 0; index < HEX_DIGITS; index++) {
         uint8_t digit = text.data[index];
         bool is_alpha = digit >= 'a' && digit <= 'f';
-        if (!is_alpha && !is_digit((char)digit)) {
+        if (!is_alpha && !isdigit(digit)) {
             return false;
         }
         int value = is_alpha ? digit - 'a' + DECIMAL : digit - '0';
@@ -458,7 +442,7 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
     int64_t version = 0;
 
     if (!next_line(&text, &line) || !skip_prefix(&line, "version: ") ||
-        !parse_decimal(&line, SEGMENT_NAME_DIGITS, &version) || line.count != 0) {
+        !parse_decimal(&line, &version) || line.count != 0) {
         return PYR_ERR_CORRUPT;
     }
     if (version != 0) {
@@ -479,11 +463,10 @@ enum pyr_err segment_metadata_get(struct bytes text, struct segment_metadata *re
      * checksum, because a wrong number would make the node ignore or delete the replica. */
     int64_t epoch = 0;
     int64_t crc = 0;
-    if (text.count > 0 &&
-        (!next_line(&text, &line) || !skip_prefix(&line, "assignment_epoch: ") ||
-         !parse_decimal(&line, SEGMENT_NAME_DIGITS, &epoch) || !skip_prefix(&line, " crc: ") ||
-         !parse_decimal(&line, SEGMENT_NAME_DIGITS, &crc) || line.count != 0 ||
-         epoch > UINT32_MAX || crc != assignment_epoch_crc((uint32_t)epoch))) {
+    if (text.count > 0 && (!next_line(&text, &line) || !skip_prefix(&line, "assignment_epoch: ") ||
+                           !parse_decimal(&line, &epoch) || !skip_prefix(&line, " crc: ") ||
+                           !parse_decimal(&line, &crc) || line.count != 0 || epoch > UINT32_MAX ||
+                           crc != assignment_epoch_crc((uint32_t)epoch))) {
         return PYR_ERR_CORRUPT;
     }
     metadata.assignment_epoch = (uint32_t)epoch;

@@ -354,7 +354,8 @@ void segment_install_discard(struct segment_install *install)
          index++) {
         if (install->segments[index]) {
             int64_t base = install->segments[index]->info.identity.offset_base;
-            (void)!segment_cleaned_remove(install->io, install->dir, base, NULL);
+            (void)!segment_files_remove(install->io, install->dir, base, SEGMENT_SUFFIX_CLEANED,
+                                        NULL);
         }
     }
 }
@@ -375,15 +376,14 @@ enum pyr_err segment_install_commit(struct segment_install *install)
                                 manifest->data, NULL);
 }
 
-/* Rename the temporary files of the copied segments listed in @manifest to their final names. Skip
- * files that were already renamed. */
 enum pyr_err segment_install_rename(struct io *io,
                                     const char *dir,
                                     const struct segment_manifest *manifest,
                                     struct pyr_error *reterr)
 {
     for (uint32_t index = 0; index < manifest->segment_count; index++) {
-        TRY(segment_cleaned_adopt(io, dir, boundary_get(manifest, index).offset, reterr));
+        TRY(segment_files_rename(io, dir, boundary_get(manifest, index).offset,
+                                 SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE, reterr));
     }
     return PYR_OK;
 }
@@ -406,7 +406,6 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the segments of '%s'", log->dir);
     }
     log->is_installing = true;
-    log->is_switching = true; /* Excludes all other jobs. */
     return PYR_OK;
 }
 
@@ -418,7 +417,6 @@ void segment_install_apply(struct segment_install *install,
     int64_t end = manifest->end.offset;
     bool replaces_all = segment_log_end(log).offset < end;
     log->is_installing = false;
-    log->is_switching = false;
     if (!is_renamed) {
         log->has_failed = true; /* SEG-6: only recovery can finish the install. */
         return;
@@ -469,7 +467,7 @@ static enum pyr_err old_segments_remove(struct io *io,
             next++;
         }
         if (boundary_get(manifest, next).offset != base) {
-            err = segment_files_remove(io, dir, base, reterr);
+            err = segment_files_remove(io, dir, base, SEGMENT_SUFFIX_NONE, reterr);
         }
     }
     io_entries_free(io, &entries);

@@ -106,7 +106,8 @@ MUST_CHECK enum pyr_err segment_install_plan(const struct segment_install *insta
                                              struct segment_log *log,
                                              struct pyr_error *reterr);
 
-/** Rename the segments of @manifest over the old ones in @dir. Blocks; any thread. */
+/** Rename the segments of @manifest over the old ones in @dir, skipping files that were already
+ * renamed. Blocks; any thread. */
 MUST_CHECK enum pyr_err segment_install_rename(struct io *io,
                                                const char *dir,
                                                const struct segment_manifest *manifest,

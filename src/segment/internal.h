@@ -72,10 +72,9 @@ struct segment_log {
     bool is_appending;
     bool is_syncing;
     bool is_preparing;
-    bool is_switching; /* An install is replacing the segments, which excludes all other jobs. */
     bool is_removing;
     bool is_compacting;
-    bool is_installing; /* Files are being replaced, so no read may start. */
+    bool is_installing; /* Files are being replaced, so no read or other job may start. */
 };
 
 /** Return the last segment, or NULL. */
@@ -118,9 +117,6 @@ bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_remo
 void segment_log_take_view(struct segment_log *log,
                            struct segment *segment,
                            struct segment_view *ret_view);
-
-/** Free the deleted @segment if no reader still holds it. */
-void segment_log_reap(struct segment_log *log, struct segment *segment);
 
 /** Trim the front of the epoch table to the new log start @offset. */
 void segment_log_trim_epochs(struct segment_log *log, int64_t offset);

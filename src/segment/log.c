@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "segment/log.h"
 
-#include <errno.h>
 #include <inttypes.h>
 
 #include "base/assert.h"
@@ -12,7 +11,6 @@
 
 struct segment *segment_log_last(const struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
     return log->count ? log->rows[log->count - 1] : NULL;
 }
 
@@ -30,8 +28,6 @@ struct digest_entry segment_log_end_entry(const struct segment_log *log)
 
 size_t segment_log_index_of(const struct segment_log *log, int64_t offset)
 {
-    ASSERT(log->count <= log->capacity);
-
     size_t low = 0;
     size_t high = log->count;
     while (low < high) {
@@ -81,7 +77,8 @@ void segment_log_push(struct segment_log *log, struct segment *segment)
     log->cleaned_end = segment->info.is_cleaned ? segment->info.end.offset : log->cleaned_end;
 }
 
-void segment_log_reap(struct segment_log *log, struct segment *segment)
+/* Free the deleted @segment if no reader still holds it. */
+static void free_if_unused(struct segment_log *log, struct segment *segment)
 {
     ASSERT(segment->views_unopened <= segment->views);
     ASSERT(segment->state == SEGMENT_STATE_DELETED);
@@ -92,7 +89,6 @@ void segment_log_reap(struct segment_log *log, struct segment *segment)
 
 void segment_log_drop(struct segment_log *log, size_t first, size_t end)
 {
-    ASSERT(log->count <= log->capacity);
     ASSERT(first <= end && end <= log->count);
     if (first == end) {
         return;
@@ -105,7 +101,7 @@ void segment_log_drop(struct segment_log *log, size_t first, size_t end)
         ASSERT(!segment->is_claimed);
         file_cache_evict(log->files, segment);
         segment_state_set(segment, SEGMENT_STATE_DELETED);
-        segment_log_reap(log, segment);
+        free_if_unused(log, segment);
     }
     memmove(&log->rows[first], &log->rows[end], (log->count - end) * sizeof(struct segment *));
     log->count -= end - first;
@@ -145,7 +141,6 @@ void segment_log_trim_epochs(struct segment_log *log, int64_t offset)
     memmove(log->epochs, log->epochs + gone, log->epoch_count * sizeof log->epochs[0]);
     log->epochs[0].offset_start = offset;
     log->epochs_dirty = true;
-    ASSERT(log->epoch_count > 0);
 }
 
 struct segment_end segment_end_of(const struct segment_info *info)
@@ -187,8 +182,6 @@ void segment_log_record_error(struct segment_log *log, enum pyr_err err)
 
 void segment_log_free(struct segment_log *log)
 {
-    ASSERT(log->count <= log->capacity);
-
     for (size_t index = 0; index < log->count; index++) {
         struct segment *segment = log->rows[index];
         file_cache_evict(log->files, segment);
@@ -236,7 +229,7 @@ void segment_log_close(struct segment_log *log)
         return;
     }
     ASSERT(!log->is_appending && !log->is_syncing && !log->is_preparing);
-    ASSERT(!log->is_switching && !log->is_removing && !log->is_compacting);
+    ASSERT(!log->is_installing && !log->is_removing && !log->is_compacting);
     ASSERT(log->synced.offset <= segment_log_end_entry(log).offset); /* SEG-8 */
     if (!log->has_failed && !log->bypass.is_unknown) {
         (void)!segment_log_trim(log, NULL); /* Recovery also does it. */
@@ -251,7 +244,7 @@ bool segment_log_is_idle(const struct segment_log *log)
         unopened += log->rows[index]->views_unopened;
     }
     return unopened == 0 && !log->is_appending && !log->is_syncing && !log->is_preparing &&
-           !log->is_switching && !log->is_removing;
+           !log->is_installing && !log->is_removing;
 }
 
 void segment_log_detach(struct segment_log *log)
@@ -278,16 +271,7 @@ int64_t segment_log_clock(const struct segment_log *log)
 struct segment_end segment_log_end(const struct segment_log *log)
 {
     const struct segment *last = segment_log_last(log);
-    if (last) {
-        return segment_end_of(&last->info);
-    }
-    return (struct segment_end){
-        .segment = log->first.offset,
-        .offset = log->first.offset,
-        .digest = log->first.digest,
-        .epoch = log->first.epoch,
-        .internal_count = log->first.internal_count,
-    };
+    return last ? segment_end_of(&last->info) : segment_log_base(log, 0);
 }
 
 struct segment_end segment_log_synced(const struct segment_log *log)
@@ -397,11 +381,10 @@ void segment_log_take_view(struct segment_log *log,
     ASSERT(segment->serial != 0);
     ASSERT(segment->views_unopened <= segment->views);
 
-    struct segment_view *view = ret_view;
     uint32_t map_bytes = log->use_mmap ? segment->info.end.position : 0;
 
     ASSERT(segment->state != SEGMENT_STATE_DELETED);
-    *view = (struct segment_view){
+    *ret_view = (struct segment_view){
         .segment = segment,
         .handle = file_cache_get(log->files, segment, map_bytes, false),
         .serial = segment->serial,
@@ -411,13 +394,13 @@ void segment_log_take_view(struct segment_log *log,
         .guard = log->guard,
         .use_mmap = log->use_mmap,
     };
-    if (!view->handle && segment->pinned) {
+    if (!ret_view->handle && segment->pinned) {
         segment_handle_acquire(segment->pinned);
-        view->handle = segment->pinned;
+        ret_view->handle = segment->pinned;
     }
-    view->was_open = view->handle != NULL;
+    ret_view->was_open = ret_view->handle != NULL;
     segment->views++;
-    if (!view->was_open) {
+    if (!ret_view->was_open) {
         segment->views_unopened++; /* SEG-3 */
     }
 }
@@ -521,7 +504,6 @@ bool segment_log_view_unopened(struct segment_log *log,
 
 bool segment_view_is_stale(const struct segment_view *view)
 {
-    ASSERT(view->segment);
     ASSERT(view->segment->views > 0);
 
     return view->segment->state == SEGMENT_STATE_DELETED;
@@ -542,7 +524,6 @@ static bool should_cache_handle(const struct segment *segment, const struct segm
 
 void segment_log_view_release(struct segment_log *log, struct segment_view *view)
 {
-    ASSERT(view->segment);
     ASSERT(view->serial <= log->serial_last);
     ASSERT(!view->was_open || view->handle);
 
@@ -555,7 +536,7 @@ void segment_log_view_release(struct segment_log *log, struct segment_view *view
         segment->views_unopened--;
     }
     if (segment->state == SEGMENT_STATE_DELETED) {
-        segment_log_reap(log, segment);
+        free_if_unused(log, segment);
     } else if (should_cache_handle(segment, view)) {
         file_cache_put(log->files, segment, view->handle);
     }

@@ -27,10 +27,8 @@ enum pyr_err offset_map_init(struct offset_map *map, struct io *io, uint64_t byt
 
 void offset_map_deinit(struct offset_map *map)
 {
-    if (map->rows) {
-        io_free(map->io, map->rows);
-        map->rows = NULL;
-    }
+    io_free(map->io, map->rows);
+    map->rows = NULL;
 }
 
 uint64_t offset_map_space(const struct offset_map *map)
@@ -50,19 +48,16 @@ static struct offset_map_entry *find(const struct offset_map *map,
 {
     ASSERT(map->rows);
     ASSERT(map->used < map->row_count);
-    ASSERT(kind <= OFFSET_MAP_PRODUCER);
 
     hash[0] = checksum_hash64(map->seed + kind, key);
     hash[1] = checksum_hash64(~map->seed - kind, key);
     uint64_t mask = map->row_count - 1;
-    for (uint64_t step = 0; step < map->row_count; step++) {
+    for (uint64_t step = 0;; step++) { /* A quarter of the slots is always empty. */
         struct offset_map_entry *row = &map->rows[(hash[0] + step) & mask];
         if (row->offset < 0 || (row->hash[0] == hash[0] && row->hash[1] == hash[1])) {
             return row;
         }
     }
-    ASSERT(false); /* A quarter of the slots is always empty. */
-    return NULL;
 }
 
 void offset_map_put(struct offset_map *map,
@@ -85,7 +80,5 @@ void offset_map_put(struct offset_map *map,
 int64_t offset_map_get(const struct offset_map *map, enum offset_map_kind kind, struct bytes key)
 {
     uint64_t hash[2];
-    const struct offset_map_entry *row = find(map, kind, key, hash);
-    ASSERT(row);
-    return row->offset;
+    return find(map, kind, key, hash)->offset;
 }

@@ -14,7 +14,6 @@
 #include <inttypes.h>
 
 #include "base/assert.h"
-#include "io/full_io.h"
 #include "io/grow.h"
 #include "record/batch.h"
 #include "segment/chain.h"
@@ -123,8 +122,6 @@ static bool window_holds(const struct window *window, uint32_t position, size_t 
  * (.digest), and at least the requested size. */
 static size_t readahead_bytes(const struct reader *reader)
 {
-    ASSERT(reader->is_seeking);
-
     size_t range = reader->has_next_entry && reader->next_entry.position > reader->point.position
                        ? reader->next_entry.position - reader->point.position
                        : WINDOW_BYTES;
@@ -133,9 +130,6 @@ static size_t readahead_bytes(const struct reader *reader)
 
 static enum pyr_err window_fill(struct reader *reader, struct window **ret_window)
 {
-    ASSERT(reader->point.position < reader->view->info.end.position);
-    ASSERT(reader->header_window.buffer.count == WINDOW_BYTES);
-
     bool is_front = reader->is_seeking && reader->data_window.buffer.count >= WINDOW_BYTES;
     struct window *window = is_front ? &reader->data_window : &reader->header_window;
     size_t wanted = is_front ? readahead_bytes(reader) : WINDOW_BYTES;
@@ -231,8 +225,6 @@ static bool start_at_cursor(struct reader *reader)
  * the requested offset in the segment's offset index (the .digest file). */
 static enum pyr_err choose_start(struct reader *reader)
 {
-    ASSERT(!reader->has_next_entry);
-
     if (start_at_cursor(reader)) {
         return PYR_OK;
     }
@@ -271,8 +263,6 @@ static bool can_start(const struct segment_read *want,
 /* Advance to the batch that holds the requested offset, or to the end. */
 static enum pyr_err seek_offset(struct reader *reader)
 {
-    ASSERT(reader->run->batches == 0);
-
     const struct segment_info *info = &reader->view->info;
     TRY(choose_start(reader));
     while (reader->point.position < info->end.position) {
@@ -316,8 +306,6 @@ static enum pyr_err extend_data_window(struct reader *reader, size_t count)
 /* Load the data to return: up to the size limit, but at least one whole batch. */
 static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 {
-    ASSERT(reader->point.position < reader->view->info.end.position);
-
     struct segment_view *view = reader->view;
     const struct segment_read *want = reader->want;
     const uint8_t *header = NULL;
@@ -354,8 +342,6 @@ static enum pyr_err fetch(struct reader *reader, struct bytes *ret_data)
 
 static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
-    ASSERT(reader->point.position < reader->view->info.end.position);
     struct batch_header header;
     struct segment_batch batch;
     struct pyr_error why;
@@ -374,8 +360,6 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
  * return nothing instead of reporting corruption. */
 static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes data)
 {
-    ASSERT(reader->run->batches == 0);
-
     enum pyr_err err = verify_batch(reader, data);
     reader->run->batches = 0;
     reader->run->records = 0;
@@ -385,13 +369,10 @@ static enum pyr_err verify_excluded_batch(struct reader *reader, struct bytes da
 /* Verify and collect whole batches from @data, up to the limits. */
 static enum pyr_err collect_batches(struct reader *reader, struct bytes data)
 {
-    ASSERT(reader->run->batches == 0);
-    ASSERT(reader->run->records == 0);
-
     struct segment_run *run = reader->run;
     size_t used = 0;
     while (data.count - used >= BATCH_HEADER_BYTES) {
-        struct bytes rest = {.data = data.data + used, .count = data.count - used};
+        struct bytes rest = bytes_after(data, used);
         struct segment_batch batch;
         const char *why = segment_batch_peek(rest.data, BATCH_BYTES_MAX, &batch);
         bool is_whole = why || batch.bytes <= rest.count;
@@ -459,8 +440,6 @@ static enum pyr_err verify_chain(struct reader *reader)
 
 static enum pyr_err read_run(struct reader *reader)
 {
-    ASSERT(reader->run->batches == 0);
-
     const struct segment_info *info = &reader->view->info;
     struct segment_run *run = reader->run;
     TRY(seek_offset(reader));

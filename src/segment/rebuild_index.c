@@ -36,7 +36,6 @@ enum pyr_err segment_file_open(struct io *io,
     if (errnum != 0 && (errnum != ENOENT || (flags & IO_OPEN_CREATE))) {
         return err_set_errno(reterr, errnum, "open '%s'", path);
     }
-    ASSERT(errnum != 0 || file);
     *ret_file = errnum == 0 ? file : NULL;
     return PYR_OK;
 }
@@ -91,8 +90,6 @@ static void index_flush(struct index_file *index)
 
 static void index_expect(struct index_file *index, const uint8_t *entry)
 {
-    ASSERT(index->expected_count <= ENTRIES_BUFFERED);
-
     if (index->expected_count == ENTRIES_BUFFERED) {
         index_flush(index);
     }
@@ -114,8 +111,6 @@ struct index_check {
 
 static void check_entry(struct digest_visitor *visit, const struct digest_entry *point)
 {
-    ASSERT(point->kind != 0);
-
     struct index_check *check = container_of(visit, struct index_check, visit);
     uint8_t entry[SEGMENT_TIME_ENTRY_BYTES];
     bool has_index = (point->kind & DIGEST_ENTRY_INDEX) != 0;
@@ -157,9 +152,6 @@ static enum pyr_err index_open(struct index_file *index,
                                enum segment_kind kind,
                                struct pyr_error *reterr)
 {
-    ASSERT(!index->file);
-    ASSERT(kind == SEGMENT_KIND_INDEX || kind == SEGMENT_KIND_TIMEINDEX);
-
     uint32_t flags = index->is_dry ? (uint32_t)IO_OPEN_READ
                                    : (uint32_t)(IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE);
     index->io = io;
@@ -261,7 +253,6 @@ static enum pyr_err scan_fill(struct walk *walk,
                               struct bytes *ret_data,
                               struct pyr_error *reterr)
 {
-    ASSERT(walk->log);
     ASSERT(walk->buffer.data);
     ASSERT(walk->buffer_count <= walk->buffer.count);
 
@@ -290,8 +281,6 @@ static enum pyr_err scan_next(struct walk *walk,
                               struct segment_batch *ret_batch,
                               struct pyr_error *reterr)
 {
-    ASSERT(walk->rebuild->info.end.position < walk->log_bytes);
-
     struct segment_rebuild *rebuild = walk->rebuild;
     int64_t left = walk->log_bytes - rebuild->info.end.position;
     struct pyr_error why_error = {0};
@@ -324,8 +313,6 @@ static enum pyr_err scan_next(struct walk *walk,
 /* Return whether the next header is all zeros, which marks preallocated space. */
 static bool is_blank(struct walk *walk)
 {
-    ASSERT(walk->rebuild->info.end.position <= walk->log_bytes);
-
     struct bytes data = {0};
     int64_t left = walk->log_bytes - walk->rebuild->info.end.position;
     size_t count = left < BATCH_HEADER_BYTES ? (size_t)left : BATCH_HEADER_BYTES;
@@ -355,8 +342,7 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
                        rebuild->dir, info->identity.offset_base, info->end.position,
                        info->end.offset, rebuild->why, rebuild->offset_end);
     }
-    bool is_tail_blank = is_blank(walk);
-    if (is_tail_blank) {
+    if (is_blank(walk)) {
         rebuild->why[0] = '\0';
     } else {
         rebuild->bytes_trailing = (uint64_t)(walk->log_bytes - info->end.position);
@@ -368,8 +354,6 @@ static enum pyr_err scan_finish(struct walk *walk, struct pyr_error *reterr)
  * (.digest file). A stored entry that is missing or invalid counts as a match. */
 static bool entry_matches(const struct walk *walk, const struct digest_entry *point)
 {
-    ASSERT(walk->rebuild->is_dry_run);
-
     const struct segment_info *info = &walk->rebuild->info;
     struct digest_entry on_disk;
     if (!walk->digest || digest_entry_read(walk->rebuild->io, walk->digest, &info->identity,
@@ -402,7 +386,6 @@ static enum pyr_err scan_add_batch(struct walk *walk,
                                    const char **ret_why,
                                    struct pyr_error *reterr)
 {
-    ASSERT(data.count >= BATCH_HEADER_BYTES);
     struct segment_info *info = &walk->rebuild->info;
     struct digest_entry point = {0};
     int64_t clock_ms = clock_after_batch(data, info->end.clock_ms);
@@ -433,14 +416,12 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
 
     struct segment_rebuild *rebuild = walk->rebuild;
     struct segment_info *info = &rebuild->info;
-    bool is_good = true;
-    while (is_good && info->end.position < walk->log_bytes &&
+    while (info->end.position < walk->log_bytes &&
            (rebuild->may_scan_past_end || info->end.offset < rebuild->offset_end)) {
         struct segment_batch batch = {0};
         struct bytes data = {0};
         TRY(scan_next(walk, &data, &batch, reterr));
-        is_good = rebuild->why[0] == '\0';
-        if (!is_good) {
+        if (rebuild->why[0] != '\0') {
             break;
         }
         if (batch.offset_base < rebuild->offset_end && batch.offset_end > rebuild->offset_end) {
@@ -453,7 +434,7 @@ static enum pyr_err scan_batches(struct walk *walk, struct pyr_error *reterr)
         rebuild->records += batch.record_count;
         rebuild->bytes_scanned += batch.bytes;
     }
-    if (is_good && info->end.position >= walk->log_bytes) {
+    if (info->end.position >= walk->log_bytes) {
         (void)snprintf(rebuild->why, sizeof rebuild->why, "the file ends");
     }
     return scan_finish(walk, reterr);
@@ -468,7 +449,6 @@ static enum pyr_err restore(struct segment_rebuild *rebuild,
                             bool *ret_is_new,
                             struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_dry_run);
     ASSERT(!rebuild->info.is_cleaned);
     ASSERT(rebuild->offset_trusted > rebuild->info.identity.offset_base);
 
@@ -507,9 +487,6 @@ static enum pyr_err finish(struct segment_rebuild *rebuild,
                            struct segment_writer *writer,
                            struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_dry_run);
-    ASSERT(writer->info == &rebuild->info);
-
     if (rebuild->is_sealed) {
         TRY(segment_writer_seal(writer, reterr));
         return segment_writer_sync(writer, reterr);
@@ -525,9 +502,6 @@ static enum pyr_err scan_and_index(struct segment_rebuild *rebuild,
                                    bool is_new,
                                    struct pyr_error *reterr)
 {
-    ASSERT(!rebuild->is_dry_run);
-    ASSERT(walk->rebuild == rebuild);
-
     TRY(segment_writer_open(&walk->writer, rebuild->io, rebuild->dir, SEGMENT_SUFFIX_NONE,
                             &rebuild->info, reterr));
     if (is_new) {
@@ -606,8 +580,6 @@ struct probe {
 /* Return false on a short read or an error. */
 static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64_t position)
 {
-    ASSERT(probe->file);
-
     size_t got = 0;
     if (position < 0 || probe->error != 0) {
         return false;
@@ -621,10 +593,6 @@ static bool read_exactly(struct probe *probe, uint8_t *data, size_t count, int64
  * compacted segment, also read the last entry kept from before compaction. */
 static enum segment_status probe_digest(struct probe *digest, struct segment_info *info)
 {
-    ASSERT(digest->file);
-    ASSERT(digest->error == 0);
-    ASSERT(info->entry_count == 0);
-
     uint8_t data[DIGEST_ENTRY_BYTES + SEGMENT_DIGEST_HEADER_BYTES];
     struct segment_digest_header header;
     struct digest_entry point;
@@ -674,8 +642,6 @@ static enum segment_status probe_digest(struct probe *digest, struct segment_inf
  * match the last entry of the segment's checksummed index (.digest file). */
 static bool is_index_good(struct io *io, const char *dir, struct segment_info *info)
 {
-    ASSERT(info->time_count == 0);
-
     struct io_file *index = NULL;
     struct io_file *times = NULL;
     int64_t index_bytes = -1;

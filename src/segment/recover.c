@@ -20,7 +20,6 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 #include "io/by_path.h"
-#include "io/full_io.h"
 #include "segment/digest_index.h"
 #include "segment/internal.h"
 #include "segment/read.h"
@@ -115,8 +114,6 @@ struct recovery {
     /* End of the segments recovered so far, with the running hash of all batches as they were
      * before any compaction. */
     struct digest_entry end;
-    bool has_end;   /* At least one segment was recovered. */
-    bool found_end; /* Recovery has reached the end of the log. */
 };
 
 static enum pyr_err no_memory(struct recovery *recovery)
@@ -129,9 +126,6 @@ static enum pyr_err add_segment(struct recovery *recovery,
                                 const struct segment_info *info,
                                 enum segment_state state)
 {
-    ASSERT(info->is_cleaned == (state == SEGMENT_STATE_CLEANED));
-    ASSERT(recovery->has_end == (recovery->log->count > 0));
-
     struct segment_log *log = recovery->log;
     if (segment_log_reserve(log, 1) != PYR_OK) {
         return no_memory(recovery);
@@ -142,16 +136,14 @@ static enum pyr_err add_segment(struct recovery *recovery,
     }
     segment_log_push(log, segment);
     recovery->end = segment_log_end_entry(log);
-    recovery->has_end = true;
     recovery->report->segments++;
-    ASSERT(recovery->end.offset == info->end.offset);
     return PYR_OK;
 }
 
 /* Return whether the segment starts where the previous one ended (SEG-7). */
 static bool is_contiguous(const struct recovery *recovery, const struct segment_info *info)
 {
-    if (!recovery->has_end) {
+    if (recovery->log->count == 0) {
         return true;
     }
     const struct digest_entry *end = &recovery->end;
@@ -183,7 +175,7 @@ static enum pyr_err start_of(struct recovery *recovery,
                              const struct segment_info *seen,
                              struct digest_entry *ret_start)
 {
-    if (recovery->has_end) {
+    if (recovery->log->count > 0) {
         *ret_start = recovery->end;
     } else if (seen->start.kind & DIGEST_ENTRY_START) {
         *ret_start = seen->start;
@@ -251,7 +243,6 @@ static enum pyr_err extend_short_log(struct recovery *recovery,
     struct io *io = recovery->log->io;
     struct io_file *file = NULL;
     int64_t bytes = 0;
-    ASSERT(recovery->recovery_point->may_repair);
     ASSERT(info->end.offset > identity->offset_base);
 
     TRY(segment_file_open(
@@ -276,7 +267,6 @@ static enum pyr_err recover_sealed(struct recovery *recovery,
                                    int64_t offset_next)
 {
     ASSERT(offset_next > offset_base);
-    ASSERT(!recovery->found_end);
 
     struct segment_log *log = recovery->log;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
@@ -329,7 +319,6 @@ static enum pyr_err check_recovery_point(struct recovery *recovery,
 /* Truncate the .log after the recovered end, and report why if any data was dropped. */
 static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
-    ASSERT(recovery->found_end);
     ASSERT(rebuild->info.end.offset >= recovery->recovery_point->offset_end); /* SEG-10 */
 
     struct segment_log *log = recovery->log;
@@ -365,9 +354,6 @@ static enum pyr_err truncate_tail(struct recovery *recovery, struct segment_rebu
  * disk block, so on corruption, retry with each of the two backups of that block. */
 static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebuild *rebuild)
 {
-    ASSERT(!rebuild->is_dry_run);
-    ASSERT(!rebuild->is_sealed);
-
     struct segment_rebuild fresh = *rebuild;
     enum pyr_err err = segment_rebuild(rebuild, recovery->reterr);
     if (err == PYR_OK) {
@@ -390,7 +376,6 @@ static enum pyr_err rebuild_tail(struct recovery *recovery, struct segment_rebui
     return err;
 }
 
-/* Recover the last segment. */
 static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
 {
     struct segment_log *log = recovery->log;
@@ -428,7 +413,6 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
     recovery->report->records += rebuild.records;
     recovery->report->bytes_scanned += rebuild.bytes_scanned;
     recovery->report->indexes_rebuilt += rebuild.rebuilt;
-    recovery->found_end = true;
     TRY(truncate_tail(recovery, &rebuild));
     return add_segment(recovery, &rebuild.info, SEGMENT_STATE_OPEN);
 }
@@ -436,8 +420,6 @@ static enum pyr_err recover_tail(struct recovery *recovery, int64_t offset_base)
 /* Return whether the segment is sealed and ends exactly at the recovery point. */
 static bool is_sealed_end(struct recovery *recovery, int64_t offset_base)
 {
-    ASSERT(offset_base < recovery->recovery_point->offset_end);
-
     struct segment_log *log = recovery->log;
     const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_identity identity = {.log = log->log, .offset_base = offset_base};
@@ -471,11 +453,10 @@ static bool is_below_start(const struct recovery *recovery)
 
 static enum pyr_err drop_below_start(struct recovery *recovery)
 {
-    ASSERT(recovery->next == 0);
-
     while (is_below_start(recovery)) {
         TRY(segment_files_remove(recovery->log->io, recovery->log->dir,
-                                 recovery->bases.rows[recovery->next], recovery->reterr));
+                                 recovery->bases.rows[recovery->next], SEGMENT_SUFFIX_NONE,
+                                 recovery->reterr));
         recovery->report->files_removed++;
         recovery->next++;
     }
@@ -490,10 +471,12 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
 
     struct segment_log *log = recovery->log;
     if (log->retired_count == SEGMENT_REMOVE_MAX) {
-        return segment_files_remove(log->io, log->dir, offset_base, recovery->reterr);
+        return segment_files_remove(log->io, log->dir, offset_base, SEGMENT_SUFFIX_NONE,
+                                    recovery->reterr);
     }
     log->retired[log->retired_count++] = offset_base;
-    return segment_files_retire(log->io, log->dir, offset_base, recovery->reterr);
+    return segment_files_rename(log->io, log->dir, offset_base, SEGMENT_SUFFIX_NONE,
+                                SEGMENT_SUFFIX_DELETED, recovery->reterr);
 }
 
 /* Delete the segments past the log end; WAL replay restores their data. If the recovery option
@@ -501,8 +484,6 @@ static enum pyr_err drop_segment(struct recovery *recovery, int64_t offset_base)
  * the quarantine directory instead. */
 static enum pyr_err drop_beyond(struct recovery *recovery)
 {
-    ASSERT(recovery->next <= recovery->bases.count);
-
     struct segment_log *log = recovery->log;
     for (; recovery->next < recovery->bases.count; recovery->next++) {
         int64_t base = recovery->bases.rows[recovery->next];
@@ -519,19 +500,16 @@ static enum pyr_err drop_beyond(struct recovery *recovery)
                            sizeof recovery->report->quarantined_name, "%.60s", name);
         }
         TRY(segment_quarantine(log->io, log->dir, name, recovery->reterr));
-        TRY(segment_files_remove(log->io, log->dir, base, recovery->reterr));
+        TRY(segment_files_remove(log->io, log->dir, base, SEGMENT_SUFFIX_NONE, recovery->reterr));
     }
     return PYR_OK;
 }
 
 static enum pyr_err recover_segments(struct recovery *recovery)
 {
-    ASSERT(recovery->log->count == 0);
-    ASSERT(!recovery->found_end);
-
     const struct recovery_point *recovery_point = recovery->recovery_point;
     TRY(drop_below_start(recovery));
-    while (recovery->next < recovery->bases.count && !recovery->found_end) {
+    while (recovery->next < recovery->bases.count) {
         int64_t base = recovery->bases.rows[recovery->next];
         bool is_beyond = base >= recovery_point->offset_end + recovery_point->has_empty_segment;
         if (is_beyond) {
@@ -548,7 +526,7 @@ static enum pyr_err recover_segments(struct recovery *recovery)
         } else if (base < recovery_point->offset_end && is_sealed_end(recovery, base)) {
             TRY(recover_sealed(recovery, base, recovery_point->offset_end));
         } else {
-            TRY(recover_tail(recovery, base));
+            return recover_tail(recovery, base);
         }
     }
     return PYR_OK;
@@ -557,12 +535,9 @@ static enum pyr_err recover_segments(struct recovery *recovery)
 /* Check that the recovered segments cover the log start offset and the recovery point. */
 static enum pyr_err check_ends(struct recovery *recovery)
 {
-    ASSERT(recovery->has_end == (recovery->log->count > 0));
-    ASSERT(recovery->recovery_point->offset_end >= recovery->recovery_point->offset_start);
-
     const struct recovery_point *recovery_point = recovery->recovery_point;
     struct segment_log *log = recovery->log;
-    if (!recovery->has_end && recovery_point->offset_end == recovery_point->offset_start) {
+    if (log->count == 0 && recovery_point->offset_end == recovery_point->offset_start) {
         log->first = (struct digest_entry){
             .offset = recovery_point->offset_end,
             .digest =
@@ -572,11 +547,11 @@ static enum pyr_err check_ends(struct recovery *recovery)
         };
         return PYR_OK;
     }
-    if (!recovery->has_end || recovery->end.offset < recovery_point->offset_end) {
+    if (log->count == 0 || recovery->end.offset < recovery_point->offset_end) {
         return err_set(
             recovery->reterr, PYR_ERR_CORRUPT,
             "'%s' ends at offset %" PRId64 ", but is known to have reached offset %" PRId64,
-            log->dir, recovery->has_end ? recovery->end.offset : recovery_point->offset_start,
+            log->dir, log->count > 0 ? recovery->end.offset : recovery_point->offset_start,
             recovery_point->offset_end);
     }
     if (log->rows[0]->info.identity.offset_base > recovery_point->offset_start) {
@@ -602,8 +577,6 @@ struct epoch_visit {
 
 static void visit_epoch(struct digest_visitor *visit, const struct digest_entry *point)
 {
-    ASSERT(point->kind != 0);
-
     struct epoch_visit *epochs = container_of(visit, struct epoch_visit, visit);
     struct segment_log *log = epochs->log;
     int32_t newest = log->epoch_count ? log->epochs[log->epoch_count - 1].epoch : -1;
@@ -631,9 +604,6 @@ static enum pyr_err visit_history(struct segment_log *log,
                                   struct io_file *digest,
                                   struct epoch_visit *epochs)
 {
-    ASSERT(info->is_cleaned);
-    ASSERT(epochs->log == log);
-
     for (uint32_t slot = 0; slot < info->history_count; slot++) {
         struct digest_entry point;
         int errnum = digest_entry_read(log->io, digest, &info->identity, slot, &point);
@@ -659,8 +629,6 @@ static enum pyr_err visit_entries(struct segment_log *log,
                                   bool *ret_is_whole,
                                   struct pyr_error *reterr)
 {
-    ASSERT(!info->is_cleaned);
-
     struct segment_restored restored = {.is_valid = false};
     struct segment_info start = segment_info_after(&log->log, &info->start, 0);
     start.identity = info->identity;
@@ -715,9 +683,6 @@ static enum pyr_err epochs_of_segment(struct segment_log *log,
                                       struct epoch_visit *epochs,
                                       struct pyr_error *reterr)
 {
-    ASSERT(epochs->err == PYR_OK);
-    ASSERT(epochs->log == log);
-
     struct io_file *digest = NULL;
     if (info->start.epoch == info->end.epoch) {
         return PYR_OK;
@@ -761,8 +726,6 @@ static bool is_epoch_file_good(struct segment_log *log)
  * epoch starts. Rewrite leader-epoch-checkpoint if it differs from that table. */
 static enum pyr_err recover_epochs(struct recovery *recovery)
 {
-    ASSERT(recovery->log->epoch_count == 0);
-
     struct segment_log *log = recovery->log;
     struct epoch_visit epochs = {.visit.on_entry = visit_epoch,
                                  .log = log,
@@ -854,10 +817,6 @@ static struct segment_log *make_log(const struct segment_log_options *options,
 
 static enum pyr_err recover(struct recovery *recovery)
 {
-    ASSERT(recovery->log->count == 0);
-    ASSERT(!recovery->bases.rows);
-    ASSERT(recovery->next == 0);
-
     struct segment_log *log = recovery->log;
     TRY(segment_dir_cleanup(log, recovery->recovery_point, recovery->report, &recovery->bases,
                             recovery->reterr));

@@ -41,11 +41,11 @@ static enum pyr_err too_long(const char *dir, struct pyr_error *reterr)
     return err_set(reterr, PYR_ERR_INVALID, "the path of '%s' is too long", dir);
 }
 
-static enum pyr_err remove_suffixed(struct io *io,
-                                    const char *dir,
-                                    int64_t offset_base,
-                                    enum segment_suffix suffix,
-                                    struct pyr_error *reterr)
+enum pyr_err segment_files_remove(struct io *io,
+                                  const char *dir,
+                                  int64_t offset_base,
+                                  enum segment_suffix suffix,
+                                  struct pyr_error *reterr)
 {
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         char path[PATH_BYTES_MAX];
@@ -53,14 +53,6 @@ static enum pyr_err remove_suffixed(struct io *io,
         TRY(remove_path(io, path, reterr));
     }
     return PYR_OK;
-}
-
-enum pyr_err segment_files_remove(struct io *io,
-                                  const char *dir,
-                                  int64_t offset_base,
-                                  struct pyr_error *reterr)
-{
-    return remove_suffixed(io, dir, offset_base, SEGMENT_SUFFIX_NONE, reterr);
 }
 
 /* Change one file's suffix. A missing file is ignored. */
@@ -84,14 +76,14 @@ static enum pyr_err rename_kind(struct io *io,
     return PYR_OK;
 }
 
-enum pyr_err segment_files_retire(struct io *io,
+enum pyr_err segment_files_rename(struct io *io,
                                   const char *dir,
                                   int64_t offset_base,
+                                  enum segment_suffix from,
+                                  enum segment_suffix to,
                                   struct pyr_error *reterr)
 {
-    ASSERT(offset_base >= 0);
-
-    const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_NONE, SEGMENT_SUFFIX_DELETED};
+    const enum segment_suffix suffixes[2] = {from, to};
 
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         TRY(rename_kind(io, dir, offset_base, kind, suffixes, reterr));
@@ -154,8 +146,6 @@ static enum pyr_err remove_inputs(struct io *io,
                                   int64_t offset_end,
                                   struct pyr_error *reterr)
 {
-    ASSERT(offset_end >= offset_base);
-
     struct io_entries entries = {0};
     TRY(io_dir_list(io, dir, &entries, reterr));
     enum pyr_err err = PYR_OK;
@@ -175,14 +165,13 @@ static enum pyr_err remove_inputs(struct io *io,
     return err;
 }
 
-enum pyr_err segment_swap_finish(struct io *io,
-                                 const char *dir,
-                                 int64_t offset_base,
-                                 int64_t offset_end,
-                                 struct pyr_error *reterr)
+/* Take steps 3 to 5, resuming from any interrupted one. */
+static enum pyr_err finish_swap(struct io *io,
+                                const char *dir,
+                                int64_t offset_base,
+                                int64_t offset_end,
+                                struct pyr_error *reterr)
 {
-    ASSERT(offset_base >= 0);
-
     const enum segment_suffix sides[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
 
     const enum segment_suffix last[2] = {SEGMENT_SUFFIX_SWAP, SEGMENT_SUFFIX_NONE};
@@ -197,39 +186,18 @@ enum pyr_err segment_swap_finish(struct io *io,
     return sync_dir(io, dir, reterr);
 }
 
-enum pyr_err segment_swap_commit(struct io *io,
-                                 const char *dir,
-                                 int64_t offset_base,
-                                 struct pyr_error *reterr)
+enum pyr_err segment_swap(struct io *io,
+                          const char *dir,
+                          int64_t offset_base,
+                          int64_t offset_end,
+                          struct pyr_error *reterr)
 {
-    ASSERT(offset_base >= 0);
-
     const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_SWAP};
 
     TRY(sync_dir(io, dir, reterr));
     TRY(rename_kind(io, dir, offset_base, SEGMENT_KIND_LOG, suffixes, reterr));
-    return sync_dir(io, dir, reterr);
-}
-
-enum pyr_err segment_cleaned_remove(struct io *io,
-                                    const char *dir,
-                                    int64_t offset_base,
-                                    struct pyr_error *reterr)
-{
-    return remove_suffixed(io, dir, offset_base, SEGMENT_SUFFIX_CLEANED, reterr);
-}
-
-enum pyr_err segment_cleaned_adopt(struct io *io,
-                                   const char *dir,
-                                   int64_t offset_base,
-                                   struct pyr_error *reterr)
-{
-    const enum segment_suffix suffixes[2] = {SEGMENT_SUFFIX_CLEANED, SEGMENT_SUFFIX_NONE};
-
-    for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
-        TRY(rename_kind(io, dir, offset_base, kind, suffixes, reterr));
-    }
-    return PYR_OK;
+    TRY(sync_dir(io, dir, reterr));
+    return finish_swap(io, dir, offset_base, offset_end, reterr);
 }
 
 /* Read the end offset of a compacted segment (.log.swap) from its sparse index (.digest). First
@@ -275,7 +243,7 @@ static enum pyr_err finish_swaps(struct io *io,
             continue;
         }
         TRY(swap_end(io, dir, &identity, &offset_end, reterr));
-        TRY(segment_swap_finish(io, dir, identity.offset_base, offset_end, reterr));
+        TRY(finish_swap(io, dir, identity.offset_base, offset_end, reterr));
     }
     return PYR_OK;
 }
@@ -289,9 +257,6 @@ enum action {
 /* Return whether two directory entries belong to the same segment. */
 static bool is_same_segment(const struct io_entries *entries, size_t left, size_t right)
 {
-    ASSERT(left < entries->count);
-    ASSERT(right < entries->count);
-
     return strncmp(entries->rows[left].name, entries->rows[right].name, SEGMENT_NAME_DIGITS) == 0;
 }
 
@@ -299,8 +264,6 @@ static bool is_same_segment(const struct io_entries *entries, size_t left, size_
  * index @place. The listing is sorted by name, so a segment's files are adjacent. */
 static bool has_log_file(const struct io_entries *entries, size_t place, int64_t offset_base)
 {
-    ASSERT(place < entries->count);
-
     size_t index = place;
     while (index > 0 && is_same_segment(entries, index - 1, place)) {
         index--;
@@ -323,8 +286,6 @@ static enum pyr_err recreate_missing_logs(struct io *io,
                                           const struct io_entries *entries,
                                           struct pyr_error *reterr)
 {
-    ASSERT(point->may_repair);
-
     for (size_t index = 0; index < entries->count; index++) {
         int64_t base =
             segment_name_base(entries->rows[index].name, SEGMENT_KIND_DIGEST, SEGMENT_SUFFIX_NONE);
@@ -346,18 +307,10 @@ static enum pyr_err recreate_missing_logs(struct io *io,
 static enum action choose_action(const struct io_entries *entries, size_t place)
 {
     const struct io_entry *entry = &entries->rows[place];
-    ASSERT(place < entries->count);
 
     static const char *const kept[] = {SEGMENT_EPOCH_FILE_NAME,   SEGMENT_METADATA_FILE_NAME,
                                        SEGMENT_DELETED_FILE_NAME, SEGMENT_STATE_FILE_NAME,
                                        SEGMENT_TABLE_FILE_NAME,   SEGMENT_INSTALL_FILE_NAME};
-    static const char *const dropped[] = {SEGMENT_EPOCH_FILE_NAME SEGMENT_NEW_SUFFIX,
-                                          SEGMENT_METADATA_FILE_NAME SEGMENT_NEW_SUFFIX,
-                                          SEGMENT_DELETED_FILE_NAME SEGMENT_NEW_SUFFIX,
-                                          SEGMENT_STATE_FILE_NAME SEGMENT_NEW_SUFFIX,
-                                          SEGMENT_TABLE_FILE_NAME SEGMENT_NEW_SUFFIX,
-                                          SEGMENT_INSTALL_FILE_NAME SEGMENT_NEW_SUFFIX,
-                                          SEGMENT_PREPARED_FILE_NAME};
     int64_t base = 0;
     enum segment_kind kind;
     enum segment_suffix suffix;
@@ -368,14 +321,17 @@ static enum action choose_action(const struct io_entries *entries, size_t place)
         return ACTION_QUARANTINE;
     }
     for (size_t index = 0; index < COUNT_OF(kept); index++) {
+        size_t length = strlen(kept[index]);
         if (strcmp(entry->name, kept[index]) == 0) {
             return ACTION_KEEP;
         }
-    }
-    for (size_t index = 0; index < COUNT_OF(dropped); index++) {
-        if (strcmp(entry->name, dropped[index]) == 0) {
+        if (strncmp(entry->name, kept[index], length) == 0 &&
+            strcmp(entry->name + length, SEGMENT_NEW_SUFFIX) == 0) {
             return ACTION_REMOVE;
         }
+    }
+    if (strcmp(entry->name, SEGMENT_PREPARED_FILE_NAME) == 0) {
+        return ACTION_REMOVE;
     }
     if (!segment_name_parse(entry->name, &base, &kind, &suffix)) {
         return ACTION_QUARANTINE;

@@ -11,16 +11,19 @@
 
 #include "segment/log.h"
 
-/** Delete the four files of a segment, ignoring missing ones. */
+/** Delete the four files of a segment that have @suffix, ignoring missing ones. */
 MUST_CHECK enum pyr_err segment_files_remove(struct io *io,
                                              const char *dir,
                                              int64_t offset_base,
+                                             enum segment_suffix suffix,
                                              struct pyr_error *reterr);
 
-/** Rename the four files of a segment to *.deleted, the .log first. */
-MUST_CHECK enum pyr_err segment_files_retire(struct io *io,
+/** Change the suffix of the four files of a segment, the .log first, ignoring missing ones. */
+MUST_CHECK enum pyr_err segment_files_rename(struct io *io,
                                              const char *dir,
                                              int64_t offset_base,
+                                             enum segment_suffix from,
+                                             enum segment_suffix to,
                                              struct pyr_error *reterr);
 
 /** Move @name from @dir into its quarantine/ directory, under an unused name. */
@@ -29,32 +32,13 @@ MUST_CHECK enum pyr_err segment_quarantine(struct io *io,
                                            const char *name,
                                            struct pyr_error *reterr);
 
-/** Replace the input segments in [@offset_base, @offset_end) with the compacted .log.swap. Can
- * resume from any interrupted step. */
-MUST_CHECK enum pyr_err segment_swap_finish(struct io *io,
-                                            const char *dir,
-                                            int64_t offset_base,
-                                            int64_t offset_end,
-                                            struct pyr_error *reterr);
-
-/** Durably rename the synced compaction output from .log.cleaned to .log.swap. This is the commit
- * point for replacing the input segments. */
-MUST_CHECK enum pyr_err segment_swap_commit(struct io *io,
-                                            const char *dir,
-                                            int64_t offset_base,
-                                            struct pyr_error *reterr);
-
-/** Delete the incomplete *.cleaned files of @offset_base. */
-MUST_CHECK enum pyr_err segment_cleaned_remove(struct io *io,
-                                               const char *dir,
-                                               int64_t offset_base,
-                                               struct pyr_error *reterr);
-
-/** Rename the *.cleaned files of @offset_base over that segment's files, ignoring missing ones. */
-MUST_CHECK enum pyr_err segment_cleaned_adopt(struct io *io,
-                                              const char *dir,
-                                              int64_t offset_base,
-                                              struct pyr_error *reterr);
+/** Durably replace the segments in [@offset_base, @offset_end) with the synced *.cleaned files.
+ * After an error, only recovery can finish or undo the swap. */
+MUST_CHECK enum pyr_err segment_swap(struct io *io,
+                                     const char *dir,
+                                     int64_t offset_base,
+                                     int64_t offset_end,
+                                     struct pyr_error *reterr);
 
 /* Base offsets of the segments in a directory, ascending. */
 struct segment_bases {

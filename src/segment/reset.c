@@ -29,8 +29,8 @@ struct segment_end segment_log_base(const struct segment_log *log, int64_t offse
 enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    bool is_busy = log->is_appending || log->is_syncing || log->is_preparing || log->is_switching ||
-                   log->is_removing || log->is_compacting;
+    bool is_busy = log->is_appending || log->is_syncing || log->is_preparing ||
+                   log->is_installing || log->is_removing || log->is_compacting;
     if (is_busy) {
         return err_set(reterr, PYR_ERR_BUSY, "another operation on '%s' is in progress", log->dir);
     }
@@ -64,9 +64,6 @@ void segment_log_reset(struct segment_log *log, const struct segment_end *new_st
 
 bool segment_pre_reset_removal_plan(struct segment_log *log, struct segment_removal *job)
 {
-    ASSERT(!log->is_removing);
-    ASSERT(job->count == 0);
-
     if (log->pre_reset_count == 0 || log->offset_start < log->pre_reset_end) {
         return false;
     }

@@ -84,7 +84,7 @@ int64_t segment_retention_due_ms(const struct segment_log *log,
 
 int64_t segment_roll_due_ms(const struct segment_log *log, int64_t *ret_base)
 {
-    const struct segment *last = log->count > 0 ? log->rows[log->count - 1] : NULL;
+    const struct segment *last = segment_log_last(log);
     if (!last || last->info.end.position == 0 || log->age_max_ms <= 0) {
         return INT64_MAX;
     }
@@ -101,7 +101,7 @@ void segment_removal_add_deleted_state(struct segment_log *log)
 bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 {
     size_t end = 0;
-    if (log->is_removing || log->is_switching) {
+    if (log->is_removing || log->is_installing) {
         return false;
     }
     *job = (struct segment_removal){.io = log->io, .dir = log->dir};
@@ -143,11 +143,9 @@ bool segment_removal_plan(struct segment_log *log, struct segment_removal *job)
 /* Rename the segments to *.deleted, oldest first. */
 static enum pyr_err retire(struct segment_removal *job)
 {
-    ASSERT(job->count > 0);
-    ASSERT(!job->is_unlink_phase);
-
     for (uint32_t index = 0; index < job->count; index++) {
-        TRY(segment_files_retire(job->io, job->dir, job->bases[index], &job->error));
+        TRY(segment_files_rename(job->io, job->dir, job->bases[index], SEGMENT_SUFFIX_NONE,
+                                 SEGMENT_SUFFIX_DELETED, &job->error));
     }
     return io_dir_sync(job->io, job->dir, &job->error);
 }
@@ -164,8 +162,6 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
 
 static enum pyr_err remove_retired(struct segment_removal *job)
 {
-    ASSERT(job->is_unlink_phase);
-
     for (uint32_t index = 0; index < job->count; index++) {
         remove_files(job, job->bases[index]);
     }

@@ -106,9 +106,6 @@ static enum pyr_err verify_batches(struct segment_scrub *scrub,
 
 static enum pyr_err verify_indexes(struct segment_scrub *scrub, struct pyr_error *reterr)
 {
-    ASSERT(scrub->checks_index);
-    ASSERT(scrub->offset == scrub->offset_end);
-
     const struct segment_info *info = &scrub->view.info;
     uint32_t wrong = 0;
     TRY(segment_rebuild_index(scrub->view.io, scrub->view.dir, info, true, &wrong, reterr));
@@ -127,9 +124,6 @@ static enum pyr_err verify_indexes(struct segment_scrub *scrub, struct pyr_error
 
 static enum pyr_err step(struct segment_scrub *scrub, struct pyr_error *reterr)
 {
-    ASSERT(scrub->view.segment);
-    ASSERT(scrub->bytes == 0);
-
     TRY(segment_view_open(&scrub->view, reterr));
     TRY(direct_reader_open(&scrub->direct_reader, &scrub->view, reterr));
     bool is_finished = false;

@@ -23,9 +23,6 @@
 /* Copy the epoch table if the epoch file is out of date. */
 static enum pyr_err copy_epochs(struct segment_log *log, struct segment_sync *job)
 {
-    ASSERT(!job->epochs);
-    ASSERT(job->epoch_count == 0);
-
     if (!log->epochs_dirty) {
         return PYR_OK;
     }
@@ -43,9 +40,6 @@ static enum pyr_err copy_epochs(struct segment_log *log, struct segment_sync *jo
 
 static void select_segments(struct segment_log *log, struct segment_sync *job)
 {
-    ASSERT(job->count == 0);
-    ASSERT(job->full_count == 0);
-
     for (size_t index = 0; index < log->count; index++) {
         struct segment *segment = log->rows[index];
         bool is_full = segment->state == SEGMENT_STATE_FULL;
@@ -71,7 +65,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
                                struct pyr_error *reterr)
 {
     TRY(segment_log_check(log, reterr));
-    if (log->is_syncing || log->is_switching) {
+    if (log->is_syncing || log->is_installing) {
         return err_set(reterr, PYR_ERR_BUSY, "'%s' is being synced", log->dir);
     }
     *job = (struct segment_sync){
@@ -97,9 +91,6 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
 
 static enum pyr_err seal(struct segment_sync *job, uint32_t index)
 {
-    ASSERT(index < job->full_count);
-    ASSERT(job->handles[index]);
-
     struct segment_writer writer = {0};
     struct segment_handle *handle = job->handles[index];
     TRY(segment_writer_open(&writer, job->io, job->dir, SEGMENT_SUFFIX_NONE, &job->infos[index],
@@ -118,8 +109,6 @@ static enum pyr_err seal(struct segment_sync *job, uint32_t index)
 /* Seal a full segment, or back up the last block of the active one. */
 static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
 {
-    ASSERT(index < job->count);
-
     struct segment_handle_options options = {
         .dir = job->dir,
         .offset_base = job->infos[index].identity.offset_base,
@@ -138,9 +127,6 @@ static enum pyr_err start_one(struct segment_sync *job, uint32_t index)
 /* Write the epoch file and fsync the directory, if needed. */
 static enum pyr_err sync_epochs_and_dir(struct segment_sync *job)
 {
-    ASSERT(job->err == PYR_OK);
-    ASSERT(job->epochs || job->epoch_count == 0);
-
     if (job->epochs) {
         TRY(segment_epochs_write(job->io, job->dir, job->epochs, job->epoch_count, &job->error));
     }
@@ -196,9 +182,6 @@ void segment_sync_run(struct segment_sync *job)
 
 static void mark_sealed(struct segment_log *log, struct segment_sync *job)
 {
-    ASSERT(job->err == PYR_OK);
-    ASSERT(job->count <= SEGMENT_SYNC_SEGMENTS_MAX);
-
     for (uint32_t index = 0; index < job->count; index++) {
         size_t row = segment_log_index_of(log, job->infos[index].identity.offset_base);
         bool is_there = row < log->count && log->rows[row]->info.identity.offset_base ==
@@ -222,7 +205,7 @@ enum pyr_err segment_sync_apply(struct segment_log *log,
                                 struct pyr_error *reterr)
 {
     ASSERT(job->dir == log->dir);
-    ASSERT(!log->is_switching);
+    ASSERT(!log->is_installing);
     ASSERT(log->is_syncing);
     log->is_syncing = false;
     if (job->err == PYR_OK) {

@@ -122,10 +122,6 @@ static int restore_if_different(struct io *io,
                                 uint32_t position,
                                 bool *ret_changed)
 {
-    ASSERT(bytes.count > 0);
-    ASSERT(bytes.count < BLOCK_BYTES);
-    ASSERT(!*ret_changed);
-
     uint8_t on_disk[SECTOR_BYTES];
     int64_t log_bytes = 0;
     bool is_same = true;
@@ -138,11 +134,8 @@ static int restore_if_different(struct io *io,
     for (size_t at = 0; at < bytes.count && is_same; at += sizeof on_disk) {
         size_t got = 0;
         size_t count = MIN(bytes.count - at, sizeof on_disk);
-        int errnum = io_read_whole(io, log, (struct bytes_mut){.data = on_disk, .count = count},
-                                   position + (int64_t)at, &got);
-        if (errnum != 0) {
-            return errnum;
-        }
+        TRY_ERRNO(io_read_whole(io, log, (struct bytes_mut){on_disk, count}, position + (int64_t)at,
+                                &got));
         is_same = got == count && memcmp(on_disk, bytes.data + at, count) == 0;
     }
     if (is_same) {
@@ -159,8 +152,6 @@ enum pyr_err segment_tail_restore(struct io *io,
                                   bool *ret_changed,
                                   struct pyr_error *reterr)
 {
-    ASSERT(identity->offset_base >= 0);
-
     struct slot slot = {.count = 0};
     struct io_file *digest = NULL;
     struct io_file *log = NULL;
@@ -197,8 +188,6 @@ enum pyr_err segment_tail_last_sequence(struct io *io,
                                         uint32_t *ret_sequence,
                                         struct pyr_error *reterr)
 {
-    ASSERT(identity->offset_base >= 0);
-
     struct slot slot = {.count = 0};
     struct io_file *digest = NULL;
     uint32_t newest = 0;

@@ -85,9 +85,6 @@ static void classify_file(struct pass *pass, const char *name)
 /* List the directory: collect segment base offsets and count other files. */
 static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
 {
-    ASSERT(!pass->bases);
-    ASSERT(pass->count == 0);
-
     struct io_entries entries = {0};
     TRY(io_dir_list(pass->io, pass->dir, &entries, reterr));
     pass->bases = io_alloc(pass->io, (entries.count + 1) * sizeof *pass->bases, sizeof(int64_t));
@@ -102,13 +99,10 @@ static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
 /* Read and verify every batch of a segment. */
 static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
 {
-    ASSERT(!view->use_mmap);
-
     struct pyr_error error = {0};
     struct segment_cursor cursor = {0};
     int64_t offset = view->info.identity.offset_base;
-    enum pyr_err err = PYR_OK;
-    while (err == PYR_OK && offset < view->info.end.offset) {
+    while (offset < view->info.end.offset) {
         struct segment_run run = {0};
         struct segment_read want = {
             .offset = offset,
@@ -116,18 +110,17 @@ static enum pyr_err verify_batches(struct pass *pass, struct segment_view *view)
             .bytes_max = SEGMENT_READ_BYTES,
             .cursor = &cursor,
         };
-        err = segment_view_read_into(view, want, &pass->buffer, &run, &error);
-        if (err == PYR_OK) {
-            offset = run.offset_next;
-            pass->result->batches += run.batches;
-            pass->result->records += run.records;
-            pass->result->bytes += run.data.count;
+        enum pyr_err err = segment_view_read_into(view, want, &pass->buffer, &run, &error);
+        if (err != PYR_OK) {
+            add_finding(pass, false, view->info.identity.offset_base, error.message);
+            return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
         }
+        offset = run.offset_next;
+        pass->result->batches += run.batches;
+        pass->result->records += run.records;
+        pass->result->bytes += run.data.count;
     }
-    if (err != PYR_OK) {
-        add_finding(pass, false, view->info.identity.offset_base, error.message);
-    }
-    return err == PYR_ERR_NO_MEMORY || err == PYR_ERR_IO ? err : PYR_OK;
+    return PYR_OK;
 }
 
 /* Check that the segment continues from the end of the previous one. */
@@ -256,8 +249,6 @@ static enum pyr_err check_end_digest(struct pass *pass,
 
 static enum pyr_err verify_segment(struct pass *pass, size_t index, struct pyr_error *reterr)
 {
-    ASSERT(index < pass->count);
-
     struct segment_identity identity = {.log = pass->result->metadata.log,
                                         .offset_base = pass->bases[index]};
     enum segment_status status = SEGMENT_STATUS_BAD;

@@ -44,9 +44,8 @@ int write_buffer_put(struct write_buffer *stream, struct bytes data)
     ASSERT(data.count > 0);
     ASSERT(stream->file);
 
-    int errnum = stream->count + data.count > SEGMENT_GATHER_BYTES ? write_buffer_flush(stream) : 0;
-    if (errnum != 0) {
-        return errnum;
+    if (stream->count + data.count > SEGMENT_GATHER_BYTES) {
+        TRY_ERRNO(write_buffer_flush(stream));
     }
     if (data.count >= SEGMENT_GATHER_BYTES) {
         return write_out(stream, data);
@@ -64,10 +63,6 @@ int write_buffer_put(struct write_buffer *stream, struct bytes data)
 
 void write_buffer_deinit(struct write_buffer *stream)
 {
-    ASSERT(stream->io || !stream->buffer);
-
-    if (stream->buffer) {
-        io_free(stream->io, stream->buffer);
-    }
+    io_free(stream->io, stream->buffer);
     *stream = (struct write_buffer){.io = NULL};
 }

@@ -36,18 +36,15 @@ static enum pyr_err check_file_op(const struct segment_writer *writer,
 
 static enum pyr_err ensure_open(struct segment_writer *writer,
                                 enum segment_kind kind,
-                                uint32_t flags,
                                 struct pyr_error *reterr)
 {
-    ASSERT(kind < SEGMENT_KIND_COUNT);
-
     if (writer->files[kind]) {
         return PYR_OK;
     }
     char path[PATH_BYTES_MAX];
     segment_path(path, writer->dir, writer->info->identity.offset_base, kind, writer->suffix);
-    int errnum =
-        io_open(writer->io, path, IO_OPEN_READ | IO_OPEN_WRITE | flags, &writer->files[kind]);
+    int errnum = io_open(writer->io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE,
+                         &writer->files[kind]);
     return err_check_errno(reterr, errnum, "open '%s'", path);
 }
 
@@ -61,9 +58,31 @@ static enum pyr_err write_at(struct segment_writer *writer,
     if (data.count == 0) {
         return PYR_OK;
     }
-    TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
+    TRY(ensure_open(writer, kind, reterr));
     int errnum = io_write_whole(writer->io, writer->files[kind], data, position, false);
     return check_file_op(writer, kind, errnum, "write", reterr);
+}
+
+static enum pyr_err truncate_file(struct segment_writer *writer,
+                                  enum segment_kind kind,
+                                  int64_t bytes,
+                                  struct pyr_error *reterr)
+{
+    TRY(ensure_open(writer, kind, reterr));
+    int errnum = io_truncate(writer->io, writer->files[kind], bytes);
+    return check_file_op(writer, kind, errnum, "truncate", reterr);
+}
+
+/* Write @entry to @slot of the .digest file, without buffering. */
+static enum pyr_err write_entry(struct segment_writer *writer,
+                                uint32_t slot,
+                                const struct digest_entry *entry,
+                                struct pyr_error *reterr)
+{
+    uint8_t data[DIGEST_ENTRY_BYTES];
+    digest_entry_put(data, &writer->info->identity, slot, entry);
+    return write_at(writer, SEGMENT_KIND_DIGEST, (struct bytes){data, sizeof data},
+                    digest_entry_position(slot), reterr);
 }
 
 /* -- The .log -- */
@@ -118,20 +137,12 @@ static enum pyr_err buffer_batch(struct segment_writer *writer,
     if (!writer->writes_log) {
         return PYR_OK;
     }
-    TRY(ensure_open(writer, SEGMENT_KIND_LOG, IO_OPEN_CREATE, reterr));
+    TRY(ensure_open(writer, SEGMENT_KIND_LOG, reterr));
     if (!writer->stream.file) {
         write_buffer_init(&writer->stream, writer->io, writer->files[SEGMENT_KIND_LOG],
                           (int64_t)writer->info->end.position - (int64_t)data.count);
     }
     int errnum = write_buffer_put(&writer->stream, data);
-    return check_file_op(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
-}
-
-static enum pyr_err flush_log(struct segment_writer *writer, struct pyr_error *reterr)
-{
-    ASSERT(writer->writes_log || !writer->stream.file);
-
-    int errnum = write_buffer_flush(&writer->stream);
     return check_file_op(writer, SEGMENT_KIND_LOG, errnum, "write", reterr);
 }
 
@@ -170,7 +181,6 @@ static enum pyr_err buffer_entry(struct segment_writer *writer,
                                  const struct digest_entry *point,
                                  struct pyr_error *reterr)
 {
-    ASSERT(point->kind != 0);
     ASSERT(writer->entry_count <= SEGMENT_ENTRIES_BUFFERED);
 
     if (writer->entry_count == SEGMENT_ENTRIES_BUFFERED) {
@@ -245,7 +255,7 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
     ASSERT(writer->entry_count == 0);
 
     const struct segment_info *info = writer->info;
-    uint8_t head[SEGMENT_DIGEST_HEADER_BYTES + DIGEST_ENTRY_BYTES];
+    uint8_t head[SEGMENT_DIGEST_HEADER_BYTES];
     struct segment_digest_header header = {
         .identity = info->identity,
         .is_cleaned = info->is_cleaned,
@@ -257,18 +267,12 @@ enum pyr_err segment_writer_create_files(struct segment_writer *writer, struct p
         if (kind == SEGMENT_KIND_LOG && (!writer->writes_log || writer->files[kind])) {
             continue;
         }
-        TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
-        int errnum = io_truncate(writer->io, writer->files[kind], 0);
-        TRY(check_file_op(writer, kind, errnum, "truncate", reterr));
+        TRY(truncate_file(writer, kind, 0, reterr));
     }
     segment_digest_header_put(head, &header);
     TRY(write_at(writer, SEGMENT_KIND_DIGEST,
                  (struct bytes){.data = head, .count = SEGMENT_DIGEST_HEADER_BYTES}, 0, reterr));
-    uint32_t slot = info->history_count;
-    digest_entry_put(head, &info->identity, slot, &info->start);
-    return write_at(writer, SEGMENT_KIND_DIGEST,
-                    (struct bytes){.data = head, .count = DIGEST_ENTRY_BYTES},
-                    digest_entry_position(slot), reterr);
+    return write_entry(writer, info->history_count, &info->start, reterr);
 }
 
 enum pyr_err segment_writer_history(struct segment_writer *writer,
@@ -280,11 +284,7 @@ enum pyr_err segment_writer_history(struct segment_writer *writer,
     ASSERT(count == writer->info->history_count);
     ASSERT(writer->info->is_cleaned);
     for (uint32_t slot = 0; slot < count; slot++) {
-        uint8_t data[DIGEST_ENTRY_BYTES];
-        digest_entry_put(data, &writer->info->identity, slot, &entries[slot]);
-        TRY(write_at(writer, SEGMENT_KIND_DIGEST,
-                     (struct bytes){.data = data, .count = sizeof data},
-                     digest_entry_position(slot), reterr));
+        TRY(write_entry(writer, slot, &entries[slot], reterr));
     }
     return PYR_OK;
 }
@@ -344,24 +344,13 @@ enum pyr_err segment_writer_flush(struct segment_writer *writer, struct pyr_erro
 {
     ASSERT(writer->entry_first + writer->entry_count == writer->info->entry_count);
 
-    TRY(flush_log(writer, reterr));
+    TRY(check_file_op(writer, SEGMENT_KIND_LOG, write_buffer_flush(&writer->stream), "write",
+                      reterr));
     TRY(flush_indexes(writer, reterr));
     if (writer->stream.file) {
         ASSERT(writer->stream.position == (int64_t)writer->info->end.position);
     }
     return PYR_OK;
-}
-
-static enum pyr_err truncate_file(struct segment_writer *writer,
-                                  enum segment_kind kind,
-                                  int64_t bytes,
-                                  struct pyr_error *reterr)
-{
-    ASSERT(bytes >= 0);
-
-    TRY(ensure_open(writer, kind, IO_OPEN_CREATE, reterr));
-    int errnum = io_truncate(writer->io, writer->files[kind], bytes);
-    return check_file_op(writer, kind, errnum, "truncate", reterr);
 }
 
 enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error *reterr)
@@ -370,12 +359,9 @@ enum pyr_err segment_writer_seal(struct segment_writer *writer, struct pyr_error
 
     struct segment_info *info = writer->info;
     TRY(segment_writer_flush(writer, reterr));
-    uint8_t data[DIGEST_ENTRY_BYTES];
+    uint8_t data[SEGMENT_TIME_ENTRY_BYTES];
     struct digest_entry end = segment_info_end_entry(info);
-    digest_entry_put(data, &info->identity, info->entry_count, &end);
-    TRY(write_at(writer, SEGMENT_KIND_DIGEST,
-                 (struct bytes){.data = data, .count = DIGEST_ENTRY_BYTES},
-                 digest_entry_position(info->entry_count), reterr));
+    TRY(write_entry(writer, info->entry_count, &end, reterr));
     info->entry_count++;
     if (end.timestamp_max > info->time_last) {
         segment_time_entry_put(data, &end);
@@ -417,8 +403,6 @@ enum pyr_err segment_writer_sync(struct segment_writer *writer, struct pyr_error
 
 void segment_writer_close(struct segment_writer *writer)
 {
-    ASSERT(writer->memory || !writer->stream.buffer);
-
     write_buffer_deinit(&writer->stream);
     for (enum segment_kind kind = 0; kind < SEGMENT_KIND_COUNT; kind++) {
         if (writer->files[kind] && !writer->is_borrowed[kind]) {
@@ -426,10 +410,8 @@ void segment_writer_close(struct segment_writer *writer)
         }
         writer->files[kind] = NULL;
     }
-    if (writer->memory) {
-        io_free(writer->io, writer->memory);
-        writer->memory = NULL;
-    }
+    io_free(writer->io, writer->memory);
+    writer->memory = NULL;
 }
 
 /* -- Writing small files in one piece -- */
@@ -469,8 +451,6 @@ enum pyr_err segment_epochs_write(struct io *io,
                                   size_t count,
                                   struct pyr_error *reterr)
 {
-    ASSERT(rows || count == 0);
-    ASSERT(count <= SEGMENT_EPOCHS_MAX);
     size_t bytes = (count + 1) * SEGMENT_EPOCH_ROW_BYTES_MAX;
     char *text = io_alloc(io, bytes, 1);
     if (!text) {

@@ -83,11 +83,8 @@ static enum pyr_err extent_write(struct wal *wal, struct wal_flush *flush, struc
         error = io_write_whole(wal->io, flush->file->buffered, span, position, false);
     }
     if (error != 0) {
-        struct pyr_error reason = {0};
-        (void)err_set_errno(&reason, error, "write to '%s/%08u.wal'", wal->dir, flush->file->slot);
-        reason.code = PYR_ERR_IO;
-        wal_fail(wal, &reason);
-        return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", reason.message);
+        wal_flush_fail(wal, flush->file, "write to", error);
+        return err_set(reterr, PYR_ERR_FAILED, "the WAL has failed: %s", wal->reason.message);
     }
     flush->written = flush->used;
     return PYR_OK;
@@ -98,13 +95,7 @@ void wal_buffered_close(struct wal *wal)
     struct wal_flush *flush = wal->open;
     ASSERT(flush->state == WAL_FLUSH_STATE_OPEN);
 
-    wal->link = (struct wal_link){
-        .position = flush->header.position + flush->header.bytes,
-        .sequence = flush->header.sequence,
-        .run = wal->run,
-        .checksum = flush->header.checksum,
-        .used = flush->used,
-    };
+    wal->link = wal_link_after(&flush->header, flush->used);
     wal->tail_end = flush->header.position + flush->used;
     wal->is_last_empty = false;
     /* A WAL write repeats, for redundancy, the previous write's truncations, epoch changes and log
@@ -120,9 +111,6 @@ void wal_buffered_close(struct wal *wal)
 
 static enum pyr_err extent_begin(struct wal *wal, uint64_t entry_bytes, struct pyr_error *reterr)
 {
-    ASSERT(!wal->gathering || !wal->open);
-    ASSERT(entry_bytes >= WAL_ENTRY_HEADER_BYTES);
-
     if (wal->open) {
         wal_buffered_close(wal);
         uint32_t doubled = 2 * wal->extent_bytes;

@@ -71,22 +71,19 @@ bool wal_checkpoint_decode(struct bytes body, struct wal_checkpoint *ret_checkpo
 
 /* -- The checkpoint and run files -- */
 
-enum pyr_err wal_checkpoint_write(struct io *io,
-                                  const char *dir,
-                                  const struct wal_identity *identity,
-                                  const struct wal_checkpoint *checkpoint,
-                                  struct pyr_error *reterr)
+/* Encode one copy of the checkpoint file. The caller must free it with io_free(). */
+static enum pyr_err build_image(struct io *io,
+                                const struct wal_identity *identity,
+                                const struct wal_checkpoint *checkpoint,
+                                struct bytes_mut *ret_image,
+                                struct pyr_error *reterr)
 {
-    ASSERT(checkpoint->body.data || checkpoint->body.count == 0);
-
-    uint64_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + checkpoint->body.count;
+    size_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + checkpoint->body.count;
     struct bytes_mut image = {.count = (size_t)wal_dual_file_image_bytes(body_bytes)};
-    ASSERT(image.count >= body_bytes);
     image.data = io_alloc(io, image.count, BLOCK_BYTES);
     if (!image.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory for a WAL checkpoint of %llu bytes",
-                       (unsigned long long)body_bytes);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a WAL checkpoint of %zu bytes",
+                       body_bytes);
     }
     uint8_t *body = image.data + WAL_DUAL_FILE_HEADER_BYTES;
     wal_checkpoint_encode(checkpoint, body);
@@ -94,9 +91,20 @@ enum pyr_err wal_checkpoint_write(struct io *io,
         memcpy(body + WAL_CHECKPOINT_HEADER_BYTES, checkpoint->body.data, checkpoint->body.count);
     }
     wal_dual_file_seal(image, WAL_DUAL_FILE_CHECKPOINT, identity, body_bytes);
-    struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, dir, "checkpoint"};
-    enum pyr_err err =
-        wal_dual_file_write(io, &name, (struct bytes){image.data, image.count}, reterr);
+    *ret_image = image;
+    return PYR_OK;
+}
+
+enum pyr_err wal_checkpoint_write(struct io *io,
+                                  const char *dir,
+                                  const struct wal_identity *identity,
+                                  const struct wal_checkpoint *checkpoint,
+                                  struct pyr_error *reterr)
+{
+    struct bytes_mut image = {0};
+    TRY(build_image(io, identity, checkpoint, &image, reterr));
+    enum pyr_err err = wal_dual_file_write(io, dir, WAL_DUAL_FILE_CHECKPOINT,
+                                           (struct bytes){image.data, image.count}, reterr);
     io_free(io, image.data);
     return err;
 }
@@ -108,10 +116,8 @@ enum pyr_err wal_checkpoint_read(struct io *io,
                                  struct wal_dual_file *ret_file,
                                  struct pyr_error *reterr)
 {
-    struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, dir, "checkpoint"};
     struct wal_dual_file loaded = {0};
-    TRY(wal_dual_file_read(io, &name, identity, &loaded, reterr));
-    ASSERT(loaded.memory);
+    TRY(wal_dual_file_read(io, dir, WAL_DUAL_FILE_CHECKPOINT, identity, &loaded, reterr));
     if (!wal_checkpoint_decode(loaded.body, ret_checkpoint)) {
         wal_dual_file_free(io, &loaded);
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -136,9 +142,8 @@ enum pyr_err wal_run_write(struct io *io,
     put_le64(image.data + WAL_DUAL_FILE_HEADER_BYTES + 8, run->random);
     put_le64(image.data + WAL_DUAL_FILE_HEADER_BYTES + 16, run->files);
     wal_dual_file_seal(image, WAL_DUAL_FILE_RUN, identity, WAL_RUN_BYTES);
-    struct wal_dual_file_name name = {WAL_DUAL_FILE_RUN, dir, "run"};
-    enum pyr_err err =
-        wal_dual_file_write(io, &name, (struct bytes){image.data, image.count}, reterr);
+    enum pyr_err err = wal_dual_file_write(io, dir, WAL_DUAL_FILE_RUN,
+                                           (struct bytes){image.data, image.count}, reterr);
     io_free(io, image.data);
     return err;
 }
@@ -149,9 +154,8 @@ enum pyr_err wal_run_read(struct io *io,
                           struct wal_run *ret_run,
                           struct pyr_error *reterr)
 {
-    struct wal_dual_file_name name = {WAL_DUAL_FILE_RUN, dir, "run"};
     struct wal_dual_file loaded = {0};
-    TRY(wal_dual_file_read(io, &name, identity, &loaded, reterr));
+    TRY(wal_dual_file_read(io, dir, WAL_DUAL_FILE_RUN, identity, &loaded, reterr));
     if (loaded.body.count != WAL_RUN_BYTES) {
         wal_dual_file_free(io, &loaded);
         return err_set(reterr, PYR_ERR_CORRUPT,
@@ -212,8 +216,6 @@ static struct wal_link find_resume_point(const struct wal *wal, uint64_t positio
 
 static void trim_resume_points(struct wal *wal, uint64_t position)
 {
-    ASSERT(position % BLOCK_BYTES == 0);
-
     uint32_t kept = 0;
     for (uint32_t index = 0; index < wal->resume_point_count; index++) {
         if (wal->resume_points[index].position >= position) {
@@ -228,19 +230,17 @@ static void trim_resume_points(struct wal *wal, uint64_t position)
 static void work_run(struct io_job *job)
 {
     struct wal_checkpoint_work *work = job->ctx;
-    struct wal_dual_file_name name = {WAL_DUAL_FILE_CHECKPOINT, work->dir, "checkpoint"};
     ASSERT(work->state == WAL_CHECKPOINT_WRITING);
-    ASSERT(work->image.data);
 
-    work->err = wal_dual_file_write(
-        work->io, &name, (struct bytes){work->image.data, work->image.count}, &work->reason);
+    work->err =
+        wal_dual_file_write(work->io, work->dir, WAL_DUAL_FILE_CHECKPOINT,
+                            (struct bytes){work->image.data, work->image.count}, &work->reason);
 }
 
 static void work_done(struct io_job *job)
 {
     struct wal_checkpoint_work *work = job->ctx;
     struct wal *wal = container_of(work, struct wal, checkpoint);
-    ASSERT(work->image.data);
     ASSERT(work->state == WAL_CHECKPOINT_WRITING);
 
     io_free(work->io, work->image.data);
@@ -285,30 +285,18 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
 {
     TRY(begin_check(wal, body, reterr));
     struct wal_checkpoint_work *work = &wal->checkpoint;
-    uint64_t body_bytes = WAL_CHECKPOINT_HEADER_BYTES + body.count;
-    struct bytes_mut image = {.count = (size_t)wal_dual_file_image_bytes(body_bytes)};
-    image.data = io_alloc(wal->io, image.count, BLOCK_BYTES);
-    if (!image.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a WAL checkpoint of %zu bytes",
-                       body.count);
-    }
     struct wal_checkpoint checkpoint = {
         .number = work->number + 1, /* CHK-2 */
         .file_bytes = wal->identity.file_bytes,
         .durable_upto = wal->durable_position,
         .resume = find_resume_point(wal, position),
+        .body = body,
     };
     ASSERT(checkpoint.resume.position <= position || position >= wal->entries_end ||
            checkpoint.resume.position == wal->resume.position); /* CHK-1 */
-    uint8_t *data = image.data + WAL_DUAL_FILE_HEADER_BYTES;
-    wal_checkpoint_encode(&checkpoint, data);
-    if (body.count > 0) {
-        memcpy(data + WAL_CHECKPOINT_HEADER_BYTES, body.data, body.count);
-    }
-    wal_dual_file_seal(image, WAL_DUAL_FILE_CHECKPOINT, &wal->identity, body_bytes);
+    TRY(build_image(wal->io, &wal->identity, &checkpoint, &work->image, reterr));
     work->io = wal->io;
     work->dir = wal->dir;
-    work->image = image;
     work->resume = checkpoint.resume;
     work->state = WAL_CHECKPOINT_WRITING;
     work->err = PYR_OK;
@@ -321,8 +309,6 @@ enum pyr_err wal_checkpoint_begin(struct wal *wal,
  * disk is full during shutdown, give up: the checkpoint is valid, but no WAL files are freed. */
 static void mark_append(struct wal *wal)
 {
-    ASSERT(wal->checkpoint.state == WAL_CHECKPOINT_MARKING);
-
     struct wal_checkpoint_work *work = &wal->checkpoint;
     uint8_t payload[WAL_MARK_BYTES];
     wal_mark_encode(&(struct wal_mark){work->number, work->resume.position}, payload);

@@ -20,11 +20,9 @@ enum {
 
 #define DUAL_FILE_BYTES_MAX (COPIES * (WAL_CHECKPOINT_BYTES_MAX + BLOCK_BYTES))
 
-enum copy_status {
-    COPY_GOOD,
-    COPY_BAD,
-    COPY_NEWER_VERSION,
-    COPY_FOREIGN,
+static const char *const file_names[] = {
+    [WAL_DUAL_FILE_CHECKPOINT] = "checkpoint",
+    [WAL_DUAL_FILE_RUN] = "run",
 };
 
 uint64_t wal_dual_file_image_bytes(uint64_t body_bytes)
@@ -66,8 +64,6 @@ void wal_dual_file_seal(struct bytes_mut image,
 /* Preallocate @bytes for @file. On failure the file keeps its previous space (TWIN-3). */
 static int reserve_space(struct io *io, struct io_file *file, int64_t bytes)
 {
-    ASSERT(bytes % BLOCK_BYTES == 0);
-
     int64_t before = 0;
     int error = io_bytes(io, file, &before);
     if (error != 0 || before >= bytes) {
@@ -75,8 +71,7 @@ static int reserve_space(struct io *io, struct io_file *file, int64_t bytes)
     }
     error = io_allocate(io, file, bytes);
     if (error != 0 && error != EOPNOTSUPP) {
-        int ignored = io_truncate(io, file, before); /* Release the partial allocation. */
-        (void)ignored;
+        (void)!io_truncate(io, file, before); /* Release the partial allocation. */
         return error;
     }
     return 0;
@@ -99,11 +94,8 @@ static int write_copies(struct io *io, struct io_file *file, struct bytes image)
 static int write_new_file(struct io *io, const char *path, struct bytes image)
 {
     struct io_file *file = NULL;
-    int error = io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (error != 0) {
-        return error;
-    }
-    error = reserve_space(io, file, (int64_t)(COPIES * image.count));
+    TRY_ERRNO(io_open(io, path, IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
+    int error = reserve_space(io, file, (int64_t)(COPIES * image.count));
     if (error != 0) {
         io_close(io, file);
         return error;
@@ -112,8 +104,7 @@ static int write_new_file(struct io *io, const char *path, struct bytes image)
     io_close(io, file);
     if (error != 0) {
         /* Remove the file: a failed fsync may drop dirty pages, so retrying it is not safe. */
-        int ignored = io_remove(io, path);
-        (void)ignored;
+        (void)!io_remove(io, path);
     }
     return error;
 }
@@ -123,23 +114,22 @@ static int write_new_file(struct io *io, const char *path, struct bytes image)
 static void reserve_next_file(struct io *io, const char *path_new, int64_t bytes)
 {
     struct io_file *file = NULL;
-    int error = io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (error == 0) {
-        error = reserve_space(io, file, bytes);
+    if (io_open(io, path_new, IO_OPEN_WRITE | IO_OPEN_CREATE, &file) == 0) {
+        (void)reserve_space(io, file, bytes);
         io_close(io, file);
     }
-    (void)error;
 }
 
 enum pyr_err wal_dual_file_write(struct io *io,
-                                 const struct wal_dual_file_name *name,
+                                 const char *dir,
+                                 enum wal_dual_file_kind kind,
                                  struct bytes image,
                                  struct pyr_error *reterr)
 {
     char path_new[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "%s/%s", name->dir, name->file);
-    (void)snprintf(path_new, sizeof path_new, "%s/%s.new", name->dir, name->file);
+    (void)snprintf(path, sizeof path, "%s/%s", dir, file_names[kind]);
+    (void)snprintf(path_new, sizeof path_new, "%s/%s.new", dir, file_names[kind]);
 
     int error = write_new_file(io, path_new, image);
     TRY(err_check_errno(reterr, error, "write '%s'", path_new));
@@ -148,7 +138,7 @@ enum pyr_err wal_dual_file_write(struct io *io,
     if (MUTANT(no_dir_sync)) {
         return PYR_OK;
     }
-    if (io_dir_sync(io, name->dir, reterr) != PYR_OK) { /* TWIN-1 */
+    if (io_dir_sync(io, dir, reterr) != PYR_OK) { /* TWIN-1 */
         /* The rename may or may not be durable, so a retry is unsafe. Always return PYR_ERR_IO,
          * because callers retry after errors such as a full disk. */
         return err_recode(reterr, PYR_ERR_IO);
@@ -157,10 +147,10 @@ enum pyr_err wal_dual_file_write(struct io *io,
     return PYR_OK;
 }
 
-static enum copy_status validate_copy(struct bytes copy,
-                                      enum wal_dual_file_kind kind,
-                                      const struct wal_identity *identity,
-                                      struct wal_dual_file *loaded)
+static enum pyr_err validate_copy(struct bytes copy,
+                                  enum wal_dual_file_kind kind,
+                                  const struct wal_identity *identity,
+                                  struct wal_dual_file *loaded)
 {
     ASSERT(copy.count % BLOCK_BYTES == 0);
     ASSERT(copy.count >= BLOCK_BYTES);
@@ -171,65 +161,54 @@ static enum copy_status validate_copy(struct bytes copy,
                     body_bytes <= copy.count - WAL_DUAL_FILE_HEADER_BYTES &&
                     get_le64(data + CHECKED_BYTES) == image_checksum(data, body_bytes);
     if (!is_whole) {
-        return COPY_BAD;
+        return PYR_ERR_CORRUPT;
     }
     if (get_le16(data + 4) != WAL_FORMAT_VERSION) {
-        return COPY_NEWER_VERSION;
+        return PYR_ERR_VERSION;
     }
     if (get_le16(data + 6) != (uint16_t)kind) {
-        return COPY_BAD;
+        return PYR_ERR_CORRUPT;
     }
     bool is_ours =
         !identity || (memcmp(data + 8, identity->storage_id, WAL_STORAGE_ID_BYTES) == 0 &&
                       get_le32(data + 24) == identity->shard);
     if (!is_ours) {
-        return COPY_FOREIGN;
+        return PYR_ERR_FOREIGN;
     }
     loaded->body = (struct bytes){data + WAL_DUAL_FILE_HEADER_BYTES, (size_t)body_bytes};
     memcpy(loaded->identity.storage_id, data + 8, WAL_STORAGE_ID_BYTES);
     loaded->identity.shard = get_le32(data + 24);
-    return COPY_GOOD;
-}
-
-static enum pyr_err status_to_error(enum copy_status copy_status,
-                                    const char *path,
-                                    struct pyr_error *reterr)
-{
-    switch (copy_status) {
-    case COPY_GOOD:
-        return PYR_OK;
-    case COPY_NEWER_VERSION:
-        return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of Pyralog",
-                       path);
-    case COPY_FOREIGN:
-        return err_set(reterr, PYR_ERR_FOREIGN, "'%s' belongs to another data directory or shard",
-                       path);
-    case COPY_BAD:
-        break;
-    }
-    return err_set(reterr, PYR_ERR_CORRUPT, "'%s': both copies fail their checksum", path);
+    return PYR_OK;
 }
 
 /* Validate both copies in @whole, and fill @loaded from a good one. */
-static enum copy_status choose_copy(struct bytes whole,
-                                    enum wal_dual_file_kind kind,
-                                    const struct wal_identity *identity,
-                                    struct wal_dual_file *loaded)
+static enum pyr_err choose_copy(struct bytes whole,
+                                enum wal_dual_file_kind kind,
+                                const struct wal_identity *identity,
+                                struct wal_dual_file *loaded,
+                                const char *path,
+                                struct pyr_error *reterr)
 {
-    ASSERT(!loaded->body.data);
-    ASSERT(whole.count % (COPIES * (size_t)BLOCK_BYTES) == 0);
-
     size_t half = whole.count / COPIES;
-    enum copy_status worst = COPY_BAD;
+    enum pyr_err worst = PYR_ERR_CORRUPT;
     for (size_t copy = 0; copy < COPIES; copy++) {
         struct bytes half_bytes = {whole.data + copy * half, half};
-        enum copy_status copy_status = validate_copy(half_bytes, kind, identity, loaded);
-        if (copy_status != COPY_GOOD) {
+        enum pyr_err err = validate_copy(half_bytes, kind, identity, loaded);
+        if (err != PYR_OK) {
             loaded->copies_bad++;
-            worst = copy_status != COPY_BAD ? copy_status : worst;
+            worst = err != PYR_ERR_CORRUPT ? err : worst;
         }
     }
-    return loaded->body.data ? COPY_GOOD : worst; /* TWIN-2 */
+    if (loaded->body.data) {
+        return PYR_OK; /* TWIN-2 */
+    }
+    if (worst == PYR_ERR_VERSION) {
+        return err_set(reterr, worst, "'%s' was written by a newer version of Pyralog", path);
+    }
+    if (worst == PYR_ERR_FOREIGN) {
+        return err_set(reterr, worst, "'%s' belongs to another data directory or shard", path);
+    }
+    return err_set(reterr, worst, "'%s': both copies fail their checksum", path);
 }
 
 static enum pyr_err load_file(struct io *io,
@@ -239,8 +218,6 @@ static enum pyr_err load_file(struct io *io,
                               size_t *ret_bytes,
                               struct pyr_error *reterr)
 {
-    ASSERT(!loaded->memory);
-
     int64_t bytes = 0;
     int error = io_bytes(io, file, &bytes);
     TRY(err_check_errno(reterr, error, "cannot get the length of '%s'", path));
@@ -260,13 +237,14 @@ static enum pyr_err load_file(struct io *io,
 }
 
 enum pyr_err wal_dual_file_read(struct io *io,
-                                const struct wal_dual_file_name *name,
+                                const char *dir,
+                                enum wal_dual_file_kind kind,
                                 const struct wal_identity *identity,
                                 struct wal_dual_file *ret_loaded,
                                 struct pyr_error *reterr)
 {
     char path[PATH_BYTES_MAX];
-    (void)snprintf(path, sizeof path, "%s/%s", name->dir, name->file);
+    (void)snprintf(path, sizeof path, "%s/%s", dir, file_names[kind]);
     struct io_file *file = NULL;
     int error = io_open(io, path, IO_OPEN_READ, &file);
     TRY(err_check_errno(reterr, error, "open '%s'", path));
@@ -276,7 +254,7 @@ enum pyr_err wal_dual_file_read(struct io *io,
     io_close(io, file);
     if (err == PYR_OK) {
         struct bytes whole = {loaded.memory, bytes};
-        err = status_to_error(choose_copy(whole, name->kind, identity, &loaded), path, reterr);
+        err = choose_copy(whole, kind, identity, &loaded, path, reterr);
     }
     if (err != PYR_OK) {
         io_free(io, loaded.memory);

@@ -42,13 +42,6 @@ enum wal_dual_file_kind {
     WAL_DUAL_FILE_RUN = 2,
 };
 
-/* Identifies a dual-copy file. */
-struct wal_dual_file_name {
-    enum wal_dual_file_kind kind;
-    const char *dir;
-    const char *file; /* "checkpoint" or "run". */
-};
-
 /* A dual-copy file loaded into memory. */
 struct wal_dual_file {
     uint8_t *memory;
@@ -68,22 +61,24 @@ void wal_dual_file_seal(struct bytes_mut image,
                         const struct wal_identity *identity,
                         uint64_t body_bytes);
 
-/** Atomically replace the file @name (TWIN-1). The new file holds @image twice, so that it survives
- * a bad sector. @image must have been prepared by wal_dual_file_seal(). Blocks. */
+/** Atomically replace the @kind file in @dir (TWIN-1). The new file holds @image twice, so that it
+ * survives a bad sector. @image must have been prepared by wal_dual_file_seal(). Blocks. */
 MUST_CHECK enum pyr_err wal_dual_file_write(struct io *io,
-                                            const struct wal_dual_file_name *name,
+                                            const char *dir,
+                                            enum wal_dual_file_kind kind,
                                             struct bytes image,
                                             struct pyr_error *reterr);
 
 /**
- * Read the file @name, which stores two copies of its contents in case one is damaged (TWIN-2). The
- * caller must free the result with wal_dual_file_free(). Blocks.
+ * Read the @kind file in @dir (TWIN-2). The caller must free the result with
+ * wal_dual_file_free(). Blocks.
  *
  * Errors: PYR_ERR_NOT_FOUND, PYR_ERR_CORRUPT if both copies are bad, PYR_ERR_VERSION, and
  * PYR_ERR_FOREIGN if the storage ID or shard differs from @identity, which may be NULL.
  */
 MUST_CHECK enum pyr_err wal_dual_file_read(struct io *io,
-                                           const struct wal_dual_file_name *name,
+                                           const char *dir,
+                                           enum wal_dual_file_kind kind,
                                            const struct wal_identity *identity,
                                            struct wal_dual_file *ret_loaded,
                                            struct pyr_error *reterr);

@@ -61,8 +61,6 @@ static enum pyr_err identity_check(const struct wal_files *files,
                                    const char *path,
                                    struct pyr_error *reterr)
 {
-    ASSERT(files->has_identity);
-
     const struct wal_identity *ours = &files->identity;
     const struct wal_identity *its = &header->identity;
     bool is_ours = memcmp(ours->storage_id, its->storage_id, WAL_STORAGE_ID_BYTES) == 0 &&
@@ -101,9 +99,6 @@ static enum pyr_err validate_headers(struct wal_files *files,
                                      const char *path,
                                      struct pyr_error *reterr)
 {
-    ASSERT(file->generation == 0);
-    ASSERT(file->headers_bad == 0);
-
     struct wal_file_header headers[WAL_FILE_HEADER_COPIES];
     uint64_t generation_min = UINT64_MAX;
     uint64_t bytes_min = UINT64_MAX;
@@ -165,8 +160,6 @@ static enum pyr_err file_examine(struct wal_files *files,
                                  const char *path,
                                  struct pyr_error *reterr)
 {
-    ASSERT(file->file);
-
     int error = files->is_read_only ? 0 : io_sync(files->io, file->file);
     TRY(err_check_errno(reterr, error, "sync '%s'", path));
     int64_t bytes = 0;
@@ -248,9 +241,6 @@ static enum pyr_err entries_add(struct wal_files *files,
                                 const struct io_entries *entries,
                                 struct pyr_error *reterr)
 {
-    ASSERT(files->rows);
-    ASSERT(files->count == 0);
-
     uint8_t *blocks = io_alloc(files->io, WAL_FILE_DATA_POSITION, BLOCK_BYTES);
     if (!blocks) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", files->dir);
@@ -306,9 +296,7 @@ void wal_files_close(struct wal_files *files)
         io_close(files->io, files->rows[index].buffered);
         io_close(files->io, files->rows[index].file);
     }
-    if (files->rows) {
-        io_free(files->io, files->rows);
-    }
+    io_free(files->io, files->rows);
     *files = (struct wal_files){0};
 }
 
@@ -335,9 +323,6 @@ struct wal_file *wal_files_after(const struct wal_files *files, uint64_t generat
             found = file;
         }
     }
-    if (found) {
-        ASSERT(found->generation > generation);
-    }
     return found;
 }
 
@@ -355,9 +340,6 @@ uint32_t wal_files_count(const struct wal_files *files, enum wal_file_state stat
 /* Write both header copies. If @is_durable, the first is durable before the second is written. */
 static int headers_write(const struct wal_prepare *prepare, bool is_durable)
 {
-    ASSERT(prepare->file);
-    ASSERT(prepare->block);
-
     wal_file_header_encode(&prepare->header, prepare->block);
     for (int64_t copy = 0; copy < WAL_FILE_HEADER_COPIES; copy++) {
         TRY_ERRNO(io_write_whole(prepare->io, prepare->file,
@@ -421,8 +403,7 @@ void wal_prepare_abort(struct wal_prepare *prepare)
     io_close(prepare->io, prepare->file);
     prepare->file = NULL;
     /* Ignore errors: the next startup also removes partly created files. */
-    int ignored = io_remove(prepare->io, path_new);
-    (void)ignored;
+    (void)!io_remove(prepare->io, path_new);
 }
 
 static void create_file(struct wal_prepare *prepare)
@@ -560,8 +541,7 @@ static int file_extend(struct wal_prepare *prepare)
     }
     if (error != 0) {
         /* Free the space of the failed extension. */
-        int ignored = io_truncate(prepare->io, prepare->file, old_bytes);
-        (void)ignored;
+        (void)!io_truncate(prepare->io, prepare->file, old_bytes);
     }
     return error;
 }

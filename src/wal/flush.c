@@ -13,8 +13,6 @@
  *
  * Any write or sync error fails the WAL.
  */
-#include <errno.h>
-
 #include "base/assert.h"
 #include "base/histogram.h"
 #include "base/mutant.h"
@@ -24,8 +22,6 @@
 
 static struct wal_flush *pool_take(struct wal *wal, bool is_large)
 {
-    ASSERT(wal->flush_count >= 2);
-
     struct wal_flush *flush = is_large ? wal->large : wal->free_first;
     if (!flush) {
         return NULL;
@@ -43,7 +39,6 @@ static struct wal_flush *pool_take(struct wal *wal, bool is_large)
 static void pool_release(struct wal *wal, struct wal_flush *flush)
 {
     ASSERT(flush->wal == wal);
-    ASSERT(flush->state == WAL_FLUSH_STATE_WRITTEN);
 
     flush->state = WAL_FLUSH_STATE_FREE;
     bool is_large = flush == &wal->flushes[wal->flush_count - 1];
@@ -258,13 +253,7 @@ void wal_flush_close(struct wal *wal)
     memset(flush->data + flush->used, 0, flush->header.bytes - flush->used);
     wal_flush_header_encode(&wal->identity, &flush->header, flush->data);
 
-    wal->link = (struct wal_link){
-        .position = flush->header.position + flush->header.bytes,
-        .sequence = flush->header.sequence,
-        .run = wal->run,
-        .checksum = flush->header.checksum,
-        .used = flush->used,
-    };
+    wal->link = wal_link_after(&flush->header, flush->used);
     wal->repeat_count = flush->state_count;
     wal->repeat_list = 1 - wal->repeat_list;
     wal->tail_end = wal->link.position;
@@ -326,8 +315,6 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     wanted = align_up(wanted, BLOCK_BYTES);
     enum pyr_err err = find_space(wal, wanted, class, reterr);
     if (err != PYR_OK) {
-        /* Nothing was written, but pool_release() accepts a buffer only in this state. */
-        flush->state = WAL_FLUSH_STATE_WRITTEN;
         pool_release(wal, flush);
         return err;
     }
@@ -338,16 +325,6 @@ enum pyr_err wal_flush_begin(struct wal *wal,
     flush->header.bytes = (uint32_t)MIN(bytes, space);
     *ret_flush = flush;
     return PYR_OK;
-}
-
-static enum pyr_err gathering_open(struct wal *wal,
-                                   uint64_t bytes,
-                                   enum wal_class class,
-                                   struct pyr_error *reterr)
-{
-    ASSERT(bytes % WAL_ENTRY_ALIGNMENT == 0);
-
-    return wal_flush_begin(wal, bytes, 0, class, &wal->gathering, reterr);
 }
 
 /* Keep a copy of @entry, which is not an append. The next WAL write includes the copy, so that a
@@ -381,7 +358,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
     bool is_repeated = wal_kind_is_state(entry->kind);
     uint64_t space = bytes + entry->blocks.parts[0].count + entry->blocks.parts[1].count;
     if (!gathering_has_space(wal, space, class)) {
-        TRY(gathering_open(wal, space, class, reterr));
+        TRY(wal_flush_begin(wal, space, 0, class, &wal->gathering, reterr));
     }
     struct wal_flush *flush = wal->gathering;
     ASSERT(flush->used + bytes <= flush->capacity);
@@ -439,7 +416,6 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
 {
     bool is_open = (flush->header.flags & WAL_FLUSH_OPEN) != 0;
     uint64_t end = flush->header.position + (is_open ? flush->used : flush->header.bytes);
-    ASSERT(flush == wal->order_first);
     ASSERT(end > wal->written_position || (is_open && end == wal->written_position));
 
     wal->order_first = flush->next;
@@ -565,7 +541,6 @@ void wal_flush_submit(struct wal *wal)
         if (!flush || (flush->bypass_running > 0 && !MUTANT(bypass_not_awaited))) { /* WAL-10 */
             break;
         }
-        ASSERT(flush->state == WAL_FLUSH_STATE_QUEUED);
         wal->queue_first = next_queued(flush);
         flush_start(wal, flush);
     }

@@ -46,19 +46,9 @@ void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[
              checksum_hash64(WAL_FILE_MAGIC, (struct bytes){block, FILE_CHECKED_BYTES}));
 }
 
-static bool is_zero(const uint8_t *data, size_t count)
-{
-    ASSERT(count > 0);
-
-    return data[0] == 0 && memcmp(data, data + 1, count - 1) == 0;
-}
-
 enum wal_header_status wal_file_header_decode(const uint8_t block[BLOCK_BYTES],
                                               struct wal_file_header *ret_header)
 {
-    if (is_zero(block, BLOCK_BYTES)) {
-        return WAL_HEADER_ZERO;
-    }
     uint64_t checksum = checksum_hash64(WAL_FILE_MAGIC, (struct bytes){block, FILE_CHECKED_BYTES});
     if (get_le32(block) != WAL_FILE_MAGIC || get_le64(block + FILE_CHECKED_BYTES) != checksum) {
         return WAL_HEADER_BAD;
@@ -198,7 +188,8 @@ static uint64_t entry_checksum(uint64_t seed, const uint8_t *entry, uint32_t at,
     return checksum_hash64(place_seed, covered);
 }
 
-uint64_t wal_entry_payload_bytes(const struct wal_entry *entry)
+/* The payload of an indirect entry includes the location of its batches. */
+static uint64_t payload_bytes_of(const struct wal_entry *entry)
 {
     ASSERT(entry->parts[0].data || entry->parts[0].count == 0);
     ASSERT(entry->parts[1].data || entry->parts[1].count == 0);
@@ -216,7 +207,7 @@ uint64_t wal_entry_bytes(const struct wal_entry *entry)
     if (is_absurd) {
         return UINT64_MAX;
     }
-    return align_up(WAL_ENTRY_HEADER_BYTES + wal_entry_payload_bytes(entry), WAL_ENTRY_ALIGNMENT);
+    return align_up(WAL_ENTRY_HEADER_BYTES + payload_bytes_of(entry), WAL_ENTRY_ALIGNMENT);
 }
 
 static uint8_t *put_part(uint8_t *data, struct bytes part)
@@ -247,7 +238,7 @@ void wal_entry_encode(const struct wal_entry *entry,
                       uint32_t at)
 {
     uint64_t bytes = wal_entry_bytes(entry);
-    uint64_t payload_bytes = wal_entry_payload_bytes(entry);
+    uint64_t payload_bytes = payload_bytes_of(entry);
     ASSERT(bytes <= UINT32_MAX);
     ASSERT(entry->kind != WAL_ENTRY_APPEND || entry->checked_bytes <= payload_bytes);
 
@@ -303,9 +294,6 @@ static bool kind_is_known(const struct wal_entry *entry, uint32_t payload_bytes)
 
 static void get_reference(struct wal_entry *entry)
 {
-    ASSERT(entry->kind == WAL_ENTRY_APPEND_INDIRECT);
-    ASSERT(entry->parts[0].count >= WAL_SEGMENT_REF_BYTES);
-
     const uint8_t *data = entry->parts[0].data;
     entry->segment = (struct wal_segment_ref){
         .segment_base = (int64_t)get_le64(data),
@@ -313,8 +301,7 @@ static void get_reference(struct wal_entry *entry)
         .count = get_le32(data + 16),
         .offset_end = (int64_t)get_le64(data + 24),
     };
-    entry->parts[0].data += WAL_SEGMENT_REF_BYTES;
-    entry->parts[0].count -= WAL_SEGMENT_REF_BYTES;
+    entry->parts[0] = bytes_after(entry->parts[0], WAL_SEGMENT_REF_BYTES);
 }
 
 bool wal_entry_decode(struct bytes flush,

@@ -183,7 +183,6 @@ void wal_file_header_encode(const struct wal_file_header *header, uint8_t block[
 
 enum wal_header_status {
     WAL_HEADER_GOOD,
-    WAL_HEADER_ZERO,    /* All zeros: never written. */
     WAL_HEADER_BAD,     /* Fails its checksum. */
     WAL_HEADER_VERSION, /* Valid, but written by a newer version. */
 };
@@ -211,10 +210,6 @@ bool wal_flush_header_decode(const struct wal_identity *identity,
 /** Return the checksum seed for the entries of the WAL write located at @place. */
 uint64_t wal_entry_seed(const struct wal_identity *identity,
                         const struct wal_flush_location *place);
-
-/** Return the payload size of @entry. If the entry's batch is stored in a segment instead of the
- * WAL, the payload includes the bytes that record the batch's location. */
-uint64_t wal_entry_payload_bytes(const struct wal_entry *entry);
 
 /** Return the encoded size of @entry in the WAL, or UINT64_MAX if it is too large to store. */
 uint64_t wal_entry_bytes(const struct wal_entry *entry);

@@ -17,7 +17,6 @@
  * A job that fails for lack of space or memory is retried; any other error fails the WAL.
  * Reference: docs/internals/write-path.md.
  */
-#include "base/assert.h"
 #include "wal/internal.h"
 
 #define RETRY_NS UINT64_C(100000000)

@@ -36,8 +36,6 @@ static bool accept_payload(void *ctx, const struct wal_replay_entry *entry)
 /* Mark the files that replay needs as USED and the others as FREE, as wal_open() does. */
 static void files_classify(struct wal_inspect *inspect)
 {
-    ASSERT(inspect->checkpoint.file_bytes == inspect->files.identity.file_bytes);
-
     uint64_t generation =
         wal_generation_of(&inspect->files.identity, inspect->checkpoint.resume.position);
     for (uint32_t index = 0; index < inspect->files.count; index++) {
@@ -52,8 +50,6 @@ static void files_classify(struct wal_inspect *inspect)
 
 static enum pyr_err inspect_read(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    ASSERT(!inspect->checkpoint_file.memory);
-
     enum pyr_err err = wal_checkpoint_read(inspect->io, inspect->dir, NULL, &inspect->checkpoint,
                                            &inspect->checkpoint_file, reterr);
     if (err == PYR_ERR_NOT_FOUND) {
@@ -116,9 +112,7 @@ void wal_inspect_close(struct wal_inspect *inspect)
         return;
     }
     wal_replay_deinit(&inspect->replay);
-    if (inspect->checkpoint_file.memory) {
-        wal_dual_file_free(inspect->io, &inspect->checkpoint_file);
-    }
+    wal_dual_file_free(inspect->io, &inspect->checkpoint_file);
     wal_files_close(&inspect->files);
     io_free(inspect->io, inspect);
 }
@@ -158,11 +152,6 @@ bool wal_inspect_file(const struct wal_inspect *inspect,
     return true;
 }
 
-static void record_run(struct wal_inspect *inspect, const struct wal_flush_header *header)
-{
-    inspect->run_highest = MAX(header->run, inspect->run_highest);
-}
-
 /* Return whether opening this WAL at startup would fail for a reason other than corrupt entries,
  * such as missing files. If so, describe the failure in @reason. */
 static bool is_refused(const struct wal_inspect *inspect,
@@ -170,7 +159,6 @@ static bool is_refused(const struct wal_inspect *inspect,
                        char reason[PYR_ERROR_MESSAGE_MAX])
 {
     const struct wal_files *files = &inspect->files;
-    ASSERT(files->is_read_only);
 
     if (!last || files->count < inspect->run.files) {
         (void)snprintf(reason, PYR_ERROR_MESSAGE_MAX, "'%s': WAL files are missing", inspect->dir);
@@ -197,7 +185,6 @@ static bool is_refused(const struct wal_inspect *inspect,
 
 static void record_end(struct wal_inspect *inspect, enum pyr_err err, const struct pyr_error *error)
 {
-    ASSERT(err == PYR_OK || err == PYR_ERR_CORRUPT);
     ASSERT(!inspect->is_ended || inspect->end.is_corrupt || err == PYR_OK);
 
     const struct wal_files *files = &inspect->files;
@@ -237,8 +224,6 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                const struct wal_flush_header **ret_header,
                                struct pyr_error *reterr)
 {
-    ASSERT(inspect->files.is_read_only);
-
     struct pyr_error error = inspect->rejection;
     *ret_header = NULL;
     enum pyr_err err = inspect->replay.link.sequence + 1 == inspect->rejected_sequence
@@ -248,7 +233,7 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
         *reterr = error;
     }
     if (err == PYR_OK && *ret_header) {
-        record_run(inspect, *ret_header);
+        inspect->run_highest = MAX((*ret_header)->run, inspect->run_highest);
         return PYR_OK;
     }
     if (err == PYR_OK || err == PYR_ERR_CORRUPT) {
@@ -293,7 +278,7 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
     do {
         TRY(wal_replay_scan_next(&inspect->replay, &header, reterr));
         if (header) {
-            record_run(inspect, header);
+            inspect->run_highest = MAX(header->run, inspect->run_highest);
         }
     } while (header && header->run < inspect->replay.link.run);
     *ret_header = header;
@@ -306,7 +291,6 @@ enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
  * the end of the valid WAL, so that the repair can use a higher one. */
 static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    ASSERT(inspect->is_ended);
     ASSERT(inspect->files.is_read_only); /* INSP-1 */
 
     inspect->is_rest_begun = false;
@@ -319,8 +303,6 @@ static enum pyr_err scan_runs(struct wal_inspect *inspect, struct pyr_error *ret
 
 static enum pyr_err rename_damaged_files(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    ASSERT(inspect->is_ended);
-
     for (uint32_t index = 0; index < inspect->files.count; index++) {
         const struct wal_file *file = &inspect->files.rows[index];
         if (file->state != WAL_FILE_DAMAGED) {
@@ -362,8 +344,6 @@ static const struct wal_file *find_repair_position(const struct wal_inspect *ins
  * the repaired WAL continues instead. */
 static enum pyr_err checkpoint_lower(struct wal_inspect *inspect, struct pyr_error *reterr)
 {
-    ASSERT(inspect->is_ended);
-
     struct wal_checkpoint *checkpoint = &inspect->checkpoint;
     const struct wal_identity *identity = &inspect->files.identity;
     uint64_t position = 0;

@@ -91,8 +91,6 @@ static struct wal_options options_default(const struct wal_options *given)
 /* Validate or default entry_bytes_max, now that the file size is known. */
 static enum pyr_err options_fit(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->identity.file_bytes >= (uint64_t)WAL_FILE_BYTES_MIN);
-
     struct wal_options *options = &wal->options;
     uint64_t entry_bytes = wal_file_capacity(&wal->identity) - FLUSH_OVERHEAD_BYTES;
     uint64_t fits = entry_bytes < (uint64_t)BATCH_BYTES_MAX ? entry_bytes : BATCH_BYTES_MAX;
@@ -127,9 +125,6 @@ static uint8_t *alloc_io_buffer(struct wal *wal, size_t bytes)
  * hundred. With 4 KiB pages, one 1 MiB write would fill the queue and block the next write. */
 static bool flushes_alloc(struct wal *wal)
 {
-    ASSERT(wal->flush_count >= 3);
-    ASSERT(!wal->free_first);
-
     uint64_t large = align_up(wal->options.entry_bytes_max + FLUSH_OVERHEAD_BYTES, BLOCK_BYTES);
     uint64_t usual = align_up(wal->options.flush_bytes_target + (uint64_t)FLUSH_SLACK_BYTES +
                                   FLUSH_OVERHEAD_BYTES,
@@ -167,8 +162,6 @@ bool wal_discard_buffers(struct wal *wal)
 
 static enum pyr_err memory_alloc(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(!wal->flushes);
-
     wal->flush_count = wal->options.gather_count + 1;
     wal->resume_points_max = wal->files.rows_max * RESUME_POINTS_PER_FILE_MAX;
     wal->zeros = alloc_aligned(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
@@ -200,6 +193,16 @@ static void memory_free(struct wal *wal)
 
 /* -- Creating -- */
 
+static enum pyr_err open_files(struct wal *wal, uint32_t files_max, struct pyr_error *reterr)
+{
+    const struct wal_files_options options = {.io = wal->io,
+                                              .dir = wal->dir,
+                                              .identity = &wal->identity,
+                                              .rows_max = files_max,
+                                              .without_direct = wal->options.without_direct};
+    return wal_files_open(&wal->files, &options, reterr);
+}
+
 /* The `run` file, which counts WAL starts, is missing. That is normal after an interrupted
  * creation, so fail only if a WAL file has been written to. */
 static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
@@ -230,8 +233,6 @@ static enum pyr_err create_check(struct wal *wal, struct pyr_error *reterr)
 
 static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->files.count == 0);
-
     wal->prepare.zeros = alloc_aligned(wal, wal_zero_bytes(&wal->identity) + BLOCK_BYTES);
     if (!wal->prepare.zeros) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating '%s'", wal->dir);
@@ -251,9 +252,6 @@ static enum pyr_err create_first_file(struct wal *wal, struct pyr_error *reterr)
 
 static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->options.may_create);
-    ASSERT(wal->dir[0] != 0);
-
     int error = io_create_dir(wal->io, wal->dir);
     if (error != 0 && error != EEXIST) {
         return err_set_errno(reterr, error, "create directory '%s'", wal->dir);
@@ -264,20 +262,9 @@ static enum pyr_err create_dir(struct wal *wal, struct pyr_error *reterr)
 /* Create the WAL. The caller must close wal->files, even after an error. */
 static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->options.may_create);
-    ASSERT(wal->state == WAL_STATE_REPLAYING);
-
     wal->identity.file_bytes = wal->options.file_bytes;
     TRY(create_dir(wal, reterr));
-    TRY(wal_files_open(&wal->files,
-                       &(struct wal_files_options){
-                           .io = wal->io,
-                           .dir = wal->dir,
-                           .identity = &wal->identity,
-                           .rows_max = WAL_FILES_MIN,
-                           .without_direct = wal->options.without_direct,
-                       },
-                       reterr));
+    TRY(open_files(wal, WAL_FILES_MIN, reterr));
     TRY(create_check(wal, reterr));
     if (wal->files.count == 0) {
         TRY(create_first_file(wal, reterr));
@@ -298,9 +285,6 @@ static enum pyr_err create(struct wal *wal, struct pyr_error *reterr)
 
 static enum pyr_err dir_check(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->dir[0] != 0);
-    ASSERT(wal->state == WAL_STATE_REPLAYING);
-
     struct io_stat stat;
     int error = io_stat(wal->io, wal->dir, &stat);
     if (error == ENOENT && wal->options.may_create) {
@@ -345,9 +329,6 @@ static enum pyr_err files_classify(struct wal *wal, struct pyr_error *reterr)
  * and open the WAL files. Create the WAL first if necessary. */
 static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
 {
-    ASSERT(wal->files.count == 0);
-    ASSERT(!wal->checkpoint_file.memory);
-
     struct wal_run run = {0};
     enum pyr_err err = wal_run_read(wal->io, wal->dir, &wal->identity, &run, reterr);
     if (err == PYR_ERR_NOT_FOUND && wal->options.may_create) {
@@ -377,15 +358,7 @@ static enum pyr_err load_files(struct wal *wal, struct pyr_error *reterr)
     wal->options.file_bytes = checkpoint.file_bytes;
     wal->body = checkpoint.body;
     wal->replay_durable_upto = checkpoint.durable_upto;
-    TRY(wal_files_open(&wal->files,
-                       &(struct wal_files_options){
-                           .io = wal->io,
-                           .dir = wal->dir,
-                           .identity = &wal->identity,
-                           .rows_max = wal->options.files_max + WAL_FILES_RESERVED,
-                           .without_direct = wal->options.without_direct,
-                       },
-                       reterr));
+    TRY(open_files(wal, wal->options.files_max + WAL_FILES_RESERVED, reterr));
     if (wal->files.count < run.files) {
         return err_set(reterr, PYR_ERR_CORRUPT, "'%s': WAL files are missing: found %u of %llu",
                        wal->dir, wal->files.count, (unsigned long long)run.files);
@@ -567,9 +540,7 @@ void wal_destroy(struct wal *wal)
     ASSERT(wal->state == WAL_STATE_REPLAYING || wal_is_stopped(wal));
 
     wal_replay_deinit(&wal->replay);
-    if (wal->checkpoint_file.memory) {
-        wal_dual_file_free(wal->io, &wal->checkpoint_file);
-    }
+    wal_dual_file_free(wal->io, &wal->checkpoint_file);
     if (wal_prepare_is_partial(&wal->prepare)) {
         wal_prepare_abort(&wal->prepare);
     }

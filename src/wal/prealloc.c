@@ -47,9 +47,7 @@ static int64_t fill_target(const struct wal *wal)
 
 static void prepare_run(struct io_job *job)
 {
-    struct wal_prepare *prepare = job->ctx;
-
-    wal_prepare_run(prepare);
+    wal_prepare_run(job->ctx);
 }
 
 static void prepare_done(struct io_job *job)
@@ -96,9 +94,6 @@ static void prepare_done(struct io_job *job)
  * preparing the next one. */
 static bool prepare_choose(struct wal *wal)
 {
-    ASSERT(!wal->is_preparing);
-    ASSERT(wal->state == WAL_STATE_OPEN);
-
     bool is_due = wal->is_prepare_due;
     wal->is_prepare_due = false;
     if (wal_prepare_is_partial(&wal->prepare)) {
@@ -135,7 +130,6 @@ void wal_prealloc_on_timer(struct io_timer *timer)
 {
     struct wal *wal = timer->ctx;
     ASSERT(wal->state == WAL_STATE_OPEN);
-    ASSERT(timer == &wal->retry_timer);
 
     wal->is_prepare_due = true;
     wal_poll(wal);

@@ -4,9 +4,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
-#include "base/endian.h"
 #include "base/mutant.h"
-#include "io/full_io.h"
 
 /* What replay found where it expected the next WAL flush (one group-commit write). */
 enum flush_status {
@@ -45,8 +43,6 @@ static enum pyr_err read_range(struct wal_replay *replay,
                                const uint8_t **ret_data,
                                struct pyr_error *reterr)
 {
-    ASSERT(replay->options.files == replay->window.files);
-
     enum pyr_err err = wal_window_read(&replay->window, file, position, bytes, ret_data, reterr);
     replay->report.bytes_scanned = replay->window.bytes_read;
     return err;
@@ -79,9 +75,6 @@ static void entry_fill(struct wal_replay *replay, const struct wal_entry_view *v
 /* Verify the part of an append's payload that the entry checksum does not cover. */
 static bool payload_is_valid(struct wal_replay *replay, const struct wal_entry_view *view)
 {
-    ASSERT(view->bytes >= WAL_ENTRY_HEADER_BYTES);
-    ASSERT(view->entry.parts[0].data);
-
     bool is_checked = view->entry.checked_bytes == view->entry.parts[0].count ||
                       view->entry.kind != WAL_ENTRY_APPEND;
     if (is_checked || !replay->options.verify) {
@@ -95,9 +88,9 @@ static bool entries_are_good(struct wal_replay *replay)
 {
     ASSERT(replay->flush);
 
-    struct bytes flush = {replay->flush, replay->header.bytes};
     bool is_open = (replay->header.flags & WAL_FLUSH_OPEN) != 0;
-    flush.count = is_open ? replay->header.bytes : replay->header.bytes_used;
+    struct bytes flush = {replay->flush,
+                          is_open ? replay->header.bytes : replay->header.bytes_used};
     uint32_t at = WAL_FLUSH_HEADER_BYTES;
     uint32_t count = 0;
     struct wal_entry_view view;
@@ -158,8 +151,6 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
                                              enum flush_status *ret_status,
                                              struct pyr_error *reterr)
 {
-    ASSERT(!replay->is_ended);
-
     TRY(validate_flush(replay, file, position, ret_status, reterr));
     bool is_cached = replay->window.is_cached && replay->window.file == file;
     if (!is_cached || MUTANT(page_cache_trusted)) {
@@ -180,10 +171,6 @@ static enum pyr_err validate_flush_on_device(struct wal_replay *replay,
 
 /* Results of scanning the WAL past the point where replay ended. */
 struct scan {
-    uint64_t bad_position; /* Where the next WAL write should have been. */
-    /* End of the last valid WAL write. If the WAL is known to have been durable beyond this
-     * position, it is corrupt. */
-    uint64_t good_end;
     /* Highest WAL position known to have been durable, from the checkpoint or a scanned header; 0:
      * none. */
     uint64_t proof_upto;
@@ -201,8 +188,6 @@ static void scan_record(struct scan *scan,
                         const struct wal_link *link,
                         const struct wal_flush_header *header)
 {
-    ASSERT(header->bytes_used <= header->bytes);
-
     if (header->run < link->run) {
         scan->leftovers++;
         return;
@@ -236,16 +221,13 @@ static enum pyr_err scan_block(struct wal_replay *replay,
                                bool *ret_is_flush,
                                struct pyr_error *reterr)
 {
-    ASSERT(replay->scan_file);
-
     const struct wal_identity *identity = &replay->options.files->identity;
     const struct wal_file *file = replay->scan_file;
     int64_t position = replay->scan_position;
     const uint8_t *data = NULL;
     TRY(read_range(replay, file, position, BLOCK_BYTES, &data, reterr));
     uint64_t place = file->generation * identity->file_bytes + (uint64_t)position;
-    *ret_is_flush = get_le32(data) == WAL_FLUSH_MAGIC &&
-                    wal_flush_header_decode(identity, place, data, &replay->header);
+    *ret_is_flush = wal_flush_header_decode(identity, place, data, &replay->header);
     return PYR_OK;
 }
 
@@ -300,11 +282,11 @@ enum pyr_err wal_replay_scan_entries(struct wal_replay *replay, struct pyr_error
 
 static void report_torn_tail(struct wal_replay *replay, const struct scan *scan, const char *path)
 {
-    ASSERT(scan->proof_upto <= scan->good_end); /* WAL-9 */
-    ASSERT(path);
+    ASSERT(scan->proof_upto <= replay->good_end); /* WAL-9 */
 
     struct wal_replay_report *report = &replay->report;
-    int64_t position = wal_file_position_of(&replay->options.files->identity, scan->bad_position);
+    int64_t position =
+        wal_file_position_of(&replay->options.files->identity, replay->link.position);
     if (scan->cut_bytes > 0) {
         report->cut = WAL_CUT_TORN;
         report->bytes_truncated = scan->cut_bytes;
@@ -320,9 +302,6 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
                                   struct scan *scan,
                                   struct pyr_error *reterr)
 {
-    ASSERT(scan->bad_position == replay->link.position);
-    ASSERT(scan->good_end == replay->good_end);
-
     wal_replay_scan_start(replay);
     const struct wal_flush_header *header = NULL;
     do {
@@ -338,8 +317,6 @@ static enum pyr_err scan_past_end(struct wal_replay *replay,
  * shut down cleanly, or was never started. */
 static bool nothing_follows(const struct wal_replay *replay)
 {
-    ASSERT(!replay->is_ended);
-
     if (!replay->options.has_run) {
         return false;
     }
@@ -356,11 +333,7 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
 
     const struct wal_files *files = replay->options.files;
     uint64_t generation = wal_generation_of(&files->identity, replay->link.position);
-    struct scan scan = {
-        .bad_position = replay->link.position,
-        .good_end = replay->good_end,
-        .proof_upto = replay->options.checkpoint_durable_upto,
-    };
+    struct scan scan = {.proof_upto = replay->options.checkpoint_durable_upto};
     const struct wal_file *file = wal_files_find(files, generation);
     char path[PATH_BYTES_MAX];
     wal_files_path(files, file ? file->slot : 0, path);
@@ -368,11 +341,12 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
         TRY(scan_past_end(replay, &scan, reterr));
     }
     replay->proof_upto = scan.proof_upto;
-    if (scan.proof_upto > scan.good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
+    if (scan.proof_upto > replay->good_end && !MUTANT(corrupt_tail_as_torn)) { /* REPL-2 */
         return err_set(reterr, PYR_ERR_CORRUPT,
                        "'%s' at position %lld: a WAL write is damaged, but %s shows that the WAL "
                        "was durable up to %llu; run 'pyralog log repair' to see what would be lost",
-                       path, (long long)wal_file_position_of(&files->identity, scan.bad_position),
+                       path,
+                       (long long)wal_file_position_of(&files->identity, replay->link.position),
                        scan.proof_where > 0 ? "a later one" : "the checkpoint",
                        (unsigned long long)scan.proof_upto);
     }
@@ -394,14 +368,8 @@ static void flush_accept(struct wal_replay *replay)
     bool may_follow = header->run >= replay->link.run || MUTANT(recycled_flush_accepted);
     ASSERT(may_follow);
 
-    replay->link = (struct wal_link){
-        .position = header->position + header->bytes,
-        .sequence = header->sequence,
-        .run = header->run,
-        .checksum = header->checksum,
-        .used = (header->flags & WAL_FLUSH_OPEN) != 0 ? replay->end : header->bytes_used,
-    };
     bool is_open = (header->flags & WAL_FLUSH_OPEN) != 0;
+    replay->link = wal_link_after(header, is_open ? replay->end : header->bytes_used);
     replay->good_end = is_open ? header->position + replay->link.used : replay->link.position;
     replay->is_last_empty = (header->flags & WAL_FLUSH_EMPTY) != 0;
     replay->report.flushes++;
@@ -460,8 +428,6 @@ static enum pyr_err mark_check(const struct wal_replay *replay,
                                const struct wal_entry_view *view,
                                struct pyr_error *reterr)
 {
-    ASSERT(view->entry.kind == WAL_ENTRY_CHECKPOINT);
-
     struct wal_mark mark = {0};
     bool is_mark = wal_mark_decode(view->entry.parts[0], &mark);
     ASSERT(is_mark);
@@ -475,28 +441,6 @@ static enum pyr_err mark_check(const struct wal_replay *replay,
         (unsigned long long)mark.number);
 }
 
-static enum pyr_err flush_entry_next(struct wal_replay *replay,
-                                     const struct wal_replay_entry **ret_entry,
-                                     struct pyr_error *reterr)
-{
-    ASSERT(!replay->is_ended);
-
-    struct wal_entry_view view;
-    *ret_entry = NULL;
-    while (!*ret_entry && wal_replay_entry(replay, &view)) {
-        bool is_mark = view.entry.kind == WAL_ENTRY_CHECKPOINT;
-        if (is_mark) {
-            TRY(mark_check(replay, &view, reterr));
-        }
-        /* Each WAL write repeats the previous write's truncations, epoch changes and log resets, in
-         * case that write is damaged. Skip these copies: the originals were already replayed, or
-         * their effect is included in the checkpoint. */
-        bool is_repeat = (view.flags & WAL_ENTRY_REPEAT) != 0;
-        *ret_entry = is_mark || is_repeat ? NULL : &replay->entry;
-    }
-    return PYR_OK;
-}
-
 enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                    const struct wal_replay_entry **ret_entry,
                                    struct pyr_error *reterr)
@@ -505,13 +449,19 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
 
     *ret_entry = NULL;
     while (!replay->is_ended) {
-        TRY(flush_entry_next(replay, ret_entry, reterr));
-        if (*ret_entry) {
+        struct wal_entry_view view;
+        if (!wal_replay_entry(replay, &view)) {
+            const struct wal_flush_header *header = NULL;
+            TRY(wal_replay_flush(replay, &header, reterr));
+        } else if (view.entry.kind == WAL_ENTRY_CHECKPOINT) {
+            TRY(mark_check(replay, &view, reterr));
+        } else if (!(view.flags & WAL_ENTRY_REPEAT)) {
+            /* Repeated entries are skipped: the originals were already replayed, or their effect
+ * is included in the checkpoint. */
             replay->report.entries++;
-            return PYR_OK;
+            *ret_entry = &replay->entry;
+            break;
         }
-        const struct wal_flush_header *header = NULL;
-        TRY(wal_replay_flush(replay, &header, reterr));
     }
     return PYR_OK;
 }

@@ -86,6 +86,16 @@ struct wal_replay {
     uint64_t proof_upto;
 };
 
+/** Return the end of a WAL whose last flush has @header and uses @used bytes. */
+static inline struct wal_link wal_link_after(const struct wal_flush_header *header, uint32_t used)
+{
+    return (struct wal_link){.position = header->position + header->bytes,
+                             .sequence = header->sequence,
+                             .run = header->run,
+                             .checksum = header->checksum,
+                             .used = used};
+}
+
 /** Prepare @replay; it reads nothing yet. */
 void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options *options);
 

@@ -2,7 +2,6 @@
 #include "wal/replay_reader.h"
 
 #include "base/assert.h"
-#include "base/mutant.h"
 #include "io/full_io.h"
 
 /* To guess whether data is in the page cache, one page is checked per this many bytes. A wrong
@@ -41,8 +40,6 @@ static void view_close(struct wal_window *window)
  * stays NULL and reads go to the device. */
 static void view_open(struct wal_window *window, const struct wal_file *file)
 {
-    ASSERT(file->file);
-
     const struct wal_files *files = window->files;
     if (window->view_file == file) {
         return;

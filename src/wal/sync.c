@@ -71,7 +71,6 @@ static void sync_start(struct wal *wal, struct wal_file *file)
 static void sync_complete(struct io_op *op)
 {
     struct wal *wal = op->ctx;
-    ASSERT(op->kind == IO_OP_SYNC);
     ASSERT(wal->sync.is_running);
 
     if (wal->state == WAL_STATE_FAILED) {

@@ -12,34 +12,21 @@
 
 /* -- State -- */
 
-static bool transition_is_allowed(enum wal_state from, enum wal_state to)
-{
-    switch (from) {
-    case WAL_STATE_REPLAYING:
-        return to == WAL_STATE_OPEN || to == WAL_STATE_CLOSED;
-    case WAL_STATE_OPEN:
-        return to == WAL_STATE_STOPPING || to == WAL_STATE_FAILED;
-    case WAL_STATE_STOPPING:
-        return to == WAL_STATE_CLOSED || to == WAL_STATE_FAILED;
-    case WAL_STATE_CLOSED:
-    case WAL_STATE_FAILED:
-        return false;
-    }
-    return false;
-}
-
 void wal_state_set(struct wal *wal, enum wal_state state)
 {
-    ASSERT(state != WAL_STATE_REPLAYING);
-    ASSERT(transition_is_allowed(wal->state, state));
+    /* For each state, a bitmask of the states that it may change to. */
+    static const uint8_t edges[WAL_STATE_FAILED + 1] = {
+        [WAL_STATE_REPLAYING] = 1 << WAL_STATE_OPEN | 1 << WAL_STATE_CLOSED,
+        [WAL_STATE_OPEN] = 1 << WAL_STATE_STOPPING | 1 << WAL_STATE_FAILED,
+        [WAL_STATE_STOPPING] = 1 << WAL_STATE_CLOSED | 1 << WAL_STATE_FAILED,
+    };
+    ASSERT(edges[wal->state] & 1U << state);
 
     wal->state = state;
 }
 
 static void timers_stop(struct wal *wal)
 {
-    ASSERT(wal->state != WAL_STATE_REPLAYING);
-
     io_timer_stop(wal->loop, &wal->gather_timer);
     io_timer_stop(wal->loop, &wal->idle_timer);
     io_timer_stop(wal->loop, &wal->retry_timer);
@@ -84,7 +71,6 @@ static bool tail_is_durable(const struct wal *wal)
 static void idle_fire(struct io_timer *timer)
 {
     struct wal *wal = timer->ctx;
-    ASSERT(timer == &wal->idle_timer);
 
     wal->is_idle_timed = false;
     if (wal->state != WAL_STATE_OPEN) {
@@ -129,7 +115,6 @@ static void idle_watch(struct wal *wal)
  * marks a clean shutdown, then close. */
 static void stop_advance(struct wal *wal)
 {
-    ASSERT(wal->state == WAL_STATE_STOPPING);
     ASSERT(!wal->is_idle_timed);
 
     wal->durable_wanted = wal->open ? wal->entries_end : wal->tail_end;
@@ -201,7 +186,6 @@ void wal_poll(struct wal *wal)
 static void gather_fire(struct io_timer *timer)
 {
     struct wal *wal = timer->ctx;
-    ASSERT(timer == &wal->gather_timer);
     ASSERT(wal->state == WAL_STATE_OPEN);
 
     wal->gather_timer_ns = IO_TIME_NEVER;
@@ -407,8 +391,6 @@ bool wal_is_stopped(const struct wal *wal)
 
 void wal_timers_init(struct wal *wal)
 {
-    ASSERT(wal->state == WAL_STATE_REPLAYING);
-
     wal->gather_timer = (struct io_timer){.fire = gather_fire, .ctx = wal};
     wal->idle_timer = (struct io_timer){.fire = idle_fire, .ctx = wal};
     wal->retry_timer = (struct io_timer){.fire = wal_prealloc_on_timer, .ctx = wal};

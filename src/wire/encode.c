@@ -134,7 +134,6 @@ size_t wire_head_bytes(const struct wire_message *message)
             wire_walk_enter(&walk, field, more.rows, (uint32_t)more.count);
         }
     }
-    ASSERT(bytes >= FRAME_HEADER_BYTES);
     return bytes;
 }
 

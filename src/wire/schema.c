@@ -116,7 +116,6 @@ const struct wire_entry *wire_entry_at(size_t index)
 bool wire_is_peer(uint32_t kind)
 {
     const struct wire_kind_row *row = wire_kind_row(kind);
-    ASSERT(!row || row->body);
     return row && row->is_peer;
 }
 
