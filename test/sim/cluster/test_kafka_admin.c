@@ -2,7 +2,9 @@
 /*
  * Tests of the administrative Kafka requests that Debian's librdkafka cannot send. Covers
  * protocol/kafka/admin.c, protocol/kafka/topics.c, protocol/kafka/configs.c and
- * protocol/kafka/replicas.c, together with test/cluster/test_kafka_admin.py.
+ * protocol/kafka/replicas.c, and the cluster settings in metadata/cluster_config.c,
+ * node/service/settings.c and cli/cluster/settings.c, together with
+ * test/cluster/test_kafka_admin.py.
  */
 #include <stdio.h>
 
