@@ -12,7 +12,6 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "base/limits.h"
 #include "io/file_posix.h"
 #include "io/grow.h"
@@ -24,14 +23,14 @@ enum {
 
 /* -- Names -- */
 
-int file_posix_rename(struct io *io, const char *from, const char *to)
+static int file_posix_rename(struct io *io, const char *from, const char *to)
 {
     (void)io;
 
     return rename(from, to) == 0 ? 0 : errno;
 }
 
-int file_posix_remove(struct io *io, const char *path)
+static int file_posix_remove(struct io *io, const char *path)
 {
     (void)io;
 
@@ -49,7 +48,7 @@ int file_posix_remove(struct io *io, const char *path)
     return errno == ENOTDIR ? error : errno;
 }
 
-int file_posix_make_dir(struct io *io, const char *path)
+static int file_posix_create_dir(struct io *io, const char *path)
 {
     (void)io;
 
@@ -65,23 +64,15 @@ int file_posix_make_dir(struct io *io, const char *path)
     return 0;
 }
 
-int file_posix_sync_dir(struct io *io, const char *path)
+static int file_posix_sync_dir(struct io *io, const char *path)
 {
     (void)io;
-    int fd = -1;
-
-    do {
-        fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    } while (fd < 0 && errno == EINTR);
+    int fd = (int)TEMP_FAILURE_RETRY(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (fd < 0) {
         return errno;
     }
-    int result = 0;
-    do {
-        result = fsync(fd);
-        /* Retry only EINTR; a failed sync is never retried (IO-4). */
-    } while (result != 0 && errno == EINTR);
-    int error = result == 0 ? 0 : errno;
+    /* Retry only EINTR; a failed sync is never retried (IO-4). */
+    int error = TEMP_FAILURE_RETRY(fsync(fd)) == 0 ? 0 : errno;
     (void)close(fd);
     /* File systems that do not need a directory fsync return EINVAL. */
     return error == EINVAL ? 0 : error;
@@ -102,24 +93,13 @@ static enum io_kind kind_of_entry(int fd, const struct dirent *found)
 {
     struct stat info;
 
-    if (found->d_type == DT_REG) {
-        return IO_KIND_FILE;
+    if (found->d_type != DT_UNKNOWN) {
+        return kind_of_mode(DTTOIF((uint32_t)found->d_type));
     }
-    if (found->d_type == DT_DIR) {
-        return IO_KIND_DIR;
-    }
-    if (found->d_type != DT_UNKNOWN ||
-        fstatat(fd, found->d_name, &info, AT_SYMLINK_NOFOLLOW) != 0) {
+    if (fstatat(fd, found->d_name, &info, AT_SYMLINK_NOFOLLOW) != 0) {
         return IO_KIND_OTHER;
     }
     return kind_of_mode(info.st_mode);
-}
-
-/* Make space for one more directory entry, doubling the capacity if needed. Return false if out of
- * memory. */
-static bool rows_grow(struct io *io, struct io_entries *entries, size_t *space)
-{
-    return IO_RESERVE(io, &entries->rows, space, MAX(entries->count + 1, ROWS_FIRST));
 }
 
 static int compare_rows(const void *left, const void *right)
@@ -137,7 +117,7 @@ static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
         if (strcmp(found->d_name, ".") == 0 || strcmp(found->d_name, "..") == 0) {
             continue;
         }
-        if (!rows_grow(io, entries, &space)) {
+        if (!IO_RESERVE(io, &entries->rows, &space, MAX(entries->count + 1, ROWS_FIRST))) {
             return ENOMEM;
         }
         struct io_entry *row = &entries->rows[entries->count++];
@@ -148,17 +128,11 @@ static int list_rows(struct io *io, DIR *dir, struct io_entries *entries)
     return errno;
 }
 
-int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entries)
+static int file_posix_list(struct io *io, const char *path, struct io_entries *ret_entries)
 {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) {
-        return errno;
-    }
-    DIR *dir = fdopendir(fd);
+    DIR *dir = opendir(path);
     if (!dir) {
-        int error = errno;
-        (void)close(fd);
-        return error;
+        return errno;
     }
 
     struct io_entries entries = {0};
@@ -223,11 +197,10 @@ static uint32_t block_bytes_of(struct kernel *kernel, uint64_t device)
     }
     uint32_t bytes = kernel->probe_block_bytes;
     (void)pthread_mutex_unlock(&kernel->probe_lock);
-    ASSERT(bytes > 0);
     return bytes;
 }
 
-int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_stat)
+static int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_stat)
 {
     struct stat info;
 
@@ -244,18 +217,24 @@ int file_posix_stat(struct io *io, const char *path, struct io_stat *ret_stat)
     return 0;
 }
 
-int file_posix_space(struct io *io, const char *path, uint64_t *ret_bytes)
+static int file_posix_space(struct io *io, const char *path, uint64_t *ret_bytes)
 {
     (void)io;
     struct statvfs info;
-    int result = 0;
-
-    do {
-        result = statvfs(path, &info);
-    } while (result != 0 && errno == EINTR);
-    if (result != 0) {
+    if (TEMP_FAILURE_RETRY(statvfs(path, &info)) != 0) {
         return errno;
     }
     *ret_bytes = (uint64_t)info.f_bavail * info.f_frsize;
     return 0;
+}
+
+void dir_posix_set_ops(struct io_ops *ops)
+{
+    ops->rename = file_posix_rename;
+    ops->remove = file_posix_remove;
+    ops->create_dir = file_posix_create_dir;
+    ops->sync_dir = file_posix_sync_dir;
+    ops->list = file_posix_list;
+    ops->stat = file_posix_stat;
+    ops->space = file_posix_space;
 }

@@ -27,7 +27,7 @@ enum {
     SYNC_PIECE_BYTES = 512 * 1024, /* A file sync writes back dirty pages in pieces of this size. */
 };
 
-void file_posix_limit_refresh(struct io *io)
+static void file_posix_limit_refresh(struct io *io)
 {
     struct rlimit limit;
     bool is_limited = getrlimit(RLIMIT_FSIZE, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
@@ -106,7 +106,10 @@ static int open_finish(int fd, uint32_t wanted)
     return 0;
 }
 
-int file_posix_open(struct io *io, const char *path, uint32_t flags, struct io_file **ret_file)
+static int file_posix_open(struct io *io,
+                           const char *path,
+                           uint32_t flags,
+                           struct io_file **ret_file)
 {
     if ((flags & IO_OPEN_DIRECT) != 0 && kernel_of(io)->without_direct) {
         return EINVAL;
@@ -156,7 +159,7 @@ static void close_run(struct io_job *job)
     io_free(file->base.io, file);
 }
 
-void file_posix_close(struct io *io, struct io_file *file)
+static void file_posix_close(struct io *io, struct io_file *file)
 {
     (void)io;
     struct io_job *job = &container_of(file, struct file_posix, base)->close_job;
@@ -175,18 +178,26 @@ void file_posix_close(struct io *io, struct io_file *file)
 
 /* -- Data -- */
 
-int file_posix_read_at(struct io *io,
-                       struct io_file *file,
-                       struct bytes_mut span,
-                       int64_t position,
-                       size_t *ret_count)
+static int file_posix_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
 {
     (void)io;
-    ssize_t count = 0;
+    struct stat info;
 
-    do {
-        count = pread(file_posix_fd(file), span.data, span.count, position);
-    } while (count < 0 && errno == EINTR);
+    if (fstat(file_posix_fd(file), &info) != 0) {
+        return errno;
+    }
+    *ret_bytes = info.st_size;
+    return 0;
+}
+
+static int file_posix_read_at(struct io *io,
+                              struct io_file *file,
+                              struct bytes_mut span,
+                              int64_t position,
+                              size_t *ret_count)
+{
+    (void)io;
+    ssize_t count = TEMP_FAILURE_RETRY(pread(file_posix_fd(file), span.data, span.count, position));
     if (count < 0) {
         return errno;
     }
@@ -194,11 +205,11 @@ int file_posix_read_at(struct io *io,
     return 0;
 }
 
-int file_posix_read_resident(struct io *io,
-                             struct io_file *file,
-                             struct bytes_mut span,
-                             int64_t position,
-                             size_t *ret_count)
+static int file_posix_read_resident(struct io *io,
+                                    struct io_file *file,
+                                    struct bytes_mut span,
+                                    int64_t position,
+                                    size_t *ret_count)
 {
     (void)io;
     size_t done = 0;
@@ -237,21 +248,16 @@ static ssize_t write_once(int fd, struct bytes span, int64_t position, int flags
 
 static int sync_once(int fd)
 {
-    int result = 0;
-
-    do {
-        result = fdatasync(fd);
-        /* Retry only EINTR; a failed sync is never retried (IO-4). */
-    } while (result != 0 && errno == EINTR);
-    return result == 0 ? 0 : errno;
+    /* Retry only EINTR; a failed sync is never retried (IO-4). */
+    return TEMP_FAILURE_RETRY(fdatasync(fd)) == 0 ? 0 : errno;
 }
 
-int file_posix_write_at(struct io *io,
-                        struct io_file *file,
-                        struct bytes span,
-                        int64_t position,
-                        bool is_durable,
-                        size_t *ret_count)
+static int file_posix_write_at(struct io *io,
+                               struct io_file *file,
+                               struct bytes span,
+                               int64_t position,
+                               bool is_durable,
+                               size_t *ret_count)
 {
     struct kernel *kernel = kernel_of(io);
     int fd = file_posix_fd(file);
@@ -279,16 +285,16 @@ int file_posix_write_at(struct io *io,
         return (int)-count;
     }
     if (is_durable && !with_flag) {
-        int error = sync_once(fd);
-        if (error != 0) {
-            return error; /* IO-2 */
-        }
+        TRY_ERRNO(sync_once(fd)); /* IO-2 */
     }
     *ret_count = (size_t)count;
     return 0;
 }
 
-int file_posix_write_back(struct io *io, struct io_file *file, int64_t position, int64_t bytes)
+static int file_posix_write_back(struct io *io,
+                                 struct io_file *file,
+                                 int64_t position,
+                                 int64_t bytes)
 {
     ASSERT(file->io == io);
 
@@ -304,7 +310,7 @@ int file_posix_write_back_error(int error)
 
 /* Write back dirty pages in chunks and wait for each. Submitting hundreds of MiB at once would make
  * the next WAL write queue behind all of them. */
-int file_posix_sync(struct io *io, struct io_file *file)
+static int file_posix_sync(struct io *io, struct io_file *file)
 {
     int64_t bytes = 0;
     TRY_ERRNO(file_posix_bytes(io, file, &bytes));
@@ -319,21 +325,16 @@ int file_posix_sync(struct io *io, struct io_file *file)
 
 /* -- File length -- */
 
-int file_posix_allocate(struct io *io, struct io_file *file, int64_t bytes)
+static int file_posix_allocate(struct io *io, struct io_file *file, int64_t bytes)
 {
-    int result = 0;
-
     file_posix_limit_refresh(io);
     if (file_posix_is_above_limit(io, bytes)) {
         return EFBIG;
     }
-    do {
-        result = fallocate(file_posix_fd(file), 0, 0, bytes);
-    } while (result != 0 && errno == EINTR);
-    return result == 0 ? 0 : errno;
+    return TEMP_FAILURE_RETRY(fallocate(file_posix_fd(file), 0, 0, bytes)) == 0 ? 0 : errno;
 }
 
-int file_posix_truncate(struct io *io, struct io_file *file, int64_t bytes)
+static int file_posix_truncate(struct io *io, struct io_file *file, int64_t bytes)
 {
     int64_t bytes_before = 0;
     TRY_ERRNO(file_posix_bytes(io, file, &bytes_before));
@@ -341,28 +342,15 @@ int file_posix_truncate(struct io *io, struct io_file *file, int64_t bytes)
     if (bytes > bytes_before && file_posix_is_above_limit(io, bytes)) {
         return EFBIG;
     }
-    int result = 0;
-    do {
-        result = ftruncate(file_posix_fd(file), bytes);
-    } while (result != 0 && errno == EINTR);
-    return result == 0 ? 0 : errno;
-}
-
-int file_posix_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
-{
-    (void)io;
-    struct stat info;
-
-    if (fstat(file_posix_fd(file), &info) != 0) {
-        return errno;
-    }
-    *ret_bytes = info.st_size;
-    return 0;
+    return TEMP_FAILURE_RETRY(ftruncate(file_posix_fd(file), bytes)) == 0 ? 0 : errno;
 }
 
 /* -- Mappings -- */
 
-int file_posix_map(struct io *io, struct io_file *file, size_t count, const uint8_t **ret_data)
+static int file_posix_map(struct io *io,
+                          struct io_file *file,
+                          size_t count,
+                          const uint8_t **ret_data)
 {
     (void)io;
     void *data = mmap(NULL, count, PROT_READ, MAP_SHARED, file_posix_fd(file), 0);
@@ -374,7 +362,7 @@ int file_posix_map(struct io *io, struct io_file *file, size_t count, const uint
     return 0;
 }
 
-void file_posix_unmap(struct io *io, const uint8_t *data, size_t count)
+static void file_posix_unmap(struct io *io, const uint8_t *data, size_t count)
 {
     (void)io;
 
@@ -393,7 +381,7 @@ static bool pages_are_resident(const unsigned char *pages, uint64_t count)
     return true;
 }
 
-bool file_posix_map_is_resident(struct io *io, struct bytes span)
+static bool file_posix_map_is_resident(struct io *io, struct bytes span)
 {
     (void)io;
     unsigned char pages[RESIDENT_PAGES_MAX];
@@ -442,32 +430,41 @@ static void lock_write_pid(struct io *io, int fd)
 
 /* Unlike fcntl locks, flock belongs to the open file. It therefore excludes a second handle in this
  * process too, and an unrelated close() does not release it. */
-int file_posix_lock(struct io *io, const char *path, int64_t *ret_holder, struct io_file **ret_file)
+static int file_posix_lock(struct io *io,
+                           const char *path,
+                           int64_t *ret_holder,
+                           struct io_file **ret_file)
 {
     struct io_file *file = NULL;
-    int error = file_posix_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file);
-    if (error != 0) {
-        return error;
-    }
-
+    TRY_ERRNO(file_posix_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE | IO_OPEN_CREATE, &file));
     int fd = file_posix_fd(file);
-    int result = 0;
-    do {
-        result = flock(fd, LOCK_EX | LOCK_NB);
-    } while (result != 0 && errno == EINTR);
-    if (result != 0) {
-        error = errno;
+    if (TEMP_FAILURE_RETRY(flock(fd, LOCK_EX | LOCK_NB)) != 0) {
+        int error = errno;
         if (error == EWOULDBLOCK) {
             *ret_holder = lock_holder(fd);
         }
-        goto fail_close_file;
+        file_posix_close(io, file);
+        return error;
     }
-
     lock_write_pid(io, fd);
     *ret_file = file;
     return 0;
+}
 
-fail_close_file:
-    file_posix_close(io, file);
-    return error;
+void file_posix_set_ops(struct io_ops *ops)
+{
+    ops->open = file_posix_open;
+    ops->close = file_posix_close;
+    ops->read_at = file_posix_read_at;
+    ops->read_resident = file_posix_read_resident;
+    ops->write_at = file_posix_write_at;
+    ops->sync = file_posix_sync;
+    ops->write_back = file_posix_write_back;
+    ops->allocate = file_posix_allocate;
+    ops->truncate = file_posix_truncate;
+    ops->bytes = file_posix_bytes;
+    ops->map = file_posix_map;
+    ops->unmap = file_posix_unmap;
+    ops->map_is_resident = file_posix_map_is_resident;
+    ops->lock = file_posix_lock;
 }

@@ -5,14 +5,11 @@
  */
 #include "io/io.h"
 
-#include <errno.h>
 #include <sys/random.h>
 #include <time.h>
 
 #include "base/assert.h"
-#include "base/limits.h"
 #include "io/ops.h"
-#include "io/system.h"
 #include "io/testing.h"
 #include "io/turn.h"
 
@@ -62,21 +59,6 @@ void io_deinit(struct io *io)
 }
 
 /* -- The environment -- */
-
-enum pyr_err io_create(const struct io_options *options,
-                       struct io **ret_io,
-                       struct pyr_error *reterr)
-{
-    if (options->job_threads > IO_JOB_THREADS_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "job_threads is %u, but must be at most %d",
-                       options->job_threads, IO_JOB_THREADS_MAX);
-    }
-    if (options->block_bytes != 0 && (options->block_bytes & (options->block_bytes - 1)) != 0) {
-        return err_set(reterr, PYR_ERR_INVALID, "block_bytes is %u, but must be a power of two",
-                       options->block_bytes);
-    }
-    return kernel_create(options, ret_io, reterr);
-}
 
 void io_destroy(struct io *io)
 {
@@ -160,9 +142,7 @@ int io_read_at(struct io *io,
     io_turn_count_blocking(__func__, usage_file_name(file->kind));
     uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->read_at(io, file, span, position, ret_count);
-    if (error == 0) {
-        ASSERT(*ret_count <= span.count);
-    }
+    ASSERT(error != 0 || *ret_count <= span.count);
     return usage_count_op(io, file->kind, USAGE_OP_READ, start_ns, error == 0 ? *ret_count : 0,
                           error);
 }
@@ -203,9 +183,7 @@ int io_write_at(struct io *io,
     enum usage_op op = is_durable ? USAGE_OP_WRITE_SYNC : USAGE_OP_WRITE;
     uint64_t start_ns = io_now_mono_ns(io);
     int error = io->ops->write_at(io, file, span, position, is_durable, ret_count);
-    if (error == 0) {
-        ASSERT(*ret_count <= span.count);
-    }
+    ASSERT(error != 0 || *ret_count <= span.count);
     return usage_count_op(io, file->kind, op, start_ns, error == 0 ? *ret_count : 0, error);
 }
 

@@ -27,7 +27,7 @@ void loop_deinit(struct io_loop *loop)
     }
     ASSERT(loop->pending == 0); /* IO-1 */
     ASSERT(!loop->timers);
-    ASSERT(!loop->mailboxes);
+    ASSERT(list_is_empty(&loop->mailboxes));
     ASSERT(!atomic_load(&loop->is_waiting));
     ASSERT(!loop->is_dispatching);
 }
@@ -364,8 +364,8 @@ static size_t deliver_mail(struct io_loop *loop)
     /* Clear the flag before draining, so that a concurrent post sets it again. */
     atomic_store(&loop->has_mail, false);
     size_t count = 0;
-    for (struct io_mailbox *mailbox = loop->mailboxes; mailbox; mailbox = mailbox->next) {
-        count += mailbox_deliver(mailbox);
+    LIST_FOREACH (node, &loop->mailboxes) {
+        count += mailbox_deliver(container_of(node, struct io_mailbox, link));
     }
     return count;
 }
@@ -384,27 +384,4 @@ size_t io_loop_dispatch(struct io_loop *loop)
     io_turn_end_phase("handling messages from other nodes and shards");
     loop->is_dispatching = false;
     return count;
-}
-
-/* -- Mailboxes -- */
-
-void loop_mailbox_add(struct io_loop *loop, struct io_mailbox *mailbox)
-{
-    ASSERT(!loop->is_dispatching);
-
-    mailbox->next = loop->mailboxes;
-    loop->mailboxes = mailbox;
-}
-
-void loop_mailbox_remove(struct io_loop *loop, struct io_mailbox *mailbox)
-{
-    ASSERT(!loop->is_dispatching);
-
-    struct io_mailbox **place = &loop->mailboxes;
-    while (*place && *place != mailbox) {
-        place = &(*place)->next;
-    }
-    ASSERT(*place == mailbox);
-    *place = mailbox->next;
-    mailbox->next = NULL;
 }

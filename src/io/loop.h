@@ -35,9 +35,9 @@
 
 #include <stdatomic.h>
 
+#include "base/list.h"
 #include "io/io.h"
 
-struct io_mailbox;
 struct job_pool;
 
 struct io_loop {
@@ -59,7 +59,7 @@ struct io_loop {
     /* Owner only. */
     struct io_timer *timers; /* Root of the heap. */
     uint64_t timer_order;    /* Number of timer starts so far. */
-    struct io_mailbox *mailboxes;
+    struct list mailboxes;
     size_t pending; /* Started operations and jobs whose completion callback has not run yet. */
     bool is_dispatching;
 
@@ -108,10 +108,5 @@ void loop_sleep_end(struct io_loop *loop);
 /** Return whether @loop has I/O completions, finished jobs or mailbox items to deliver. Any thread
  * may call this. */
 bool loop_has_events(struct io_loop *loop);
-
-/** Attach @mailbox, so that @loop delivers its items. Call only on the thread that owns @loop. */
-void loop_mailbox_add(struct io_loop *loop, struct io_mailbox *mailbox);
-/** Detach @mailbox from @loop. Call only on the thread that owns @loop. */
-void loop_mailbox_remove(struct io_loop *loop, struct io_mailbox *mailbox);
 
 #endif /* IO_LOOP_H */

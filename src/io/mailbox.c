@@ -34,7 +34,8 @@ int io_mailbox_init(struct io_mailbox *mailbox,
     mailbox->loop = loop;
     mailbox->receive = receive;
     mailbox->ctx = ctx;
-    loop_mailbox_add(loop, mailbox);
+    ASSERT(!loop->is_dispatching);
+    list_push_front(&loop->mailboxes, &mailbox->link);
     return 0;
 }
 
@@ -42,7 +43,8 @@ void io_mailbox_deinit(struct io_mailbox *mailbox)
 {
     if (mailbox->cells) {
         ASSERT(!mpsc_pop(&mailbox->ring)); /* IO-7 */
-        loop_mailbox_remove(mailbox->loop, mailbox);
+        ASSERT(!mailbox->loop->is_dispatching);
+        list_remove(&mailbox->link);
         io_free(mailbox->loop->io, mailbox->cells);
         mailbox->cells = NULL;
     }

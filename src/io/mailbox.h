@@ -16,6 +16,7 @@
 #ifndef IO_MAILBOX_H
 #define IO_MAILBOX_H
 
+#include "base/list.h"
 #include "base/mpsc_queue.h"
 #include "io/io.h"
 
@@ -27,7 +28,7 @@ struct io_mailbox {
     _Atomic uint64_t oldest_ns; /* When the oldest undelivered item was posted, or 0. */
     void (*receive)(struct io_mailbox *mailbox, void *msg);
     void *ctx;
-    struct io_mailbox *next; /* Private to the loop. */
+    struct list_node link; /* In the loop's list of mailboxes. */
 };
 
 /**

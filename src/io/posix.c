@@ -30,9 +30,9 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/time_units.h"
-#include "io/file_posix.h"
 #include "io/loop.h"
 #include "io/mutex.h"
+#include "io/system.h"
 
 /* What the thread in io_loop_wait is doing. */
 enum waiter_state {
@@ -78,20 +78,20 @@ static void perform(struct io_op *op)
     switch (op->kind) {
     case IO_OP_READ: {
         struct bytes_mut span = {.data = op->data, .count = op->count};
-        error = file_posix_read_at(io, op->file, span, op->position, &count);
+        error = io->ops->read_at(io, op->file, span, op->position, &count);
         break;
     }
     case IO_OP_WRITE: {
         struct bytes span = {.data = op->data, .count = op->count};
-        error = file_posix_write_at(io, op->file, span, op->position, op->is_durable, &count);
+        error = io->ops->write_at(io, op->file, span, op->position, op->is_durable, &count);
         break;
     }
     case IO_OP_SYNC:
-        error = file_posix_sync(io, op->file);
+        error = io->ops->sync(io, op->file);
         break;
     case IO_OP_WRITE_BACK:
         count = op->count;
-        error = file_posix_write_back(io, op->file, op->position, (int64_t)count);
+        error = io->ops->write_back(io, op->file, op->position, (int64_t)count);
         break;
     }
     op->error = error;
@@ -342,11 +342,6 @@ static void posix_reap(struct io_loop *loop)
 }
 
 const struct io_ops posix_ops = {
-    .destroy = kernel_destroy,
-    .now_mono_ns = kernel_now_mono_ns,
-    .suspended_ns = kernel_suspended_ns,
-    .now_wall_ms = kernel_now_wall_ms,
-    FILE_POSIX_SLOTS,
     .loop_create = posix_loop_create,
     .loop_destroy = posix_loop_destroy,
     .submit = posix_submit,
@@ -355,5 +350,4 @@ const struct io_ops posix_ops = {
     .reap = posix_reap,
     .kick = posix_kick,
     .watch = posix_watch,
-    .job_start = kernel_job_start,
 };

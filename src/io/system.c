@@ -12,7 +12,9 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/limits.h"
 #include "base/time_units.h"
+#include "io/file_posix.h"
 #include "io/job_pool.h"
 #include "io/loop.h"
 
@@ -44,7 +46,7 @@ uint64_t kernel_now_mono_ns(struct io *io)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
-uint64_t kernel_suspended_ns(struct io *io)
+static uint64_t kernel_suspended_ns(struct io *io)
 {
     struct timespec now;
 
@@ -83,7 +85,7 @@ void kernel_sleep_watching(int wake_fd, int watched_fd, uint64_t until_ns)
     }
 }
 
-void kernel_job_start(struct io_loop *loop, struct io_job *job)
+static void kernel_job_start(struct io_loop *loop, struct io_job *job)
 {
     pool_push(job->is_removal && loop->removal_pool ? loop->removal_pool : loop->pool, job);
 }
@@ -123,33 +125,48 @@ void kernel_set_time_slice(bool is_short)
 
 /* -- Creating and destroying -- */
 
-/* Return the function table for `backend`, and describe the choice in `description`. */
-static const struct io_ops *backend_choose(enum io_backend backend,
-                                           char description[IO_DESCRIPTION_BYTES_MAX],
-                                           int *ret_refusal)
+static void kernel_destroy(struct io *io)
 {
-    int refusal = backend == IO_BACKEND_POSIX ? 0 : uring_probe();
-    if (backend == IO_BACKEND_POSIX || refusal == 0) {
-        bool is_posix = backend == IO_BACKEND_POSIX;
-        (void)snprintf(description, IO_DESCRIPTION_BYTES_MAX, "%s", is_posix ? "posix" : "uring");
-        *ret_refusal = 0;
-        return is_posix ? &posix_ops : &uring_ops;
-    }
+    struct kernel *kernel = kernel_of(io);
 
-    char text[64];
-    (void)snprintf(description, IO_DESCRIPTION_BYTES_MAX, "posix (io_uring: %s)",
-                   strerror_r(refusal, text, sizeof text));
-    *ret_refusal = refusal;
-    return &posix_ops;
+    io_deinit(io);
+    (void)pthread_mutex_destroy(&kernel->probe_lock);
+    free(kernel);
 }
 
-enum pyr_err kernel_create(const struct io_options *options,
-                           struct io **ret_io,
-                           struct pyr_error *reterr)
+/* Use io_uring unless @is_posix. @refusal is the errno value that made io_uring unusable, or 0. */
+static void set_backend(struct kernel *kernel, bool is_posix, int refusal)
 {
-    char description[IO_DESCRIPTION_BYTES_MAX];
-    int refusal = 0;
-    const struct io_ops *ops = backend_choose(options->backend, description, &refusal);
+    kernel->ops = is_posix ? posix_ops : uring_ops;
+    kernel->ops.destroy = kernel_destroy;
+    kernel->ops.now_mono_ns = kernel_now_mono_ns;
+    kernel->ops.suspended_ns = kernel_suspended_ns;
+    kernel->ops.now_wall_ms = kernel_now_wall_ms;
+    kernel->ops.job_start = kernel_job_start;
+    file_posix_set_ops(&kernel->ops);
+    dir_posix_set_ops(&kernel->ops);
+
+    char reason[64];
+    struct strbuf text = strbuf_of(kernel->base.description, IO_DESCRIPTION_BYTES_MAX);
+    strbuf_put(&text, is_posix ? "posix" : "uring");
+    if (refusal != 0) {
+        strbuf_format(&text, " (io_uring: %s)", strerror_r(refusal, reason, sizeof reason));
+    }
+}
+
+enum pyr_err io_create(const struct io_options *options,
+                       struct io **ret_io,
+                       struct pyr_error *reterr)
+{
+    if (options->job_threads > IO_JOB_THREADS_MAX) {
+        return err_set(reterr, PYR_ERR_INVALID, "job_threads is %u, but must be at most %d",
+                       options->job_threads, IO_JOB_THREADS_MAX);
+    }
+    if (options->block_bytes != 0 && (options->block_bytes & (options->block_bytes - 1)) != 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "block_bytes is %u, but must be a power of two",
+                       options->block_bytes);
+    }
+    int refusal = options->backend == IO_BACKEND_POSIX ? 0 : uring_probe();
     if (refusal != 0 && options->backend == IO_BACKEND_URING) {
         (void)err_set_errno(reterr, refusal, "use io_uring");
         /* Whatever made io_uring unavailable, report it as PYR_ERR_UNSUPPORTED. */
@@ -161,9 +178,9 @@ enum pyr_err kernel_create(const struct io_options *options,
         return err_set(reterr, PYR_ERR_NO_MEMORY,
                        "cannot create the I/O environment: out of memory");
     }
-    io_init(&kernel->base, ops, options->seed);
+    io_init(&kernel->base, &kernel->ops, options->seed);
     kernel->base.usage.start_ns = kernel_now_mono_ns(&kernel->base);
-    memcpy(kernel->base.description, description, sizeof description);
+    set_backend(kernel, options->backend == IO_BACKEND_POSIX || refusal != 0, refusal);
     kernel->without_direct = options->without_direct;
     kernel->block_bytes = options->block_bytes;
     atomic_init(&kernel->without_dsync, options->without_dsync);
@@ -173,13 +190,4 @@ enum pyr_err kernel_create(const struct io_options *options,
     kernel->base.job_threads = options->without_jobs ? 0 : threads;
     *ret_io = &kernel->base;
     return PYR_OK;
-}
-
-void kernel_destroy(struct io *io)
-{
-    struct kernel *kernel = kernel_of(io);
-
-    io_deinit(io);
-    (void)pthread_mutex_destroy(&kernel->probe_lock);
-    free(kernel);
 }

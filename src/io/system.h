@@ -15,6 +15,7 @@
 
 struct kernel {
     struct io base;
+    struct io_ops ops;
     bool without_direct;             /* Refuse direct I/O, as asked by the options. */
     atomic_bool without_dsync;       /* RWF_DSYNC is disabled by an option or unsupported. */
     _Atomic uint64_t file_bytes_max; /* RLIMIT_FSIZE when a file was last opened or grown. */
@@ -24,19 +25,8 @@ struct kernel {
     uint32_t probe_block_bytes;      /* Physical block size of probe_device. */
 };
 
-/** Create an I/O environment with the backend that @options selects; see io_create. */
-MUST_CHECK enum pyr_err kernel_create(const struct io_options *options,
-                                      struct io **ret_io,
-                                      struct pyr_error *reterr);
-
-/** Destroy @io. */
-void kernel_destroy(struct io *io);
-
 /** Return the monotonic clock. */
 uint64_t kernel_now_mono_ns(struct io *io);
-
-/** Return how long the machine has been suspended in total. */
-uint64_t kernel_suspended_ns(struct io *io);
 
 /** Return the wall clock. */
 int64_t kernel_now_wall_ms(struct io *io);
@@ -46,9 +36,6 @@ static inline uint64_t kernel_sync_count(struct io *io)
 {
     return atomic_load(&io->syncs);
 }
-
-/** Start @job on the pool of @loop. */
-void kernel_job_start(struct io_loop *loop, struct io_job *job);
 
 /** Return the struct kernel (the real, non-simulated I/O environment) that contains @io. */
 static inline struct kernel *kernel_of(struct io *io)
@@ -69,7 +56,7 @@ MUST_CHECK int kernel_thread_start(pthread_t *ret_thread,
  * policy. */
 void kernel_set_time_slice(bool is_short);
 
-/* The function tables of the POSIX and io_uring backends. */
+/* The event loop operations of the POSIX and io_uring backends. io_create() adds the others. */
 extern const struct io_ops posix_ops;
 extern const struct io_ops uring_ops;
 

@@ -542,11 +542,6 @@ static void uring_loop_destroy(struct io_loop *base)
 }
 
 const struct io_ops uring_ops = {
-    .destroy = kernel_destroy,
-    .now_mono_ns = kernel_now_mono_ns,
-    .suspended_ns = kernel_suspended_ns,
-    .now_wall_ms = kernel_now_wall_ms,
-    FILE_POSIX_SLOTS,
     .loop_create = uring_loop_create,
     .loop_destroy = uring_loop_destroy,
     .submit = uring_submit,
@@ -555,5 +550,4 @@ const struct io_ops uring_ops = {
     .reap = uring_reap,
     .kick = uring_kick,
     .watch = uring_watch,
-    .job_start = kernel_job_start,
 };
