@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/docgen.h"
 
-#include <inttypes.h>
-
 #include "base/assert.h"
 #include "base/json.h"
 #include "config/override.h"

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "config/json_scan.h"
 
+#include <stdlib.h>
+
 #include "base/assert.h"
 #include "config/errors.h"
 
@@ -11,8 +13,6 @@ enum {
     UTF8_CONT_MASK = 0xC0,
     ESCAPE_DIGITS = 4,
     ESCAPE_BYTES = 6,
-    HEX_BITS = 4,
-    HEX_TEN = 10,
     SURROGATE_FIRST = 0xD800,
     SURROGATE_LOW = 0xDC00,
     SURROGATE_LAST = 0xDFFF,
@@ -29,7 +29,7 @@ enum expected {
 
 struct scanner {
     struct config_scan *out;
-    const uint8_t *data;
+    const uint8_t *data; /* Ends with a NUL, so a check of the next byte needs no bounds check. */
     size_t count;
     size_t at;
     size_t position_offset; /* Byte offset that `position` corresponds to. */
@@ -93,15 +93,13 @@ static struct bytes peek_word(const struct scanner *scanner)
 /* Record the syntax error "expected @wanted" at the current position. Always returns false. */
 static bool fail_expected(struct scanner *scanner, const char *wanted)
 {
+    (void)advance_position(scanner, scanner->at);
     if (scanner->at == scanner->count) {
-        (void)advance_position(scanner, scanner->at);
         strbuf_format(scanner->problem, "the file ends too early; expected %s", wanted);
         return false;
     }
-    struct bytes word = peek_word(scanner);
-    (void)advance_position(scanner, scanner->at);
     strbuf_put(scanner->problem, "found '");
-    config_put_sanitized(scanner->problem, word);
+    config_put_sanitized(scanner->problem, peek_word(scanner));
     strbuf_format(scanner->problem, "'; expected %s", wanted);
     return false;
 }
@@ -111,7 +109,6 @@ static bool fail_expected(struct scanner *scanner, const char *wanted)
 static bool check_encoding(struct scanner *scanner)
 {
     static const uint8_t mark[] = {0xEF, 0xBB, 0xBF};
-    ASSERT(scanner->at == 0);
 
     if (scanner->count >= sizeof mark && memcmp(scanner->data, mark, sizeof mark) == 0) {
         return syntax_error(
@@ -134,8 +131,6 @@ static bool check_encoding(struct scanner *scanner)
 
 static void blank_out_comment(struct scanner *scanner)
 {
-    ASSERT(scanner->data[scanner->at] == '/');
-
     while (scanner->at < scanner->count && scanner->data[scanner->at] != '\n') {
         /* Count this byte toward the column number before replacing it with a space. A UTF-8
          * continuation byte takes no column, but a space would. */
@@ -147,11 +142,9 @@ static void blank_out_comment(struct scanner *scanner)
 /* Skip whitespace and comments. */
 static bool skip_blanks(struct scanner *scanner)
 {
-    ASSERT(scanner->at <= scanner->count);
-
     while (scanner->at < scanner->count) {
         uint8_t byte = scanner->data[scanner->at];
-        uint8_t next = scanner->at + 1 < scanner->count ? scanner->data[scanner->at + 1] : 0;
+        uint8_t next = scanner->data[scanner->at + 1];
         if (byte == ' ' || byte == '\t' || byte == '\n' || byte == '\r') {
             scanner->at++;
         } else if (byte == '/' && next == '/') {
@@ -171,27 +164,18 @@ static bool skip_blanks(struct scanner *scanner)
 
 static bool read_hex(const struct scanner *scanner, size_t at, uint32_t *ret_code)
 {
-    uint32_t code = 0;
-    for (size_t digit = at; digit < at + ESCAPE_DIGITS; digit++) {
-        uint8_t byte = digit < scanner->count ? scanner->data[digit] : 0;
-        uint8_t lower = (uint8_t)(byte | BLANK);
-        if (byte >= '0' && byte <= '9') {
-            code = code << HEX_BITS | (uint32_t)(byte - '0');
-        } else if (lower >= 'a' && lower <= 'f') {
-            code = code << HEX_BITS | (uint32_t)(lower - 'a' + HEX_TEN);
-        } else {
-            return false;
-        }
+    char digits[ESCAPE_DIGITS + 1] = "";
+    if (strspn(scanner->out->plain + at, "0123456789abcdefABCDEF") < ESCAPE_DIGITS) {
+        return false;
     }
-    *ret_code = code;
+    memcpy(digits, scanner->data + at, ESCAPE_DIGITS);
+    *ret_code = (uint32_t)strtoul(digits, NULL, 16);
     return true;
 }
 
 /* Consume a \uXXXX escape or a surrogate pair. */
 static bool scan_unicode_escape(struct scanner *scanner)
 {
-    ASSERT(scanner->data[scanner->at] == '\\');
-
     uint32_t code = 0;
     if (!read_hex(scanner, scanner->at + 2, &code)) {
         return syntax_error(scanner, scanner->at, "\\u must be followed by 4 hexadecimal digits");
@@ -203,10 +187,9 @@ static bool scan_unicode_escape(struct scanner *scanner)
     if (code >= SURROGATE_FIRST && code <= SURROGATE_LAST) {
         size_t next = scanner->at + ESCAPE_BYTES;
         uint32_t low = 0;
-        bool is_pair = code < SURROGATE_LOW && next + 1 < scanner->count &&
-                       scanner->data[next] == '\\' && scanner->data[next + 1] == 'u' &&
-                       read_hex(scanner, next + 2, &low) && low >= SURROGATE_LOW &&
-                       low <= SURROGATE_LAST;
+        bool is_pair = code < SURROGATE_LOW && scanner->data[next] == '\\' &&
+                       scanner->data[next + 1] == 'u' && read_hex(scanner, next + 2, &low) &&
+                       low >= SURROGATE_LOW && low <= SURROGATE_LAST;
         if (!is_pair) {
             return syntax_error(scanner, scanner->at,
                                 "unpaired UTF-16 surrogate escape; write the character itself");
@@ -219,9 +202,7 @@ static bool scan_unicode_escape(struct scanner *scanner)
 
 static bool scan_escape(struct scanner *scanner)
 {
-    ASSERT(scanner->data[scanner->at] == '\\');
-
-    uint8_t byte = scanner->at + 1 < scanner->count ? scanner->data[scanner->at + 1] : 0;
+    uint8_t byte = scanner->data[scanner->at + 1];
     if (byte == 'u') {
         return scan_unicode_escape(scanner);
     }
@@ -238,19 +219,15 @@ static bool scan_escape(struct scanner *scanner)
 static bool scan_string(struct scanner *scanner, struct bytes *ret_source)
 {
     size_t first = scanner->at;
-    ASSERT(scanner->data[first] == '"');
 
     (void)advance_position(scanner, first);
     scanner->at++;
-    while (scanner->at < scanner->count) {
+    while (scanner->at < scanner->count && scanner->data[scanner->at] != '\n') {
         uint8_t byte = scanner->data[scanner->at];
         if (byte == '"') {
             scanner->at++;
             *ret_source = (struct bytes){scanner->data + first, scanner->at - first};
             return true;
-        }
-        if (byte == '\n') {
-            return syntax_error(scanner, first, "the string has no closing quote on this line");
         }
         if (byte < BLANK) {
             return syntax_error(scanner, scanner->at,
@@ -267,13 +244,7 @@ static bool scan_string(struct scanner *scanner, struct bytes *ret_source)
 
 static size_t count_digits(struct bytes word, size_t at)
 {
-    ASSERT(at <= word.count);
-
-    size_t end = at;
-    while (end < word.count && word.data[end] >= '0' && word.data[end] <= '9') {
-        end++;
-    }
-    return end - at;
+    return strspn((const char *)word.data + at, "0123456789");
 }
 
 static bool is_number(struct bytes word)
@@ -314,15 +285,13 @@ static bool scan_literal(struct scanner *scanner, struct config_token *token)
                  {"null", CONFIG_KIND_NULL}};
     struct bytes word = peek_word(scanner);
 
-    bool is_known = is_number(word);
     token->kind = CONFIG_KIND_NUMBER;
     for (size_t index = 0; index < COUNT_OF(words); index++) {
         if (bytes_equal(word, bytes_of_text(words[index].word))) {
             token->kind = words[index].kind;
-            is_known = true;
         }
     }
-    if (!is_known) {
+    if (token->kind == CONFIG_KIND_NUMBER && !is_number(word)) {
         return fail_expected(scanner, "a value: \"text\", 16, true, false, {...} or [...]");
     }
     if (word.count > CONFIG_NUMBER_BYTES_MAX) {
@@ -339,8 +308,9 @@ static bool scan_literal(struct scanner *scanner, struct config_token *token)
 static bool scan_value(struct scanner *scanner)
 {
     struct config_scan *out = scanner->out;
-    ASSERT(scanner->at < scanner->count);
-
+    if (scanner->at == scanner->count) {
+        return fail_expected(scanner, "a value");
+    }
     if (out->token_count == CONFIG_VALUES_MAX) {
         return syntax_error(scanner, scanner->at, "the file has too many values (maximum 1024)");
     }
@@ -374,7 +344,7 @@ static bool scan_value(struct scanner *scanner)
 
 static bool scan_key(struct scanner *scanner)
 {
-    if (scanner->at == scanner->count || scanner->data[scanner->at] != '"') {
+    if (scanner->data[scanner->at] != '"') {
         return fail_expected(scanner, "a key in double quotes");
     }
     struct bytes source = {0};
@@ -382,7 +352,7 @@ static bool scan_key(struct scanner *scanner)
     if (!scan_string(scanner, &source) || !skip_blanks(scanner)) {
         return false;
     }
-    if (scanner->at == scanner->count || scanner->data[scanner->at] != ':') {
+    if (scanner->data[scanner->at] != ':') {
         return fail_expected(scanner, "':' after the key");
     }
     scanner->at++;
@@ -395,11 +365,8 @@ static bool scan_key(struct scanner *scanner)
 static bool scan_close(struct scanner *scanner)
 {
     struct config_scan *out = scanner->out;
-    ASSERT(scanner->depth <= CONFIG_DEPTH_MAX);
+    ASSERT(scanner->depth > 0);
 
-    if (scanner->depth == 0 || scanner->at == scanner->count) {
-        return false;
-    }
     struct config_token *token = &out->tokens[scanner->open[scanner->depth - 1]];
     if (scanner->data[scanner->at] != (token->kind == CONFIG_KIND_OBJECT ? '}' : ']')) {
         return false;
@@ -414,23 +381,19 @@ static bool scan_close(struct scanner *scanner)
 /* Consume the comma or closing bracket after a value. */
 static bool scan_separator(struct scanner *scanner)
 {
-    ASSERT(scanner->depth > 0);
-
     if (scan_close(scanner)) {
         return true;
     }
     const struct config_token *open = &scanner->out->tokens[scanner->open[scanner->depth - 1]];
     bool is_object = open->kind == CONFIG_KIND_OBJECT;
-    if (scanner->at == scanner->count || scanner->data[scanner->at] != ',') {
+    if (scanner->data[scanner->at] != ',') {
         return fail_expected(scanner, is_object ? "',' or '}'" : "',' or ']'");
     }
     scanner->at++;
     if (!skip_blanks(scanner)) {
         return false;
     }
-    bool is_end = scanner->at < scanner->count &&
-                  (scanner->data[scanner->at] == '}' || scanner->data[scanner->at] == ']');
-    if (is_end) {
+    if (scanner->data[scanner->at] == '}' || scanner->data[scanner->at] == ']') {
         return syntax_error(scanner, scanner->at, "trailing comma; remove it");
     }
     scanner->expected = is_object ? EXPECT_KEY : EXPECT_VALUE;
@@ -445,29 +408,18 @@ static bool step(struct scanner *scanner)
     case EXPECT_KEY:
         return scan_key(scanner);
     case EXPECT_FIRST_VALUE:
-        if (scan_close(scanner)) {
-            return true;
-        }
-        break;
+        return scan_close(scanner) || scan_value(scanner);
     case EXPECT_AFTER:
         return scan_separator(scanner);
     case EXPECT_VALUE:
         break;
-    }
-    if (scanner->at == scanner->count) {
-        return fail_expected(scanner, "a value");
     }
     return scan_value(scanner);
 }
 
 static bool scan_all(struct scanner *scanner)
 {
-    if (!check_encoding(scanner)) {
-        return false;
-    }
-    scanner->position_offset = 0;
-    scanner->position = (struct config_position){.line = 1, .column = 1};
-    if (!skip_blanks(scanner)) {
+    if (!check_encoding(scanner) || !skip_blanks(scanner)) {
         return false;
     }
     if (scanner->at == scanner->count) {

@@ -28,8 +28,6 @@ static const struct config_key rows[] = {
 
 static const struct config_table all_keys = {.keys = rows, .count = CONFIG_KEY_COUNT};
 
-/* -- Names -- */
-
 static struct bytes last_component(struct bytes path)
 {
     size_t at = path.count;
@@ -38,8 +36,6 @@ static struct bytes last_component(struct bytes path)
     }
     return (struct bytes){.data = path.data + at, .count = path.count - at};
 }
-
-/* -- The table -- */
 
 const struct config_table *config_table(void)
 {

@@ -3,14 +3,12 @@
 
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "base/parse.h"
 
 static const struct parse_range any_node = {.min = 1, .max = EPOCH_NODES - 1};
 
 size_t config_nodes_find(const struct config_nodes *nodes, int64_t id)
 {
-    ASSERT(nodes->count <= CONFIG_NODES_MAX);
     size_t index = 0;
     while (index < nodes->count && nodes->nodes[index].id != id) {
         index++;
@@ -98,7 +96,6 @@ bool config_parse_nodes(const struct config_key *key, void *values, const char *
 
 void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text)
 {
-    ASSERT(nodes->count <= CONFIG_NODES_MAX);
     strbuf_put(text, "[");
     for (size_t index = 0; index < nodes->count; index++) {
         const struct config_peer *node = &nodes->nodes[index];

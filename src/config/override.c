@@ -37,7 +37,6 @@ static void apply_override(struct config_target *target,
                            struct config_problems *problems)
 {
     const struct config_key *key = &target->table->keys[index];
-    ASSERT(index < target->table->count);
 
     if (config_parse_value(key, target->values, value)) {
         target->origins[index] = (struct config_origin){.source = source};
@@ -85,7 +84,6 @@ static void apply_variable(struct config_target *target,
     config_put_sanitized(&where, name);
     size_t best = SIZE_MAX;
     size_t best_index = 0;
-    char best_name[CONFIG_PATH_BYTES_MAX * 2] = "";
     for (size_t index = 0; index < target->table->count; index++) {
         char buffer[CONFIG_PATH_BYTES_MAX * 2];
         struct strbuf text = strbuf_of(buffer, sizeof buffer);
@@ -99,7 +97,6 @@ static void apply_variable(struct config_target *target,
         if (distance < best) {
             best = distance;
             best_index = index;
-            memcpy(best_name, buffer, text.count + 1);
         }
     }
     if (!has_section_prefix(target->table, name)) {
@@ -108,7 +105,9 @@ static void apply_variable(struct config_target *target,
     strbuf_put(&where, ": unknown variable");
     if (best <= DISTANCE_MAX) {
         target->origins[best_index].is_rejected = true;
-        strbuf_format(&where, "; did you mean '%s'?", best_name);
+        strbuf_put(&where, "; did you mean '");
+        config_put_variable(&target->table->keys[best_index], &where);
+        strbuf_put(&where, "'?");
     } else {
         strbuf_put(&where, "; docs/reference/configuration.md has all keys");
     }

@@ -1,9 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Reads the configuration from two parses of the same JSON text, walked in lockstep. cJSON's tree
- * supplies decoded names and strings. The tokens from our own scanner (json_scan.h) supply each
- * value's position in the text and a number's exact digits.
- */
 #include "config/read.h"
 
 #include <cjson/cJSON.h>
@@ -35,9 +30,7 @@ struct reader {
 /* -- Problems -- */
 
 /* Report the error @what for the current key at @position. */
-static void report_at(struct reader *reader,
-                      struct config_position position,
-                      const struct strbuf *what)
+static void report_at(struct reader *reader, struct config_position position, const char *what)
 {
     char buffer[CONFIG_PROBLEM_BYTES_MAX];
     struct strbuf message = strbuf_of(buffer, sizeof buffer);
@@ -45,23 +38,11 @@ static void report_at(struct reader *reader,
     strbuf_format(&message, "%s:%u:%u: ", reader->target->file_name, position.line,
                   position.column);
     if (reader->path.count > 0) {
-        config_put_sanitized(
-            &message, (struct bytes){(const uint8_t *)reader->path.data, reader->path.count});
+        config_put_sanitized(&message, bytes_of_text(reader->path.data));
         strbuf_put(&message, ": ");
     }
-    strbuf_put(&message, what->data);
+    strbuf_put(&message, what);
     config_problem_add(reader->problems, &message);
-}
-
-static void put_found(struct strbuf *text, const struct config_token *token)
-{
-    strbuf_put(text, "found ");
-    if (token->kind == CONFIG_KIND_OBJECT || token->kind == CONFIG_KIND_LIST) {
-        strbuf_put(text, token->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
-    } else {
-        config_put_sanitized(text, token->source);
-    }
-    strbuf_put(text, "; allowed: ");
 }
 
 static void report_unknown_key(struct reader *reader, const struct config_token *token)
@@ -82,7 +63,7 @@ static void report_unknown_key(struct reader *reader, const struct config_token 
     } else {
         strbuf_put(&what, "; docs/reference/configuration.md has all keys");
     }
-    report_at(reader, token->key, &what);
+    report_at(reader, token->key, buffer);
 }
 
 static void report_invalid_value(struct reader *reader,
@@ -93,13 +74,19 @@ static void report_invalid_value(struct reader *reader,
     struct strbuf what = strbuf_of(buffer, sizeof buffer);
 
     config_mark_rejected(reader->target, bytes_of_text(reader->path.data));
-    put_found(&what, token);
+    strbuf_put(&what, "found ");
+    if (token->kind == CONFIG_KIND_OBJECT || token->kind == CONFIG_KIND_LIST) {
+        strbuf_put(&what, token->kind == CONFIG_KIND_OBJECT ? "an object" : "a list");
+    } else {
+        config_put_sanitized(&what, token->source);
+    }
+    strbuf_put(&what, "; allowed: ");
     if (key) {
         config_put_allowed(key, &what);
     } else {
         strbuf_put(&what, "an object, {...}");
     }
-    report_at(reader, token->value, &what);
+    report_at(reader, token->value, buffer);
 }
 
 /* -- Values -- */
@@ -188,7 +175,7 @@ static bool check_duplicate(struct reader *reader, const struct level *level, co
         struct strbuf what = strbuf_of(buffer, sizeof buffer);
         strbuf_format(&what, "duplicate key; first set on line %u",
                       reader->scan->tokens[token].key.line);
-        report_at(reader, reader->scan->tokens[reader->token].key, &what);
+        report_at(reader, reader->scan->tokens[reader->token].key, buffer);
         return true;
     }
     return false;
@@ -254,7 +241,6 @@ static void walk(struct reader *reader, const cJSON *root)
             continue;
         }
         level->next = item->next;
-        ASSERT(reader->token < reader->scan->token_count); /* CFG-4 */
         reader->path.count = level->path_bytes;
         reader->path.data[level->path_bytes] = '\0';
         reader->path.is_truncated = false;
@@ -280,7 +266,7 @@ enum pyr_err config_read(struct config_target *target,
     struct config_position position;
     if (!config_scan(input, scan, &position, &why)) {
         config_mark_rejected(target, bytes_of_text(""));
-        report_at(&reader, position, &why);
+        report_at(&reader, position, buffer);
         return PYR_OK;
     }
     cJSON *root = cJSON_ParseWithLength(scan->plain, scan->plain_count);

@@ -88,9 +88,7 @@ static void validate_quorums(struct config_target *target, struct config_problem
         if (config_is_rejected(target, "node.cluster_nodes")) {
             config_mark_rejected(target, bytes_of_text("replication.quorum.replication_factor"));
         }
-        topic->replication_factor = nodes > REPLICATION_FACTOR_DEFAULT ? REPLICATION_FACTOR_DEFAULT
-                                    : nodes > 0                        ? (int64_t)nodes
-                                                                       : 1;
+        topic->replication_factor = MIN(MAX((int64_t)nodes, 1), REPLICATION_FACTOR_DEFAULT);
     }
 
     resolve_quorum(target, "replication.quorum.write_quorum", &topic->write_quorum, problems);

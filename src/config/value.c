@@ -18,11 +18,6 @@ static void *field_of(const struct config_key *key, void *values)
     return (char *)values + key->offset;
 }
 
-static const void *field_in(const struct config_key *key, const void *values)
-{
-    return (const char *)values + key->offset;
-}
-
 static bool is_numeric(const struct config_key *key)
 {
     return key->type == CONFIG_TYPE_NUMBER || key->type == CONFIG_TYPE_BYTES ||
@@ -36,16 +31,6 @@ static bool is_in_range(const struct config_range *range, int64_t number)
     }
     bool is_step = range->step == 0 || number % range->step == 0;
     return number >= range->min && number <= range->max && is_step;
-}
-
-/* Copy @text into a buffer of CONFIG_TEXT_BYTES_MAX bytes and zero the rest. */
-static void store_string(char *buffer, const char *text)
-{
-    size_t count = strlen(text);
-    ASSERT(count < CONFIG_TEXT_BYTES_MAX);
-
-    memset(buffer, 0, CONFIG_TEXT_BYTES_MAX);
-    memcpy(buffer, text, count + 1);
 }
 
 bool config_next_choice(struct bytes *rest, struct bytes *ret_word)
@@ -81,17 +66,9 @@ static bool set_text(const struct config_key *key, void *values, const char *tex
     if (!is_in_range(&key->range, (int64_t)strlen(text))) {
         return false;
     }
-    store_string(field_of(key, values), text);
+    memset(field_of(key, values), 0, CONFIG_TEXT_BYTES_MAX);
+    memcpy(field_of(key, values), text, strlen(text) + 1);
     return true;
-}
-
-static bool set_milliseconds(const struct config_key *key, void *values, const char *text)
-{
-    int64_t time_ns = 0;
-    if (parse_duration_ns(text, any_amount, &time_ns, NULL) != PYR_OK || time_ns % NS_PER_MS != 0) {
-        return false;
-    }
-    return config_set_number(key, values, time_ns / NS_PER_MS);
 }
 
 /* -- Setting -- */
@@ -137,7 +114,8 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
         return parse_bytes(text, any_amount, &number, NULL) == PYR_OK &&
                config_set_number(key, values, number);
     case CONFIG_TYPE_MILLISECONDS:
-        return set_milliseconds(key, values, text);
+        return parse_duration_ns(text, any_amount, &number, NULL) == PYR_OK &&
+               number % NS_PER_MS == 0 && config_set_number(key, values, number / NS_PER_MS);
     case CONFIG_TYPE_CHOICE:
         return set_choice(key, values, text);
     case CONFIG_TYPE_TEXT:
@@ -169,46 +147,27 @@ bool config_parse_value(const struct config_key *key, void *values, const char *
 
 /* -- Formatting -- */
 
-/* Append a byte count, using the largest unit that divides it. */
-static void put_bytes(int64_t number, struct strbuf *text)
-{
-    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
+/* A list of units ends with a factor of 0. */
+struct unit {
+    const char *name;
+    int64_t factor; /* Size of the next unit, as a multiple of this one. */
+};
 
-    size_t unit = 0;
-    while (number > 0 && number % KIB == 0 && unit + 1 < COUNT_OF(units)) {
-        number /= KIB;
-        unit++;
-    }
-    strbuf_format(text, "%" PRId64 "%s", number, units[unit]);
-}
-
-/* Append a duration in milliseconds, using the largest unit that divides it. */
-static void put_time(int64_t number, struct strbuf *text)
-{
-    static const struct {
-        const char *name;
-        int64_t factor; /* Size of this unit, as a multiple of the previous unit. */
-    } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60}, {"h", 60}};
-
-    size_t unit = 0;
-    while (number > 0 && unit + 1 < COUNT_OF(units) && number % units[unit + 1].factor == 0) {
-        unit++;
-        number /= units[unit].factor;
-    }
-    strbuf_format(text, "%" PRId64 "%s", number, units[unit].name);
-}
-
+/* Append @number, using the largest unit of @key that divides it. */
 static void put_amount(const struct config_key *key, int64_t number, struct strbuf *text)
 {
+    static const struct unit units[][5] = {
+        [CONFIG_TYPE_NUMBER] = {{"", 0}},
+        [CONFIG_TYPE_BYTES] = {{"B", KIB}, {"KiB", KIB}, {"MiB", KIB}, {"GiB", KIB}, {"TiB", 0}},
+        [CONFIG_TYPE_MILLISECONDS] = {{"ms", 1000}, {"s", 60}, {"m", 60}, {"h", 0}},
+    };
     ASSERT(is_numeric(key));
 
-    if (key->type == CONFIG_TYPE_BYTES) {
-        put_bytes(number, text);
-    } else if (key->type == CONFIG_TYPE_MILLISECONDS) {
-        put_time(number, text);
-    } else {
-        strbuf_format(text, "%" PRId64, number);
+    const struct unit *unit = units[key->type];
+    for (; number > 0 && unit->factor > 0 && number % unit->factor == 0; unit++) {
+        number /= unit->factor;
     }
+    strbuf_format(text, "%" PRId64 "%s", number, unit->name);
 }
 
 void config_put_number(const struct config_key *key, int64_t number, struct strbuf *text)
@@ -220,20 +179,9 @@ void config_put_number(const struct config_key *key, int64_t number, struct strb
     strbuf_put(text, quote);
 }
 
-static void put_choice(const struct config_key *key, uint32_t number, struct strbuf *text)
-{
-    struct bytes rest = bytes_of_text(key->choices);
-    struct bytes word = {0};
-    for (uint32_t index = 0; index <= number; index++) {
-        bool has_word = config_next_choice(&rest, &word);
-        ASSERT(has_word);
-    }
-    strbuf_put_json_string(text, word);
-}
-
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text)
 {
-    const void *field = field_in(key, values);
+    const void *field = (const char *)values + key->offset;
 
     switch (key->type) {
     case CONFIG_TYPE_NUMBER:
@@ -245,7 +193,9 @@ void config_put_value(const struct config_key *key, const void *values, struct s
         strbuf_put(text, *(const bool *)field ? "true" : "false");
         break;
     case CONFIG_TYPE_CHOICE:
-        put_choice(key, *(const uint32_t *)field, text);
+        strbuf_put(text, "\"");
+        (void)config_put_scalar(key, *(const uint32_t *)field, false, text);
+        strbuf_put(text, "\"");
         break;
     case CONFIG_TYPE_TEXT:
         strbuf_put_json_string(text, bytes_of_text(field));
@@ -360,21 +310,21 @@ bool config_put_scalar(const struct config_key *key,
                        bool with_unit,
                        struct strbuf *text)
 {
-    if (key->type == CONFIG_TYPE_CHOICE || key->type == CONFIG_TYPE_FLAG) {
-        struct bytes rest = bytes_of_text(key->choices ? key->choices : "false|true");
-        struct bytes word;
-        for (int64_t index = 0; config_next_choice(&rest, &word); index++) {
-            if (index == number) {
-                strbuf_put_bytes(text, word);
-                return true;
-            }
-        }
-        return false;
-    }
-    if (with_unit && number > 0) {
+    if (is_numeric(key) && with_unit && number > 0) {
         put_amount(key, number, text);
-    } else {
-        strbuf_format(text, "%" PRId64, number);
+        return true;
     }
-    return true;
+    if (is_numeric(key)) {
+        strbuf_format(text, "%" PRId64, number);
+        return true;
+    }
+    struct bytes rest = bytes_of_text(key->choices ? key->choices : "false|true");
+    struct bytes word;
+    for (int64_t index = 0; config_next_choice(&rest, &word); index++) {
+        if (index == number) {
+            strbuf_put_bytes(text, word);
+            return true;
+        }
+    }
+    return false;
 }
