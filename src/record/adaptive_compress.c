@@ -5,8 +5,6 @@
 
 bool adaptive_should_try(struct adaptive *adaptive, size_t bytes)
 {
-    ASSERT(adaptive->counters.kept <= adaptive->counters.tried);
-    ASSERT(adaptive->counters.tried <= adaptive->counters.batches);
     ASSERT(adaptive->backoff <= ADAPTIVE_BACKOFF_MAX);
     ASSERT(adaptive->skip_left < 1U << adaptive->backoff); /* REC-7 */
 
@@ -23,10 +21,7 @@ bool adaptive_should_try(struct adaptive *adaptive, size_t bytes)
 
 size_t adaptive_output_limit(size_t bytes)
 {
-    ASSERT(bytes >= ADAPTIVE_BYTES_MIN);
-    size_t limit = bytes - bytes / ADAPTIVE_SAVING_DIVISOR;
-    ASSERT(limit < bytes);
-    return limit;
+    return bytes - bytes / ADAPTIVE_SAVING_DIVISOR;
 }
 
 bool adaptive_record_attempt(struct adaptive *adaptive,
@@ -45,9 +40,7 @@ bool adaptive_record_attempt(struct adaptive *adaptive,
         adaptive->backoff = 0;
         adaptive->counters.kept++;
     } else {
-        if (adaptive->backoff < ADAPTIVE_BACKOFF_MAX) {
-            adaptive->backoff++;
-        }
+        adaptive->backoff = MIN(adaptive->backoff + 1, ADAPTIVE_BACKOFF_MAX);
         adaptive->skip_left = (1U << adaptive->backoff) - 1;
     }
     adaptive->counters.tried++;

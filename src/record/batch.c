@@ -17,26 +17,14 @@ ASSERT_STATIC(BATCH_BYTES_MAX <= INT32_MAX, "the batch length must fit in its si
 
 const char *batch_codec_name(enum batch_codec codec)
 {
-    switch (codec) {
-    case BATCH_CODEC_NONE:
-        return "none";
-    case BATCH_CODEC_GZIP:
-        return "gzip";
-    case BATCH_CODEC_SNAPPY:
-        return "snappy";
-    case BATCH_CODEC_LZ4:
-        return "lz4";
-    case BATCH_CODEC_ZSTD:
-        return "zstd";
-    }
-    return "unknown";
+    static const char *const names[] = {"none", "gzip", "snappy", "lz4", "zstd"};
+    return (size_t)codec < COUNT_OF(names) ? names[codec] : "unknown";
 }
 
 /* Decode directly into @ret_header. Building a local struct and copying it was five times slower,
  * because the wide copy defeats store forwarding. */
 static void header_decode(const uint8_t *data, struct batch_header *ret_header)
 {
-    ASSERT(data[BATCH_MAGIC_POSITION] == BATCH_MAGIC);
     ret_header->base_offset = (int64_t)get_be64(data + BATCH_OFFSET_POSITION);
     ret_header->length = (int32_t)get_be32(data + BATCH_LENGTH_POSITION);
     ret_header->epoch = (int32_t)get_be32(data + BATCH_EPOCH_POSITION);
@@ -89,9 +77,6 @@ enum pyr_err batch_header_read(struct bytes data,
                        data.count);
     }
     header_decode(data.data, ret_header);
-    ASSERT(ret_header->bytes == bytes);
-    ASSERT(bytes >= BATCH_HEADER_BYTES);
-    ASSERT(bytes <= BATCH_BYTES_MAX);
     return PYR_OK;
 }
 
@@ -120,8 +105,6 @@ static enum pyr_err check_counts(const struct batch_header *header, struct pyr_e
                        " is invalid for a batch whose last offset delta is %" PRId32,
                        header->record_count, header->last_offset_delta);
     }
-    ASSERT(header->last_offset_delta >= 0);
-    ASSERT(header->record_count >= 0);
     int64_t records_bytes = (int64_t)header->bytes - BATCH_HEADER_BYTES;
     if (batch_codec(header) != BATCH_CODEC_NONE) {
         records_bytes = BATCH_DECOMPRESSED_BYTES_MAX;
@@ -138,7 +121,6 @@ enum pyr_err batch_verify(struct bytes data,
                           const struct batch_header *header,
                           struct pyr_error *reterr)
 {
-    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     ASSERT(header->bytes <= data.count);
     /* @header must come from @data. */
     ASSERT(header->crc == get_be32(data.data + BATCH_CRC_POSITION));

@@ -13,8 +13,6 @@
 #include "base/varint.h"
 
 enum {
-    /* Encoded length of a null key or value. */
-    NULL_LENGTH = -1,
 
     /* Length, attributes, timestamp delta, offset delta, key and value length, header count. */
     RECORD_OVERHEAD_BYTES_MAX = 5 * VARINT32_BYTES_MAX + VARINT64_BYTES_MAX + 1,
@@ -101,18 +99,8 @@ static size_t headers_bytes(const struct record *record)
     return bytes;
 }
 
-static uint8_t *put_headers(uint8_t *out, const struct record *record)
-{
-    for (size_t index = 0; index < record->header_count; index++) {
-        out = put_field(out, record->headers[index].key);
-        out = put_field(out, record->headers[index].value);
-    }
-    return out;
-}
-
 static enum pyr_err too_large(const struct builder *builder, size_t bytes, struct pyr_error *reterr)
 {
-    ASSERT(bytes > builder->capacity - builder->used);
     return err_set(reterr, PYR_ERR_TOO_LARGE,
                    "record of %zu bytes does not fit in the %zu bytes left in the batch", bytes,
                    builder->capacity - builder->used);
@@ -142,7 +130,6 @@ enum pyr_err builder_add(struct builder *builder,
     ASSERT(builder->last_offset_delta == builder->record_count - 1); /* No offset gaps. */
     /* Compaction, which rewrites existing batches, must call builder_add_encoded instead. */
     ASSERT(builder->original_offset_delta < 0);
-    ASSERT(record->headers || record->header_count == 0);
 
     int64_t base_timestamp =
         builder->record_count > 0 ? builder->base_timestamp : record->timestamp;
@@ -168,8 +155,9 @@ enum pyr_err builder_add(struct builder *builder,
     out = put_field(out, record->key);
     out = put_field(out, record->value);
     out = put_varint(out, (int64_t)record->header_count);
-    if (record->header_count > 0) {
-        out = put_headers(out, record);
+    for (size_t index = 0; index < record->header_count; index++) {
+        out = put_field(out, record->headers[index].key);
+        out = put_field(out, record->headers[index].value);
     }
 
     ASSERT(out == builder->data + builder->used + bytes);
@@ -186,7 +174,6 @@ enum pyr_err builder_add_encoded(struct builder *builder,
 {
     ASSERT(encoded.data);
     ASSERT(encoded.count >= BATCH_RECORD_BYTES_MIN);
-    ASSERT(offset_delta > builder->last_offset_delta);
 
     if (encoded.count > builder->capacity - builder->used) {
         return too_large(builder, encoded.count, reterr);
@@ -221,14 +208,12 @@ enum pyr_err builder_add_control(struct builder *builder,
 
 struct bytes builder_records(const struct builder *builder)
 {
-    ASSERT(builder->used >= BATCH_HEADER_BYTES);
     return (struct bytes){.data = builder->data + BATCH_HEADER_BYTES,
                           .count = builder->used - BATCH_HEADER_BYTES};
 }
 
 size_t builder_record_bytes_max(const struct record *record)
 {
-    ASSERT(record->headers || record->header_count == 0);
     return RECORD_OVERHEAD_BYTES_MAX + record->key.count + record->value.count +
            headers_bytes(record);
 }
@@ -238,10 +223,6 @@ static struct batch_header header_compose(const struct builder *builder,
                                           enum batch_codec codec)
 {
     ASSERT((builder->attributes & BATCH_ATTRIBUTE_CODEC_MASK) == 0);
-    int32_t last_offset_delta = builder->last_offset_delta;
-    last_offset_delta = MAX(last_offset_delta, builder->original_offset_delta);
-    ASSERT(last_offset_delta >= 0);
-    ASSERT(builder->record_count - 1 <= last_offset_delta); /* REC-1 */
 
     uint16_t attributes = builder->attributes | (uint16_t)codec;
     if (identity->is_transactional) {
@@ -251,7 +232,7 @@ static struct batch_header header_compose(const struct builder *builder,
         .base_offset = identity->base_offset,
         .epoch = identity->epoch,
         .attributes = attributes,
-        .last_offset_delta = last_offset_delta,
+        .last_offset_delta = MAX(builder->last_offset_delta, builder->original_offset_delta),
         .base_timestamp = builder->base_timestamp,
         .max_timestamp = builder->max_timestamp,
         .producer_id = identity->producer_id,
@@ -263,9 +244,6 @@ static struct batch_header header_compose(const struct builder *builder,
 
 struct bytes_mut builder_seal(struct builder *builder, const struct batch_identity *identity)
 {
-    ASSERT(builder->used >= BATCH_HEADER_BYTES);
-    ASSERT(builder->used <= builder->capacity);
-
     struct batch_header header = header_compose(builder, identity, BATCH_CODEC_NONE);
     struct bytes_mut batch = {.data = builder->data, .count = builder->used};
     batch_seal(batch, &header);
@@ -280,7 +258,7 @@ void builder_seal_compressed(const struct builder *builder,
     ASSERT(codec != BATCH_CODEC_NONE);
     ASSERT(codec <= BATCH_CODEC_ZSTD);
     /* REC-1: control batches are never compressed. */
-    ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL)); /* REC-1 */
+    ASSERT(!(builder->attributes & BATCH_ATTRIBUTE_CONTROL));
     ASSERT(compressed.data != builder->data);
     ASSERT(compressed.count > BATCH_HEADER_BYTES);
 

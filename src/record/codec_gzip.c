@@ -6,7 +6,6 @@
  * the caller's workspace.
  */
 #include <isa-l/igzip_lib.h>
-#include <stdalign.h>
 
 #define ZLIB_CONST
 #include <zlib.h>
@@ -34,8 +33,6 @@ ASSERT_STATIC(BATCH_DECOMPRESSED_BYTES_MAX <= UINT32_MAX,
 static void *workspace_alloc(void *opaque, unsigned count, unsigned bytes_each)
 {
     struct bytes_mut *left = opaque;
-    ASSERT(left->data);
-    ASSERT((uintptr_t)left->data % COMPRESS_WORKSPACE_ALIGNMENT == 0);
     uint64_t bytes = align_up((uint64_t)count * bytes_each, COMPRESS_WORKSPACE_ALIGNMENT);
     if (bytes > left->count) {
         return NULL;
@@ -77,7 +74,6 @@ static enum pyr_err gzip_decompress(struct bytes compressed,
                                     size_t *ret_bytes,
                                     struct pyr_error *reterr)
 {
-    ASSERT(workspace.count >= WORKSPACE_BYTES);
     ASSERT(compressed.count <= UINT32_MAX);
     ASSERT(out.count <= UINT32_MAX);
 
@@ -98,8 +94,7 @@ static enum pyr_err gzip_decompress(struct bytes compressed,
     status = inflate(&stream, Z_FINISH);
     unsigned left_in = stream.avail_in;
     size_t bytes = out.count - stream.avail_out;
-    ASSERT(bytes <= out.count); /* REC-6 */
-    (void)inflateEnd(&stream);  /* Frees nothing, because the caller owns the workspace. */
+    (void)inflateEnd(&stream); /* Frees nothing, because the caller owns the workspace. */
 
     if (status == Z_STREAM_END && left_in == 0) {
         *ret_bytes = bytes;

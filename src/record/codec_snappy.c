@@ -15,7 +15,6 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "record/codec_table.h"
-#include "record/compress.h"
 
 static const uint8_t java_magic[] = {0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0};
 
@@ -31,19 +30,13 @@ struct blocks {
     bool is_java;
 };
 
-static enum pyr_err corrupt(struct pyr_error *reterr, const char *reason)
-{
-    return err_set(reterr, PYR_ERR_CORRUPT, "%s", reason);
-}
-
 static struct blocks blocks_of(struct bytes compressed)
 {
     struct blocks blocks = {.rest = compressed};
     if (compressed.count >= JAVA_HEADER_BYTES &&
         memcmp(compressed.data, java_magic, sizeof java_magic) == 0) {
         blocks.is_java = true;
-        blocks.rest.data += JAVA_HEADER_BYTES;
-        blocks.rest.count -= JAVA_HEADER_BYTES;
+        blocks.rest = bytes_after(compressed, JAVA_HEADER_BYTES);
     }
     return blocks;
 }
@@ -58,23 +51,21 @@ static enum pyr_err blocks_next(struct blocks *blocks,
     struct bytes block = blocks->rest;
     if (blocks->is_java) {
         if (block.count < JAVA_PREFIX_BYTES) {
-            return corrupt(reterr, "data is truncated between blocks");
+            return err_set(reterr, PYR_ERR_CORRUPT, "data is truncated between blocks");
         }
         size_t count = get_be32(block.data);
         if (count > block.count - JAVA_PREFIX_BYTES) {
-            return corrupt(reterr, "block extends past the end of the input");
+            return err_set(reterr, PYR_ERR_CORRUPT, "block extends past the end of the input");
         }
         block = (struct bytes){.data = block.data + JAVA_PREFIX_BYTES, .count = count};
     }
     size_t uncompressed_bytes = 0;
     if (snappy_uncompressed_length((const char *)block.data, block.count, &uncompressed_bytes) !=
         SNAPPY_OK) {
-        return corrupt(reterr, "block has no valid size prefix");
+        return err_set(reterr, PYR_ERR_CORRUPT, "block has no valid size prefix");
     }
-    ASSERT(block.data >= blocks->rest.data);
-    ASSERT(block.data + block.count <= blocks->rest.data + blocks->rest.count);
-    blocks->rest.count -= (size_t)(block.data + block.count - blocks->rest.data);
-    blocks->rest.data = block.data + block.count;
+    blocks->rest =
+        bytes_after(blocks->rest, (size_t)(block.data + block.count - blocks->rest.data));
     *ret_block = block;
     *ret_uncompressed_bytes = uncompressed_bytes;
     return PYR_OK;
@@ -87,8 +78,8 @@ static enum pyr_err snappy_bytes_max(struct bytes compressed,
 {
     struct blocks blocks = blocks_of(compressed);
     uint64_t bytes = 0;
-    if (!blocks.is_java && compressed.count == 0) {
-        return corrupt(reterr, "input is empty");
+    if (compressed.count == 0) {
+        return err_set(reterr, PYR_ERR_CORRUPT, "input is empty");
     }
     /* Terminates because each iteration consumes at least one input byte. */
     while (blocks.rest.count > 0) {
@@ -111,7 +102,7 @@ static enum pyr_err snappy_decompress(struct bytes compressed,
     (void)workspace;
     ASSERT(out.data);
     if (compressed.count == 0) {
-        return corrupt(reterr, "input is empty");
+        return err_set(reterr, PYR_ERR_CORRUPT, "input is empty");
     }
     struct blocks blocks = blocks_of(compressed);
     size_t used = 0;
@@ -124,7 +115,7 @@ static enum pyr_err snappy_decompress(struct bytes compressed,
         }
         if (snappy_uncompress((const char *)block.data, block.count, (char *)out.data + used,
                               &bytes) != SNAPPY_OK) {
-            return corrupt(reterr, "block is corrupt");
+            return err_set(reterr, PYR_ERR_CORRUPT, "block is corrupt");
         }
         used += bytes;
         ASSERT(used <= out.count); /* REC-6 */

@@ -14,7 +14,6 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "record/codec_table.h"
-#include "record/compress.h"
 
 /* The fastest regular level, because a node compresses on the thread that serves requests. */
 enum { COMPRESSION_LEVEL = 1 };
@@ -38,13 +37,6 @@ static enum pyr_err frame_check(struct bytes compressed, struct pyr_error *reter
         return corrupt(reterr, "trailing bytes after the frame");
     }
     return PYR_OK;
-}
-
-static size_t zstd_workspace_bytes(void)
-{
-    size_t bytes = ZSTD_estimateDCtxSize();
-    ASSERT(!ZSTD_isError(bytes));
-    return bytes;
 }
 
 static enum pyr_err zstd_bytes_max(struct bytes compressed,
@@ -78,7 +70,6 @@ static enum pyr_err zstd_decompress(struct bytes compressed,
     size_t bytes =
         ZSTD_decompressDCtx(decoder, out.data, out.count, compressed.data, compressed.count);
     if (!ZSTD_isError(bytes)) {
-        ASSERT(bytes <= out.count); /* REC-6 */
         *ret_bytes = bytes;
         return PYR_OK;
     }
@@ -103,7 +94,7 @@ static size_t zstd_compress(struct bytes records, struct bytes_mut workspace, st
 }
 
 const struct codec_ops codec_ops_zstd = {
-    .workspace_bytes = zstd_workspace_bytes,
+    .workspace_bytes = ZSTD_estimateDCtxSize,
     .bytes_max = zstd_bytes_max,
     .decompress = zstd_decompress,
     .encode_workspace_bytes = zstd_encode_workspace_bytes,

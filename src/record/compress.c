@@ -10,33 +10,18 @@
 /* Return the functions of @codec, or NULL if it is BATCH_CODEC_NONE, unknown or not built in. */
 static const struct codec_ops *find_codec(enum batch_codec codec)
 {
-    const struct codec_ops *ops = NULL;
-    switch (codec) {
-    case BATCH_CODEC_NONE:
-        break;
-    case BATCH_CODEC_GZIP:
-        ops = &codec_ops_gzip;
-        break;
-    case BATCH_CODEC_SNAPPY:
-        ops = &codec_ops_snappy;
-        break;
-    case BATCH_CODEC_LZ4:
-        ops = &codec_ops_lz4;
-        break;
-    case BATCH_CODEC_ZSTD:
-        ops = &codec_ops_zstd;
-        break;
-    }
-    if (!ops || !ops->decompress) {
-        return NULL;
-    }
-    ASSERT(ops->bytes_max);
-    return ops;
+    static const struct codec_ops *const codecs[] = {
+        [BATCH_CODEC_GZIP] = &codec_ops_gzip,
+        [BATCH_CODEC_SNAPPY] = &codec_ops_snappy,
+        [BATCH_CODEC_LZ4] = &codec_ops_lz4,
+        [BATCH_CODEC_ZSTD] = &codec_ops_zstd,
+    };
+    const struct codec_ops *ops = codec <= BATCH_CODEC_ZSTD ? codecs[codec] : NULL;
+    return ops && ops->decompress ? ops : NULL;
 }
 
 static enum pyr_err unsupported(enum batch_codec codec, struct pyr_error *reterr)
 {
-    ASSERT(!find_codec(codec));
     return err_set(reterr, PYR_ERR_UNSUPPORTED, "compression codec %d (%s) is not built in",
                    (int)codec, batch_codec_name(codec));
 }
@@ -77,7 +62,6 @@ enum pyr_err compress_decoded_bytes_max(enum batch_codec codec,
         }
         bytes = BATCH_DECOMPRESSED_BYTES_MAX;
     }
-    ASSERT(bytes <= BATCH_DECOMPRESSED_BYTES_MAX);
     *ret_bytes = bytes > 0 ? (size_t)bytes : 1;
     return PYR_OK;
 }

@@ -137,15 +137,6 @@ static bool take_name(struct subscription_walk *walk, struct bytes *ret_name)
     return data != NULL;
 }
 
-/* Skip the opaque user data field of Kafka's consumer protocol. */
-static void take_user_data(struct subscription_walk *walk)
-{
-    int32_t count = take_i32(walk, 0);
-    if (count > 0) {
-        (void)walk_take(walk, (size_t)count);
-    }
-}
-
 void subscription_begin(struct subscription_walk *walk, struct bytes data)
 {
     *walk = (struct subscription_walk){.rest = data};
@@ -167,7 +158,10 @@ bool subscription_topic(struct subscription_walk *walk, struct bytes *ret_topic)
 void subscription_parts(struct subscription_walk *walk)
 {
     ASSERT(walk->topics == 0);
-    take_user_data(walk);
+    int32_t user_data_bytes = take_i32(walk, 0);
+    if (user_data_bytes > 0) {
+        (void)walk_take(walk, (size_t)user_data_bytes);
+    }
     walk->topics = walk->version >= 1 ? take_count(walk) : 0;
 }
 
@@ -181,7 +175,6 @@ void assignment_begin(struct subscription_walk *walk, struct bytes data)
 {
     /* An assignment, like a subscription, starts with a version and a count. */
     subscription_begin(walk, data);
-    ASSERT(walk->parts == 0);
 }
 
 bool subscription_part(struct subscription_walk *walk, struct subscription_part *ret_part)

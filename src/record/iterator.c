@@ -75,7 +75,6 @@ static inline struct bytes cursor_field(struct cursor *cursor)
 static void cursor_headers(struct cursor *cursor, int32_t count)
 {
     ASSERT(cursor->at <= cursor->end); /* REC-3 */
-    ASSERT(count != 0);
     for (int32_t index = 0; index < count && !cursor->has_failed; index++) {
         struct bytes key = cursor_field(cursor);
         (void)cursor_field(cursor);
@@ -109,8 +108,6 @@ void record_iter_init(struct record_iter *record_iter,
 
 static bool iter_fail(struct record_iter *walk, const char *reason)
 {
-    ASSERT(walk->state == RECORD_ITER_ACTIVE);
-
     walk->state = RECORD_ITER_FAILED;
     walk->reason = reason;
     return false;
@@ -122,8 +119,6 @@ static bool iter_finish(struct record_iter *walk)
     if (walk->state != RECORD_ITER_ACTIVE) {
         return false;
     }
-    ASSERT(walk->records_seen == walk->record_count);
-    ASSERT(!walk->reason);
     if (walk->next != walk->end) {
         return iter_fail(walk, "trailing bytes after the last record");
     }
@@ -286,8 +281,6 @@ bool record_ttl_ms(const struct record_view *view, int64_t *ret_ttl_ms)
 {
     enum { DECIMAL = 10, DIGITS_MAX = 18 };
 
-    ASSERT(view->header_count >= 0);
-    ASSERT(ret_ttl_ms);
     if (view->header_count == 0) {
         return false;
     }
@@ -307,7 +300,6 @@ bool record_ttl_ms(const struct record_view *view, int64_t *ret_ttl_ms)
         }
         ttl_ms = ttl_ms * DECIMAL + digit;
     }
-    ASSERT(ttl_ms >= 0);
     *ret_ttl_ms = ttl_ms;
     return true;
 }

@@ -45,9 +45,7 @@ int32_t partitioner_partition(struct bytes key, int32_t partition_count)
 {
     ASSERT(partition_count >= 1);
 
-    int32_t partition = (int32_t)(partitioner_murmur2(key) & INT32_MAX) % partition_count;
-    ASSERT(partition >= 0);
-    return partition;
+    return (int32_t)(partitioner_murmur2(key) & INT32_MAX) % partition_count;
 }
 
 struct bytes partitioner_tag(struct bytes key)

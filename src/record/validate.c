@@ -88,11 +88,8 @@ static enum pyr_err plan_validation(struct bytes batch,
     enum batch_codec codec = batch_codec(&validation.header);
     if (codec != BATCH_CODEC_NONE) {
         size_t decoded_bytes = 0;
-        enum pyr_err err =
-            compress_decoded_bytes_max(codec, validation.records, &decoded_bytes, reterr);
-        if (err != PYR_OK) {
-            return blame_producer(err, reterr);
-        }
+        TRY(blame_producer(
+            compress_decoded_bytes_max(codec, validation.records, &decoded_bytes, reterr), reterr));
         bool is_huffman = codec == BATCH_CODEC_GZIP || codec == BATCH_CODEC_ZSTD;
         validation.scratch_bytes = workspace_bytes(codec) + decoded_bytes;
         validation.cost =
