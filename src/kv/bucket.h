@@ -81,14 +81,6 @@ static inline struct kv_entry *kv_slot_entry(uint64_t slot)
     return both.out;
 }
 
-/** Prefetch the value of @entry, assuming that its key is @key. Prefetching the entry's header is
- * not enough, because half of all values start in the next cache line. The value follows the key,
- * so its address can be computed from the length of @key without waiting for the header to load. */
-static inline void kv_prefetch_value(const struct kv_entry *entry, struct bytes key)
-{
-    __builtin_prefetch(entry->data + key.count);
-}
-
 /** Return the one-byte fingerprint of @hash that a bucket stores for each entry. It is never 0. */
 static inline uint64_t kv_tag_of(uint64_t hash)
 {
@@ -143,7 +135,9 @@ static inline struct kv_entry *kv_index_first_candidate(const struct kv_index *i
     if (!entry) {
         __builtin_unreachable();
     }
-    kv_prefetch_value(entry, key);
+    /* Half of all values start in the cache line after the entry's header. Using the length of @key
+     * gives the value's address without waiting for that header. */
+    __builtin_prefetch(entry->data + key.count);
     return entry;
 }
 
@@ -161,14 +155,6 @@ static inline struct kv_entry *kv_index_find(const struct kv_index *index,
 static inline void kv_index_prefetch(const struct kv_index *index, uint64_t hash)
 {
     __builtin_prefetch(&kv_subtable_of(index, hash)[hash % KV_BUCKETS]);
-}
-
-/** Prefetch the first candidate entry for @key, whose hash is @hash. */
-static inline void kv_index_prefetch_entry(const struct kv_index *index,
-                                           uint64_t hash,
-                                           struct bytes key)
-{
-    __builtin_prefetch(kv_index_first_candidate(index, hash, key));
 }
 
 #endif /* KV_BUCKET_H */

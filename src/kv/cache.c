@@ -23,7 +23,6 @@
  * Only the writer calls these functions, except for kv_table_count_use, which readers call.
  */
 #include "base/mutant.h"
-#include "kv/hash.h"
 #include "kv/internal.h"
 
 enum {
@@ -134,8 +133,6 @@ static bool move_to_newest_page(struct kv_table *table,
                                 struct kv_entry *entry,
                                 uint8_t uses)
 {
-    ASSERT(kv_table_is_movable(table, entry));
-    ASSERT(uses <= KV_USES_MAX);
     size_t bytes = kv_entry_bytes(entry);
     struct kv_entry *copy = kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)
                                 ? kv_pages_alloc(&table->pages, bytes, true)
@@ -174,10 +171,8 @@ static const struct kv_entry *examine_next_entry(struct kv_table *table,
         return entry;
     }
     if (kv_table_is_movable(table, entry) &&
-        move_to_newest_page(table, hash, entry, uses - !keeps_all)) {
-        if (!keeps_all) {
-            table->reinserted++;
-        }
+        move_to_newest_page(table, hash, entry, keeps_all ? uses : uses - 1) && !keeps_all) {
+        table->reinserted++;
     }
     /* The entry is kept. If it could not be moved to the newest memory page, it stays in the oldest
      * one, and the next eviction pass examines it again. */

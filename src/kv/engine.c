@@ -41,27 +41,8 @@ static const char *copy_string(const char *text, char **at)
 {
     const char *copy = *at;
     ASSERT(*at);
-    size_t bytes = text ? strlen(text) : 0;
-    if (bytes > 0) {
-        memcpy(*at, text, bytes);
-    }
-    (*at)[bytes] = 0;
-    *at += bytes + 1;
+    *at = stpcpy(*at, text ? text : "") + 1;
     return copy;
-}
-
-static struct kv_field field_of(const struct pyr_kv_index *index)
-{
-    static const enum kv_field_kind kinds[] = {
-        [PYR_KV_INDEX_TEXT] = KV_FIELD_TEXT,
-        [PYR_KV_INDEX_NUMBER] = KV_FIELD_NUMBER,
-        [PYR_KV_INDEX_BYTES] = KV_FIELD_BYTES,
-    };
-
-    return (struct kv_field){.kind = kinds[index->kind],
-                             .path = {(const uint8_t *)index->field, strlen(index->field)},
-                             .first = index->first,
-                             .bytes = index->bytes};
 }
 
 /* Validate the @count index definitions, and allocate the memory for copies of their strings. */
@@ -105,9 +86,9 @@ enum pyr_err kv_engine_init(struct kv_engine *engine,
         definition->name = copy_string(definition->name, &at);
         definition->field = copy_string(definition->field, &at);
         struct kv_secondary *secondary = &engine->indexes[engine->index_count++];
-        secondary->field = field_of(definition);
-        TRY(kv_secondary_init(secondary, engine->io, engine->table, io_random_seed(engine->io),
-                              options->bytes_max, reterr));
+        secondary->field = (struct kv_field){definition->kind, bytes_of_text(definition->field),
+                                             definition->first, definition->bytes};
+        TRY(kv_secondary_init(secondary, engine->table, io_random_seed(engine->io), reterr));
     }
     return PYR_OK;
 }

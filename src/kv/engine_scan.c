@@ -200,7 +200,7 @@ static const struct kv_entry *seek_first(struct kv_scan *scan)
 const struct kv_entry *kv_scan_next(struct kv_scan *scan)
 {
     const struct kv_entry *found = NULL;
-    while (scan->is_active && !found) {
+    while (scan->is_active) {
         const struct kv_entry *entry =
             scan->has_started
                 ? kv_table_step(table_of(scan), slot_of(scan), &scan->cursor, scan->is_backward)
@@ -213,12 +213,10 @@ const struct kv_entry *kv_scan_next(struct kv_scan *scan)
         if (found && scan->index) { /* The lookup finds nothing if the value has expired. */
             found = kv_table_get(scan->engine->table, scan->slot, kv_secondary_primary_key(entry));
         }
-        if (!found && slot_of(scan)->skips_left == 0) {
+        if (found || slot_of(scan)->skips_left == 0) {
             break;
         }
-        if (!found) {
-            slot_of(scan)->skips_left--;
-        }
+        slot_of(scan)->skips_left--;
     }
     return found;
 }

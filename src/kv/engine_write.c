@@ -55,15 +55,16 @@ static enum pyr_err stage_change(struct kv_engine *engine,
                                  struct pyr_error *reterr)
 {
     TRY(kv_table_stage(engine->table, change, &staged->entry, reterr));
-    enum pyr_err err = PYR_OK;
-    for (uint32_t index = 0; index < engine->index_count && err == PYR_OK; index++) {
-        err = kv_secondary_stage(&engine->indexes[index], kv_entry_previous(staged->entry), change,
-                                 &staged->updates[index], reterr);
+    for (uint32_t index = 0; index < engine->index_count; index++) {
+        enum pyr_err err =
+            kv_secondary_stage(&engine->indexes[index], kv_entry_previous(staged->entry), change,
+                               &staged->updates[index], reterr);
         if (err != PYR_OK) {
             rollback_change(engine, staged, index + 1);
+            return err;
         }
     }
-    return err;
+    return PYR_OK;
 }
 
 static void confirm_change(struct kv_engine *engine,
@@ -353,9 +354,11 @@ enum pyr_err kv_engine_stage(struct kv_engine *engine,
 {
     const struct kv_entry *newest = NULL;
     const struct kv_entry *live = NULL;
-    enum pyr_err err = check_condition(engine, change, &newest, &live, reterr);
-    bool is_noop = !change->value && (!newest || newest->is_deleted);
-    return err != PYR_OK || is_noop ? err : stage_record(engine, change, reterr);
+    TRY(check_condition(engine, change, &newest, &live, reterr));
+    if (!change->value && (!newest || newest->is_deleted)) {
+        return PYR_OK;
+    }
+    return stage_record(engine, change, reterr);
 }
 
 enum pyr_err kv_engine_stage_add(struct kv_engine *engine,
@@ -477,8 +480,8 @@ enum pyr_err kv_engine_replay(struct kv_engine *engine,
     }
     enum pyr_err end_err = kv_replay_end(&replay, offset_end, err == PYR_OK ? reterr : NULL);
     *offset_end = is_at_limit ? limit : *offset_end;
-    if (err == PYR_OK && end_err == PYR_OK) {
-        publish_and_prune(engine, *offset_end);
-    }
-    return err == PYR_OK ? end_err : err;
+    TRY(err);
+    TRY(end_err);
+    publish_and_prune(engine, *offset_end);
+    return PYR_OK;
 }

@@ -127,7 +127,6 @@ static size_t utf8_put(uint32_t code, uint8_t out[4])
 /* Decode a \uXXXX escape, or a surrogate pair of them, to UTF-8 in @out. */
 static size_t decode_unicode_escape(struct cursor *cursor, uint8_t out[4])
 {
-    ASSERT(cursor->end - cursor->at >= ESCAPE_BYTES);
     uint32_t code = parse_code_unit(cursor);
     if (code >= 0xd800 && code < 0xdc00) {
         struct cursor next = *cursor;
@@ -323,7 +322,6 @@ static size_t encode_number(struct cursor *cursor, uint8_t *out)
     }
     ASSERT(number.digits[0] != '0');
     uint32_t exponent = (uint32_t)(number.exponent + 0x8000);
-    out[0] = SIGN_POSITIVE;
     out[1] = (uint8_t)(exponent >> 8);
     out[2] = (uint8_t)exponent;
     memcpy(out + 3, number.digits, number.count);
@@ -344,7 +342,7 @@ static size_t json_field(const struct kv_field *field, struct bytes value, uint8
     if (!find_path(value, field->path, &cursor)) {
         return 0;
     }
-    if (field->kind == KV_FIELD_NUMBER) {
+    if (field->kind == PYR_KV_INDEX_NUMBER) {
         return encode_number(&cursor, out);
     }
     struct bytes source = skip_string(&cursor);
@@ -353,7 +351,7 @@ static size_t json_field(const struct kv_field *field, struct bytes value, uint8
 
 size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out)
 {
-    if (field->kind != KV_FIELD_BYTES) {
+    if (field->kind != PYR_KV_INDEX_BYTES) {
         return json_field(field, value, out);
     }
     ASSERT(field->bytes > 0 && field->bytes <= KV_TEXT_BYTES_MAX);
@@ -372,12 +370,12 @@ enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                    struct pyr_error *reterr)
 {
     size_t count = MIN(bound.count, KV_TEXT_BYTES_MAX);
-    if (field->kind == KV_FIELD_TEXT) {
+    if (field->kind == PYR_KV_INDEX_TEXT) {
         *ret_bytes = text_put(bound.data, count, out);
         *ret_bytes += is_prefix ? 0 : text_end(out + *ret_bytes);
         return PYR_OK;
     }
-    if (field->kind == KV_FIELD_BYTES) {
+    if (field->kind == PYR_KV_INDEX_BYTES) {
         *ret_bytes = count;
         if (count > 0) {
             memcpy(out, bound.data, count);

@@ -28,15 +28,10 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/limits.h"
-
-enum kv_field_kind {
-    KV_FIELD_TEXT,   /* A JSON string, truncated to KV_TEXT_BYTES_MAX bytes. */
-    KV_FIELD_NUMBER, /* A JSON number. */
-    KV_FIELD_BYTES,  /* A fixed byte range of the value. */
-};
+#include "pyralog/kv.h"
 
 struct kv_field {
-    enum kv_field_kind kind;
+    enum pyr_kv_index_kind kind;
     struct bytes path; /* Dot-separated JSON path, such as "address.city". */
     size_t first;      /* Start of the byte range. */
     size_t bytes;      /* Length of the byte range, 1 to KV_TEXT_BYTES_MAX. */

@@ -1,7 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Inserts, removals, subtable splits and iteration. The lookup fast path is in kv/bucket.h.
- */
 #include "kv/hash_index.h"
 
 #include "base/assert.h"

@@ -140,7 +140,6 @@ static bool seek_in_leaf(const struct kv_order_node *leaf,
 
 static void prefetch_rows(const struct kv_order_node *leaf, uint32_t row, bool is_backward)
 {
-    ASSERT(leaf->level == 0);
     for (uint32_t ahead = 0; ahead < PREFETCH_ROWS && row < leaf->count; ahead++) {
         __builtin_prefetch(row_of(leaf, row));
         row = is_backward ? row - 1 : row + 1;
@@ -268,13 +267,12 @@ struct content {
 static void *update_alloc(struct update *update, size_t bytes)
 {
     ASSERT(update->allocated_count < 3 * LEVELS_MAX);
-    void *allocated =
-        update->has_failed ? NULL : kv_pool_alloc(update->order->pool, bytes, update->use_reserve);
-    update->has_failed = !allocated;
-    update->allocated[update->allocated_count] = allocated;
-    if (allocated) {
-        update->allocated_count++;
+    if (update->has_failed) {
+        return NULL;
     }
+    void *allocated = kv_pool_alloc(update->order->pool, bytes, update->use_reserve);
+    update->has_failed = !allocated;
+    update->allocated[update->allocated_count++] = allocated;
     return allocated;
 }
 

@@ -13,25 +13,14 @@ struct kv_queue_block {
     struct kv_queue_item rows[BLOCK_ROWS];
 };
 
-static struct kv_queue_block *make_block(struct kv_queue *queue)
-{
-    struct kv_queue_block *block = kv_pool_alloc(queue->pool, sizeof *block, true);
-    if (block) {
-        block->next = NULL;
-        block->prev = NULL;
-        block->first = 0;
-        block->end = 0;
-    }
-    return block;
-}
-
 bool kv_queue_reserve(struct kv_queue *queue, uint32_t count)
 {
     while (queue->space < count) {
-        struct kv_queue_block *block = make_block(queue);
+        struct kv_queue_block *block = kv_pool_alloc(queue->pool, sizeof *block, true);
         if (!block) {
             return false;
         }
+        memset(block, 0, offsetof(struct kv_queue_block, rows));
         if (queue->end) {
             queue->end->next = block;
             block->prev = queue->end;

@@ -13,10 +13,7 @@ void kv_replay_begin(struct kv_replay *replay,
                      int64_t offset_first)
 {
     ASSERT(offset_first >= 0);
-    *replay = (struct kv_replay){.io = io,
-                                 .batches = batches,
-                                 .offset_first = offset_first,
-                                 .offset_end = offset_first};
+    *replay = (struct kv_replay){.io = io, .batches = batches, .offset_end = offset_first};
 }
 
 static void free_decompressed(struct kv_replay *replay)
@@ -45,14 +42,9 @@ static enum pyr_err decompress_records(struct kv_replay *replay,
                        "out of memory while decompressing a batch");
     }
     struct bytes_mut out = {memory + workspace_bytes, bytes_max};
-    enum pyr_err err =
-        compress_decode(codec, compressed, (struct bytes_mut){memory, workspace_bytes}, out, &bytes,
-                        &replay->error);
-    if (err != PYR_OK) {
-        io_free(replay->io, memory);
-        return err;
-    }
     replay->decompressed = memory;
+    TRY(compress_decode(codec, compressed, (struct bytes_mut){memory, workspace_bytes}, out, &bytes,
+                        &replay->error));
     *ret_records = (struct bytes){out.data, bytes};
     return PYR_OK;
 }
@@ -60,9 +52,6 @@ static enum pyr_err decompress_records(struct kv_replay *replay,
 /* Consume the next batch, and start iterating over it if it has data records not yet seen. */
 static enum pyr_err consume_batch(struct kv_replay *replay, const struct batch_header *header)
 {
-    ASSERT(!replay->is_in_batch);
-    ASSERT(header->bytes <= replay->batches.count);
-
     int64_t batch_end = batch_offset_end(header);
     if (batch_end > replay->offset_end && !batch_is_control(header)) {
         struct bytes records = batch_records(replay->batches, header);
@@ -76,8 +65,7 @@ static enum pyr_err consume_batch(struct kv_replay *replay, const struct batch_h
     } else if (batch_end > replay->offset_end) {
         replay->offset_end = batch_end;
     }
-    replay->batches.data += header->bytes;
-    replay->batches.count -= header->bytes;
+    replay->batches = bytes_after(replay->batches, header->bytes);
     return PYR_OK;
 }
 
@@ -95,7 +83,7 @@ bool kv_replay_is_slow(struct bytes batches)
 
 bool kv_replay_open_batch(struct kv_replay *replay)
 {
-    while (replay->batches.count > 0 && !replay->is_in_batch) {
+    while (replay->error.code == PYR_OK && replay->batches.count > 0 && !replay->is_in_batch) {
         struct batch_header header;
         if (batch_read_verified(replay->batches, &header, &replay->error) != PYR_OK ||
             consume_batch(replay, &header) != PYR_OK) {
@@ -108,7 +96,6 @@ bool kv_replay_open_batch(struct kv_replay *replay)
 /* Return the next record of the current batch. After the last one, advance the end offset. */
 static bool next_in_batch(struct kv_replay *replay, struct record_view *ret_record)
 {
-    ASSERT(replay->is_in_batch);
     struct record_view record;
     while (record_iter_next(&replay->iter, &record)) {
         if (record.offset >= replay->offset_end) {

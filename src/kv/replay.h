@@ -30,7 +30,6 @@
 struct kv_replay {
     struct io *io;
     struct bytes batches; /* Batches not yet started. */
-    int64_t offset_first; /* Records below this offset are skipped. */
     int64_t offset_end;   /* End offset of the last fully consumed batch. */
     int64_t batch_end;    /* End offset of the current batch. */
     struct record_iter iter;

@@ -16,18 +16,15 @@ static const struct kv_entry *skip_to_visible(const struct kv_table *table,
                                               struct kv_cursor *cursor,
                                               bool is_backward)
 {
-    const struct kv_entry *visible = NULL;
-    while (cursor->entry && !visible) {
-        visible = kv_table_visible_version(table, cursor->entry, limit);
-        if (!visible && slot->skips_left == 0) {
-            break;
+    while (cursor->entry) {
+        const struct kv_entry *visible = kv_table_visible_version(table, cursor->entry, limit);
+        if (visible || slot->skips_left == 0) {
+            return visible;
         }
-        if (!visible) {
-            slot->skips_left--;
-            kv_order_step(&table->order, cursor, is_backward);
-        }
+        slot->skips_left--;
+        kv_order_step(&table->order, cursor, is_backward);
     }
-    return visible;
+    return NULL;
 }
 
 const struct kv_entry *kv_table_seek(const struct kv_table *table,

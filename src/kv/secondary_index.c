@@ -44,10 +44,9 @@ static struct kv_change change_of(const struct kv_entry *entry)
 
 struct bytes kv_secondary_primary_key(const struct kv_entry *entry)
 {
-    struct bytes key = kv_entry_key(entry);
     size_t bytes = get_le16(kv_entry_value(entry).data);
-    ASSERT(bytes <= key.count);
-    return (struct bytes){key.data + bytes, key.count - bytes};
+    ASSERT(bytes <= entry->key_bytes);
+    return bytes_after(kv_entry_key(entry), bytes);
 }
 
 enum pyr_err kv_secondary_stage(struct kv_secondary *secondary,
@@ -104,18 +103,6 @@ void kv_secondary_rollback(struct kv_secondary *secondary, const struct kv_secon
     }
 }
 
-static enum pyr_err index_entry(struct kv_secondary *secondary,
-                                const struct kv_entry *entry,
-                                struct pyr_error *reterr)
-{
-    ASSERT(kv_entry_version(entry) < KV_VERSION_NONE);
-    const struct kv_change change = change_of(entry);
-    struct kv_secondary_staged staged;
-    TRY(kv_secondary_stage(secondary, NULL, &change, &staged, reterr));
-    kv_secondary_confirm(secondary, &staged, kv_entry_version(entry));
-    return PYR_OK;
-}
-
 enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
                                 struct kv_table *table,
                                 struct pyr_error *reterr)
@@ -123,33 +110,33 @@ enum pyr_err kv_secondary_build(struct kv_secondary *secondary,
     ASSERT(table->staged == 0);
     struct kv_index_iter walk = {.is_done = false};
     struct kv_entry *entries[KV_ITER_STEP_MAX];
-    enum pyr_err err = PYR_OK;
-    while (!walk.is_done && err == PYR_OK) {
+    while (!walk.is_done) {
         kv_values_make_space(table, 0);
         size_t count = kv_index_iter_next(&table->index, &walk, entries);
-        for (size_t index = 0; index < count && err == PYR_OK; index++) {
-            err = index_entry(secondary, entries[index], reterr);
+        for (size_t index = 0; index < count; index++) {
+            const struct kv_change change = change_of(entries[index]);
+            struct kv_secondary_staged staged;
+            TRY(kv_secondary_stage(secondary, NULL, &change, &staged, reterr));
+            kv_secondary_confirm(secondary, &staged, kv_entry_version(entries[index]));
         }
     }
     kv_table_publish(secondary->table, kv_table_visible_end(table));
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
-                               struct io *io,
                                struct kv_table *table,
                                uint64_t seed,
-                               uint64_t bytes_max,
                                struct pyr_error *reterr)
 {
     ASSERT(!secondary->table);
-    const struct kv_table_options options = {.io = io,
+    const struct kv_table_options options = {.io = table->io,
                                              .seed = seed,
-                                             .bytes_max = bytes_max,
+                                             .bytes_max = table->pool.bytes_max,
                                              .is_ordered = true,
                                              .primary = table};
     secondary->field_number = kv_values_add_field(table, &secondary->field);
-    secondary->scratch = io_alloc_raw(io, 2 * SECONDARY_KEY_BYTES_MAX, 1);
+    secondary->scratch = io_alloc_raw(table->io, 2 * SECONDARY_KEY_BYTES_MAX, 1);
     if (!secondary->scratch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while creating a secondary index");
     }

@@ -40,10 +40,8 @@ struct kv_secondary_staged {
 /** Create an empty index of @table on @secondary->field. The caller must
  * call kv_secondary_deinit, even after an error. Can fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err kv_secondary_init(struct kv_secondary *secondary,
-                                          struct io *io,
                                           struct kv_table *table,
                                           uint64_t seed,
-                                          uint64_t bytes_max,
                                           struct pyr_error *reterr);
 
 /** Fill the empty index from the keys of its primary @table, which must all be visible. Can fail

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/checksum.h"
+#include "kv/entry.h"
 
 /* One entry. The links are followed by the key and then the value. */
 struct kv_node {
@@ -22,41 +23,17 @@ struct predecessors {
 
 static uint64_t node_bytes(uint32_t levels, size_t key_bytes, size_t value_bytes)
 {
-    ASSERT(levels >= 1 && levels <= KV_LEVELS_MAX);
     return sizeof(struct kv_node) + (levels * sizeof(struct kv_node *)) + key_bytes + value_bytes;
 }
 
 static uint8_t *node_data(const struct kv_node *node)
 {
-    ASSERT(node->levels >= 1);
     return (uint8_t *)bytes_unconst(&node->next[node->levels]);
 }
 
 static struct bytes node_key(const struct kv_node *node)
 {
-    ASSERT(node->key_bytes <= KV_KEY_BYTES_MAX);
     return (struct bytes){.data = node_data(node), .count = node->key_bytes};
-}
-
-static struct kv_view node_view(const struct kv_node *node)
-{
-    ASSERT(node->value_bytes <= BATCH_BYTES_MAX);
-    return (struct kv_view){
-        .key = node_key(node),
-        .value = {.data = node_data(node) + node->key_bytes, .count = node->value_bytes},
-        .version = node->version,
-        .node = node,
-    };
-}
-
-static int compare(struct bytes left, struct bytes right)
-{
-    size_t shared = MIN(left.count, right.count);
-    int order = shared == 0 ? 0 : memcmp(left.data, right.data, shared);
-    if (order != 0) {
-        return order;
-    }
-    return left.count == right.count ? 0 : left.count < right.count ? -1 : 1;
 }
 
 /* Return the node height for @key. Each level has a quarter of the nodes of the level below. */
@@ -68,7 +45,6 @@ static uint32_t levels_of(const struct kv_map *map, struct bytes key)
         hash >>= 2;
         levels++;
     }
-    ASSERT(levels <= KV_LEVELS_MAX);
     return levels;
 }
 
@@ -96,7 +72,7 @@ static struct kv_node *find(const struct kv_map *map,
     struct kv_node *node = NULL;
     for (uint32_t level = KV_LEVELS_MAX; level-- > 0;) {
         struct kv_node *next = next_of(map, node, level);
-        while (next && compare(node_key(next), key) < 0) { /* KV-1 */
+        while (next && kv_compare(node_key(next), key) < 0) { /* KV-1 */
             node = next;
             next = next_of(map, node, level);
         }
@@ -107,8 +83,7 @@ static struct kv_node *find(const struct kv_map *map,
 
 static bool is_at(const struct kv_node *node, struct bytes key)
 {
-    ASSERT(!node || compare(node_key(node), key) >= 0); /* The node must come from find(). */
-    return node && compare(node_key(node), key) == 0;
+    return node && kv_compare(node_key(node), key) == 0;
 }
 
 /* Unlink and free @node, whose predecessors are @path. */
@@ -147,7 +122,6 @@ static struct kv_node *make_node(const struct kv_map *map,
                                  struct bytes value,
                                  int64_t version)
 {
-    ASSERT(key.count <= KV_KEY_BYTES_MAX);
     uint32_t levels = levels_of(map, key);
     struct kv_node *node =
         io_alloc(map->io, node_bytes(levels, key.count, value.count), _Alignof(struct kv_node));
@@ -234,7 +208,12 @@ static bool fill_view(const struct kv_node *node, struct kv_view *ret_view)
     if (!node) {
         return false;
     }
-    *ret_view = node_view(node);
+    *ret_view = (struct kv_view){
+        .key = node_key(node),
+        .value = {.data = node_data(node) + node->key_bytes, .count = node->value_bytes},
+        .version = node->version,
+        .node = node,
+    };
     return true;
 }
 

@@ -8,7 +8,6 @@
 #include "base/endian.h"
 #include "io/full_io.h"
 #include "io/grow.h"
-#include "kv/hash.h"
 #include "kv/internal.h"
 #include "kv/snapshot_format.h"
 

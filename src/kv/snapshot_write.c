@@ -7,8 +7,6 @@
 #include "kv/internal.h"
 #include "kv/snapshot_format.h"
 
-enum { SUFFIX_BYTES = 5 };
-
 static const uint8_t magic[4] = {'P', 'T', 'A', 'B'};
 
 void kv_snapshot_header_encode(uint8_t *data, const struct kv_snapshot_header *header)
@@ -37,7 +35,6 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
                                      const char *path,
                                      struct pyr_error *reterr)
 {
-    size_t bytes = strlen(path);
     *writer = (struct kv_snapshot_writer){.io = table->io,
                                           .table = table,
                                           .slot = slot,
@@ -46,12 +43,13 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
                                           .header.seed = table->seed,
                                           .bytes = KV_SNAPSHOT_HEADER_BYTES,
                                           .offset = kv_table_visible_end(table)};
-    if (bytes + SUFFIX_BYTES > sizeof writer->temp_path) {
+    size_t bytes = strlen(path);
+    if (bytes + sizeof ".new" > sizeof writer->temp_path) {
         return err_set(reterr, PYR_ERR_TOO_LARGE, "snapshot path '%s' is too long", path);
     }
     memcpy(writer->path, path, bytes + 1);
     memcpy(writer->temp_path, path, bytes);
-    memcpy(writer->temp_path + bytes, ".new", SUFFIX_BYTES);
+    memcpy(writer->temp_path + bytes, ".new", sizeof ".new");
     writer->last_key = io_alloc_raw(table->io, KV_KEY_BYTES_MAX, 1);
     return writer->last_key
                ? PYR_OK
@@ -60,19 +58,14 @@ enum pyr_err kv_snapshot_writer_open(struct kv_snapshot_writer *writer,
 
 /* -- Blocks -- */
 
-static enum pyr_err create_file(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
-{
-    /* Remove any temporary file left by a crash, since opening it would not truncate it. */
-    (void)!io_remove(writer->io, writer->temp_path);
-    int error =
-        io_open(writer->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
-    return err_check_errno(reterr, error, "create '%s'", writer->temp_path);
-}
-
 enum pyr_err kv_snapshot_writer_flush(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
     if (!writer->file) {
-        TRY(create_file(writer, reterr));
+        /* Remove any temporary file left by a crash, since opening it would not truncate it. */
+        (void)!io_remove(writer->io, writer->temp_path);
+        int error =
+            io_open(writer->io, writer->temp_path, IO_OPEN_WRITE | IO_OPEN_CREATE, &writer->file);
+        TRY(err_check_errno(reterr, error, "create '%s'", writer->temp_path));
     }
     if (writer->block_entries == 0) {
         return PYR_OK;
@@ -118,11 +111,18 @@ static enum pyr_err block_reserve(struct kv_snapshot_writer *writer,
     return PYR_OK;
 }
 
+/* Add the version of @entry's key that belongs in the snapshot. There is none if the key is
+ * deleted, or has only versions that the log replay will supply (KV-14). */
 static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
                               const struct kv_entry *entry,
                               struct pyr_error *reterr)
 {
-    ASSERT(!entry->is_deleted);
+    while (entry && kv_entry_version(entry) >= writer->offset && !MUTANT(kv_saves_what_is_new)) {
+        entry = kv_entry_previous(entry);
+    }
+    if (!entry || entry->is_deleted) {
+        return PYR_OK;
+    }
     size_t both = (size_t)entry->key_bytes + entry->value_bytes;
     size_t end_bytes = entry->has_expiry ? sizeof(uint64_t) : 0;
     TRY(block_reserve(writer, KV_SNAPSHOT_ENTRY_BYTES + end_bytes + both, reterr));
@@ -147,17 +147,6 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
 
 /* -- Iteration -- */
 
-/* Return the version of @entry's key that belongs in the snapshot. Returns NULL if the key is
- * deleted, or has only versions that the log replay will supply (KV-14). */
-static const struct kv_entry *version_to_write(const struct kv_snapshot_writer *writer,
-                                               const struct kv_entry *entry)
-{
-    while (entry && kv_entry_version(entry) >= writer->offset && !MUTANT(kv_saves_what_is_new)) {
-        entry = kv_entry_previous(entry);
-    }
-    return entry && !entry->is_deleted ? entry : NULL;
-}
-
 static enum pyr_err fill_in_key_order(struct kv_snapshot_writer *writer, struct pyr_error *reterr)
 {
     const struct kv_order *order = &writer->table->order;
@@ -167,27 +156,15 @@ static enum pyr_err fill_in_key_order(struct kv_snapshot_writer *writer, struct 
     writer->has_started = true;
     /* A block also ends after many keys that add nothing to it, which bounds the time. */
     for (size_t visited = 1; cursor.entry; visited++, kv_order_step(order, &cursor, false)) {
-        const struct kv_entry *entry = version_to_write(writer, cursor.entry);
-        enum pyr_err err = entry ? entry_put(writer, entry, reterr) : PYR_OK;
-        if (err != PYR_OK || writer->block_used >= writer->block_bytes ||
+        TRY(entry_put(writer, cursor.entry, reterr));
+        if (writer->block_used >= writer->block_bytes ||
             visited >= writer->block_bytes / KV_SNAPSHOT_ENTRY_BYTES) {
             writer->last_key_bytes = cursor.entry->key_bytes;
             memcpy(writer->last_key, cursor.entry->data, writer->last_key_bytes);
-            return err;
+            return PYR_OK;
         }
     }
     writer->iter.is_done = true;
-    return PYR_OK;
-}
-
-static enum pyr_err put_visible_version(struct kv_snapshot_writer *writer,
-                                        struct kv_entry *newest,
-                                        struct pyr_error *reterr)
-{
-    const struct kv_entry *entry = version_to_write(writer, newest);
-    if (entry) {
-        TRY(entry_put(writer, entry, reterr));
-    }
     return PYR_OK;
 }
 
@@ -200,7 +177,7 @@ static enum pyr_err fill_in_hash_order(struct kv_snapshot_writer *writer, struct
             __builtin_prefetch(entries[index]);
         }
         for (size_t index = 0; index < count; index++) {
-            TRY(put_visible_version(writer, entries[index], reterr));
+            TRY(entry_put(writer, entries[index], reterr));
         }
     }
     return PYR_OK;
@@ -261,7 +238,7 @@ void kv_snapshot_writer_close(struct kv_snapshot_writer *writer)
     io_free(writer->io, writer->block.data);
     io_close(writer->io, writer->file);
     if (writer->temp_path[0] != '\0') {
-        /* If the removal fails, the next kv_snapshot_writer_open removes the file. */
+        /* If the removal fails, the next snapshot removes the file. */
         (void)!io_remove(writer->io, writer->temp_path);
     }
     *writer = (struct kv_snapshot_writer){0};

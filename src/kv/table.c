@@ -4,7 +4,6 @@
 #include <inttypes.h>
 
 #include "base/mutant.h"
-#include "kv/hash.h"
 #include "kv/internal.h"
 
 enum {
@@ -572,7 +571,7 @@ size_t kv_table_get_group(const struct kv_table *table,
         kv_index_prefetch(&table->index, hashes[index]);
     }
     for (size_t index = 0; index < count; index++) {
-        kv_index_prefetch_entry(&table->index, hashes[index], keys[index]);
+        __builtin_prefetch(kv_index_first_candidate(&table->index, hashes[index], keys[index]));
     }
     size_t found = 0;
     for (size_t index = 0; index < count; index++) {
@@ -618,9 +617,7 @@ struct kv_reader_slot *kv_table_add_reader(struct kv_table *table)
 
 void kv_table_remove_reader(struct kv_table *table, struct kv_reader_slot *slot)
 {
-    if (slot->limit != KV_NOT_PINNED) {
-        kv_table_unpin(table, slot);
-    }
+    kv_table_unpin(table, slot);
     kv_epochs_unregister(&table->epochs, slot);
 }
 

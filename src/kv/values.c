@@ -13,7 +13,6 @@
 #include <inttypes.h>
 
 #include "base/endian.h"
-#include "kv/hash.h"
 #include "kv/internal.h"
 #include "kv/replay.h"
 

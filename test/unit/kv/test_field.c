@@ -16,7 +16,10 @@ static struct bytes bytes_of(const char *text)
 
 /* Check that the field at @path in @json encodes like the bound @given, or is absent if @given is
  * NULL. */
-static void expect(enum kv_field_kind kind, const char *path, const char *json, const char *given)
+static void expect(enum pyr_kv_index_kind kind,
+                   const char *path,
+                   const char *json,
+                   const char *given)
 {
     const struct kv_field field = {.kind = kind, .path = bytes_of(path)};
     uint8_t found[KV_FIELD_BYTES_MAX];
@@ -34,16 +37,18 @@ static void expect(enum kv_field_kind kind, const char *path, const char *json, 
 
 TEST(kv_field, is_found_in_json)
 {
-    expect(KV_FIELD_TEXT, "a", "{\"a\": \"x\"}", "x");
-    expect(KV_FIELD_TEXT, "a", " { \"b\" : [1, {\"a\": \"no\"}, \"]}\"] , \"a\":\"x\\\"y\" }",
+    expect(PYR_KV_INDEX_TEXT, "a", "{\"a\": \"x\"}", "x");
+    expect(PYR_KV_INDEX_TEXT, "a", " { \"b\" : [1, {\"a\": \"no\"}, \"]}\"] , \"a\":\"x\\\"y\" }",
            "x\"y");
-    expect(KV_FIELD_TEXT, "b.a", "{\"a\": {\"a\": \"no\"}, \"b\": {\"c\": 1, \"a\": \"x\"}}", "x");
-    expect(KV_FIELD_TEXT, "\xc3\xa9", "{\"\\u00e9\": \"\\ud83d\\ude00\\n\"}", "\xf0\x9f\x98\x80\n");
-    expect(KV_FIELD_TEXT, "a", "{\"a\": \"\\ud83d\"}", "\xef\xbf\xbd");
-    expect(KV_FIELD_TEXT, "a", "{\"a\": \"\"}", "");
-    expect(KV_FIELD_NUMBER, "a", "{\"b\": -1, \"a\": 17.50}", "17.5");
-    expect(KV_FIELD_NUMBER, "a", "{\"a\": 1.750e+1}", "17.5");
-    expect(KV_FIELD_NUMBER, "a", "{\"a\": -0.0e9}", "0");
+    expect(PYR_KV_INDEX_TEXT, "b.a", "{\"a\": {\"a\": \"no\"}, \"b\": {\"c\": 1, \"a\": \"x\"}}",
+           "x");
+    expect(PYR_KV_INDEX_TEXT, "\xc3\xa9", "{\"\\u00e9\": \"\\ud83d\\ude00\\n\"}",
+           "\xf0\x9f\x98\x80\n");
+    expect(PYR_KV_INDEX_TEXT, "a", "{\"a\": \"\\ud83d\"}", "\xef\xbf\xbd");
+    expect(PYR_KV_INDEX_TEXT, "a", "{\"a\": \"\"}", "");
+    expect(PYR_KV_INDEX_NUMBER, "a", "{\"b\": -1, \"a\": 17.50}", "17.5");
+    expect(PYR_KV_INDEX_NUMBER, "a", "{\"a\": 1.750e+1}", "17.5");
+    expect(PYR_KV_INDEX_NUMBER, "a", "{\"a\": -0.0e9}", "0");
 
     static const char *const without[] = {
         "",
@@ -66,15 +71,15 @@ TEST(kv_field, is_found_in_json)
         "\"a\": 1",
     };
     for (size_t index = 0; index < sizeof without / sizeof without[0]; index++) {
-        expect(KV_FIELD_TEXT, "a", without[index], NULL);
-        expect(KV_FIELD_NUMBER, "a", without[index], NULL);
+        expect(PYR_KV_INDEX_TEXT, "a", without[index], NULL);
+        expect(PYR_KV_INDEX_NUMBER, "a", without[index], NULL);
     }
-    expect(KV_FIELD_TEXT, "a", "{\"a\": 1}", NULL);
-    expect(KV_FIELD_NUMBER, "a", "{\"a\": \"1\"}", NULL);
+    expect(PYR_KV_INDEX_TEXT, "a", "{\"a\": 1}", NULL);
+    expect(PYR_KV_INDEX_NUMBER, "a", "{\"a\": \"1\"}", NULL);
 }
 
 /* Check that the encodings of @given ascend, whatever byte is appended to them. */
-static void expect_ascending(enum kv_field_kind kind, const struct bytes *given, size_t count)
+static void expect_ascending(enum pyr_kv_index_kind kind, const struct bytes *given, size_t count)
 {
     static const uint8_t suffixes[] = {0, 1, 0x7f, 0xff};
     const struct kv_field field = {.kind = kind, .path = bytes_of("a")};
@@ -117,13 +122,13 @@ TEST(kv_field, encoding_preserves_order)
     for (size_t index = 0; index < sizeof numbers / sizeof numbers[0]; index++) {
         given[index] = bytes_of(numbers[index]);
     }
-    expect_ascending(KV_FIELD_NUMBER, given, sizeof numbers / sizeof numbers[0]);
-    expect_ascending(KV_FIELD_TEXT, texts, sizeof texts / sizeof texts[0]);
+    expect_ascending(PYR_KV_INDEX_NUMBER, given, sizeof numbers / sizeof numbers[0]);
+    expect_ascending(PYR_KV_INDEX_TEXT, texts, sizeof texts / sizeof texts[0]);
 }
 
 TEST(kv_field, rejects_bad_numbers_and_truncates_long_text)
 {
-    struct kv_field field = {.kind = KV_FIELD_NUMBER, .path = bytes_of("a")};
+    struct kv_field field = {.kind = PYR_KV_INDEX_NUMBER, .path = bytes_of("a")};
     static const char *const invalid[] = {"", "-", "one", "1x", "1e", ".5", "1e99999", "1 "};
     uint8_t out[KV_FIELD_BYTES_MAX];
     size_t bytes = 0;
@@ -135,12 +140,12 @@ TEST(kv_field, rejects_bad_numbers_and_truncates_long_text)
               PYR_ERR_INVALID);
 
     static uint8_t zeros[2 * KV_TEXT_BYTES_MAX];
-    field.kind = KV_FIELD_TEXT;
+    field.kind = PYR_KV_INDEX_TEXT;
     CHECK_INT(kv_field_encode_bound(&field, (struct bytes){zeros, sizeof zeros}, false, out, &bytes,
                                     NULL),
               PYR_OK);
     CHECK_INT(bytes, KV_FIELD_BYTES_MAX);
-    field = (struct kv_field){.kind = KV_FIELD_BYTES, .first = 3, .bytes = 2};
+    field = (struct kv_field){.kind = PYR_KV_INDEX_BYTES, .first = 3, .bytes = 2};
     CHECK_INT(kv_field_extract(&field, bytes_of("abcd"), out), 0);
     CHECK_INT(kv_field_extract(&field, bytes_of("abcde"), out), 2);
     CHECK_BYTES(out, "de", 2);
@@ -160,7 +165,8 @@ TEST(kv_field, parses_random_bytes_safely)
         for (size_t index = 0; index < count; index++) {
             value[index] = (uint8_t)alphabet[prng_below(&prng, sizeof alphabet - 1)];
         }
-        const struct kv_field field = {.kind = turn % 2 == 0 ? KV_FIELD_TEXT : KV_FIELD_NUMBER,
+        const struct kv_field field = {.kind =
+                                           turn % 2 == 0 ? PYR_KV_INDEX_TEXT : PYR_KV_INDEX_NUMBER,
                                        .path = bytes_of("a")};
         value = realloc(value, count > 0 ? count : 1);
         CHECK(kv_field_extract(&field, (struct bytes){value, count}, out) <= sizeof out);

@@ -34,8 +34,8 @@ static void open_table(struct fixture *fixture, uint64_t limit, size_t field_byt
                                              .is_larger_than_memory = true};
     CHECK_INT(kv_table_create(&options, &fixture->table, NULL), PYR_OK);
     fixture->slot = kv_table_add_reader(fixture->table);
-    fixture->index.field = (struct kv_field){.kind = KV_FIELD_BYTES, .bytes = field_bytes};
-    CHECK_INT(kv_secondary_init(&fixture->index, io, fixture->table, 1, limit, NULL), PYR_OK);
+    fixture->index.field = (struct kv_field){.kind = PYR_KV_INDEX_BYTES, .bytes = field_bytes};
+    CHECK_INT(kv_secondary_init(&fixture->index, fixture->table, 1, NULL), PYR_OK);
 }
 
 static void close_table(struct fixture *fixture)
