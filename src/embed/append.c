@@ -19,70 +19,37 @@
 
 int64_t log_offset_next(const struct pyr_log *log)
 {
-    return log->partition->offset_end + (log->has_open_batch ? log->builder.record_count : 0);
-}
-
-/* -- List of logs with an open batch -- */
-
-static void open_batch_list_add(struct pyr_log *log)
-{
-    if (log->is_listed) {
-        return;
-    }
-    log->is_listed = true;
-    log->next = log->store->open_batches;
-    log->store->open_batches = log;
-    log->batch_opened_ns = io_now_mono_ns(log->store->io);
-}
-
-static void open_batch_list_remove(struct pyr_log *log)
-{
-    struct pyr_log **at = &log->store->open_batches;
-    while (*at && *at != log) {
-        at = &(*at)->next;
-    }
-    ASSERT(*at == log);
-    *at = log->next;
-    log->next = NULL;
-    log->is_listed = false;
+    return log->partition->offset_end + (log_has_open_batch(log) ? log->builder.record_count : 0);
 }
 
 /* -- Sealing -- */
 
 enum pyr_err log_seal(struct pyr_log *log, struct pyr_error *reterr)
 {
-    if (!log->has_open_batch) {
+    if (!log_has_open_batch(log)) {
         return PYR_OK;
     }
     if (!log->is_sealed) {
-        ASSERT(log->builder.record_count > 0);
         log->sealed_bytes = compressor_seal(&log->compressor, &log->builder);
         log->is_sealed = true;
     }
 
     int64_t assigned_offset = log->partition->offset_end;
     int64_t offset = 0;
-    enum pyr_err err =
+    log->seal_err =
         partition_append(log->partition, log->sealed_bytes, log->batch_opened_ns, &offset, reterr);
-    log->seal_err = err;
-    TRY(err);
+    TRY(log->seal_err);
     ASSERT(offset == assigned_offset); /* EMB-4 */
     log->is_sealed = false;
-    log->has_open_batch = false;
-    open_batch_list_remove(log);
+    list_remove(&log->link);
     return PYR_OK;
 }
 
 void log_discard_batch(struct pyr_log *log)
 {
-    ASSERT(log->has_open_batch);
-
     partition_unreserve(log->partition);
-    log->has_open_batch = false;
     log->is_sealed = false;
-    if (log->is_listed) {
-        open_batch_list_remove(log);
-    }
+    list_remove(&log->link);
 }
 
 bool log_is_blocked_on_disk_full(const struct pyr_log *log)
@@ -90,18 +57,16 @@ bool log_is_blocked_on_disk_full(const struct pyr_log *log)
     bool is_refused =
         log->seal_err == PYR_ERR_DISK_FULL ||
         (log->seal_err == PYR_ERR_BUSY && shard_space(log->partition->shard, NULL) != PYR_OK);
-    return log->has_open_batch && log->is_sealed && is_refused;
+    return log_has_open_batch(log) && log->is_sealed && is_refused;
 }
 
 void log_discard_on_disk_full(struct pyr_store *store)
 {
-    struct pyr_log *log = store->open_batches;
-    while (log) {
-        struct pyr_log *next = log->next;
+    LIST_FOREACH (node, &store->open_batches) {
+        struct pyr_log *log = container_of(node, struct pyr_log, link);
         if (log_is_blocked_on_disk_full(log) && !log->has_returned_offset) {
             log_discard_batch(log);
         }
-        log = next;
     }
 }
 
@@ -110,8 +75,6 @@ void log_discard_on_disk_full(struct pyr_store *store)
  * asks again when that write completes. */
 static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger trigger)
 {
-    ASSERT(log->has_open_batch);
-
     const struct partition_options *options = &log->partition->options;
     if (trigger == SEAL_TRIGGER_SYNC || log->is_sealed) {
         return 0;
@@ -130,12 +93,11 @@ static uint64_t seal_deadline_ns(const struct pyr_log *log, enum seal_trigger tr
 
 void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
 {
-    uint64_t now_ns = store->open_batches ? io_now_mono_ns(store->io) : 0;
+    uint64_t now_ns = list_is_empty(&store->open_batches) ? 0 : io_now_mono_ns(store->io);
     uint64_t next_ns = IO_TIME_NEVER;
     bool has_sealed = false;
-    struct pyr_log *log = store->open_batches;
-    while (log) {
-        struct pyr_log *next = log->next;
+    LIST_FOREACH (node, &store->open_batches) {
+        struct pyr_log *log = container_of(node, struct pyr_log, link);
         uint64_t deadline_ns = seal_deadline_ns(log, trigger);
         if (deadline_ns <= now_ns && log_seal(log, NULL) == PYR_OK) {
             has_sealed = true;
@@ -146,10 +108,11 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
             deadline_ns = now_ns + SPACE_RETRY_NS;
         }
         next_ns = MIN(deadline_ns, next_ns);
-        log = next;
     }
     if (has_sealed || trigger == SEAL_TRIGGER_SYNC) {
-        store_kick(store);
+        for (uint32_t index = 0; index < store->shard_count; index++) {
+            shard_kick(store->shards[index]);
+        }
     }
     if (next_ns != IO_TIME_NEVER) {
         io_timer_start(store->loop, &store->linger_timer, next_ns);
@@ -161,8 +124,6 @@ void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger)
 /* Open a batch with space for at least @bytes of records. */
 static enum pyr_err open_batch(struct pyr_log *log, size_t bytes, struct pyr_error *reterr)
 {
-    ASSERT(!log->has_open_batch);
-
     struct bytes_mut space;
     TRY(partition_reserve(log->partition, bytes + BATCH_HEADER_BYTES, &space, reterr));
     size_t wanted = bytes + BATCH_HEADER_BYTES;
@@ -170,7 +131,8 @@ static enum pyr_err open_batch(struct pyr_log *log, size_t bytes, struct pyr_err
     bytes_max = MAX(wanted, bytes_max);
     space.count = MIN(space.count, bytes_max);
     builder_init(&log->builder, space);
-    log->has_open_batch = true;
+    list_push_front(&log->store->open_batches, &log->link);
+    log->batch_opened_ns = io_now_mono_ns(log->store->io);
     log->has_returned_offset = false;
     log->seal_err = PYR_OK;
     return PYR_OK;
@@ -189,8 +151,6 @@ static enum pyr_err add_single_record(struct pyr_log *log,
                                       const struct request *request,
                                       struct pyr_error *reterr)
 {
-    ASSERT(request->count == 1);
-
     const struct pyr_record *record = request->records;
     int64_t now_ms = record->timestamp_ms == 0 ? io_now_wall_ms(log->store->io) : 0;
 
@@ -198,7 +158,7 @@ static enum pyr_err add_single_record(struct pyr_log *log,
     if (log->is_sealed) {
         TRY(log_seal(log, reterr));
     }
-    if (log->has_open_batch) {
+    if (log_has_open_batch(log)) {
         enum pyr_err err = public_record_add(&log->builder, record, now_ms, reterr);
         if (err != PYR_ERR_TOO_LARGE) {
             return err;
@@ -210,7 +170,6 @@ static enum pyr_err add_single_record(struct pyr_log *log,
     TRY(open_batch(log, request->bytes_max, reterr));
     enum pyr_err err = public_record_add(&log->builder, record, now_ms, reterr);
     ASSERT(err == PYR_OK);
-    open_batch_list_add(log);
     return PYR_OK;
 }
 
@@ -227,7 +186,6 @@ static enum pyr_err add_record_batch(struct pyr_log *log,
         err = public_record_add(&log->builder, &request->records[index], now_ms, reterr);
         ASSERT(err == PYR_OK);
     }
-    open_batch_list_add(log);
     err = log_seal(log, reterr);
     bool will_retry = err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL;
     /* The offsets are already assigned, so the batch is kept and retried. */
@@ -314,13 +272,13 @@ static enum pyr_err submit_if_due(struct pyr_log *log,
     ASSERT(trigger != SEAL_TRIGGER_SYNC);
 
     const struct partition_options *options = &log->partition->options;
-    bool is_first = log->is_listed && log->builder.record_count == 1;
+    bool is_first = log_has_open_batch(log) && log->builder.record_count == 1;
     enum pyr_err err = PYR_OK;
     if (options->policy == PARTITION_POLICY_ALWAYS) {
         if (is_first || trigger == SEAL_TRIGGER_WAITER) {
             log_seal_ready(log->store, trigger);
         }
-        if (!log->is_listed || log->is_sealed) {
+        if (!log_has_open_batch(log) || log->is_sealed) {
             shard_kick(log->partition->shard);
         }
     } else if (options->write_through || !options->is_cached) {
@@ -338,12 +296,9 @@ static enum pyr_err submit_if_due(struct pyr_log *log,
     return will_retry ? PYR_OK : err;
 }
 
-static void receipt_fill(const struct pyr_log *log,
-                         int64_t offset_end,
-                         size_t count,
-                         struct pyr_receipt *receipt)
+static struct pyr_receipt receipt_of(const struct pyr_log *log, int64_t offset_end, size_t count)
 {
-    *receipt = (struct pyr_receipt){
+    return (struct pyr_receipt){
         .offset = offset_end - (int64_t)count,
         .offset_end = offset_end,
         .epoch = log->partition->epoch,
@@ -372,7 +327,7 @@ enum pyr_err pyr_log_append_start(struct pyr_log *log,
         log->has_returned_offset = true;
     }
     if (err == PYR_OK && ret_receipt) {
-        receipt_fill(log, offset_end, count, ret_receipt);
+        *ret_receipt = receipt_of(log, offset_end, count);
     }
     store_ensure_driver(log->store);
     store_unlock(log->store);
@@ -384,7 +339,6 @@ static enum pyr_err log_append(struct pyr_log *log,
                                struct pyr_receipt *ret_receipt,
                                struct pyr_error *reterr)
 {
-    struct pyr_receipt receipt;
     TRY(check_records(log, &request, reterr));
     store_lock(log->store);
     enum pyr_err err = add_records(log, &request, reterr);
@@ -392,7 +346,7 @@ static enum pyr_err log_append(struct pyr_log *log,
     if (err == PYR_OK) {
         err = submit_if_due(log, SEAL_TRIGGER_WAITER, reterr);
     }
-    receipt_fill(log, offset_end, request.count, &receipt);
+    struct pyr_receipt receipt = receipt_of(log, offset_end, request.count);
     if (err != PYR_OK) {
         store_ensure_driver(log->store);
         store_unlock(log->store);

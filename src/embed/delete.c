@@ -48,13 +48,12 @@ enum pyr_err log_format_name(const char *topic,
                              char *ret_name,
                              struct pyr_error *reterr)
 {
-    char name[LOG_NAME_BYTES_MAX];
-    int written = snprintf(name, sizeof name, "%s-%" PRIu32, topic ? topic : "", partition);
-    if (!topic || written < 0 || (size_t)written >= sizeof name) {
+    int written =
+        snprintf(ret_name, LOG_NAME_BYTES_MAX, "%s-%" PRIu32, topic ? topic : "", partition);
+    if (!topic || written < 0 || (size_t)written >= LOG_NAME_BYTES_MAX) {
         return err_set(reterr, PYR_ERR_INVALID, "topic name must be 1 to %d bytes long",
                        TOPIC_NAME_BYTES_MAX);
     }
-    memcpy(ret_name, name, sizeof name);
     return PYR_OK;
 }
 

@@ -12,10 +12,8 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "client/consumer/fetcher.h"
 #include "embed/kv.h"
-#include "kv/replay.h"
 
 /* Progress of the replay. */
 struct replay {
@@ -33,7 +31,10 @@ struct source_log {
     int32_t epoch;
 };
 
-static void check_for_gaps(struct replay *replay, struct bytes batches)
+static enum pyr_err replay_batches(struct pyr_kv *view,
+                                   struct replay *replay,
+                                   struct bytes batches,
+                                   struct pyr_error *reterr)
 {
     struct batch_iter iter = {.rest = batches};
     int64_t at = replay->offset_end;
@@ -42,14 +43,6 @@ static void check_for_gaps(struct replay *replay, struct bytes batches)
                              iter.header.record_count == iter.header.last_offset_delta + 1;
         at = batch_offset_end(&iter.header);
     }
-}
-
-static enum pyr_err replay_batches(struct pyr_kv *view,
-                                   struct replay *replay,
-                                   struct bytes batches,
-                                   struct pyr_error *reterr)
-{
-    check_for_gaps(replay, batches);
     return kv_engine_replay(&view->engine, batches, replay->version, &replay->offset_end, reterr);
 }
 
@@ -132,7 +125,7 @@ static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct
         TRY(replay_served(view, replay, reterr));
     }
     TRY(describe_log(view->base, replay->partition, &after, reterr));
-    if ((replay->is_gapless && replay->offset_end >= replay->version)) {
+    if (replay->is_gapless && replay->offset_end >= replay->version) {
         return PYR_OK;
     }
     if (after.epoch != before.epoch) {

@@ -4,7 +4,6 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "embed/kv.h"
 
 void pyr_kv_options_init(struct pyr_kv_options *options)
@@ -70,18 +69,11 @@ static enum pyr_err empty_cache(struct pyr_kv *kv,
                                 const struct pyr_kv_options *effective,
                                 struct pyr_error *reterr)
 {
-    ASSERT(effective->is_cache);
     kv_engine_deinit(&kv->engine);
     struct pyr_log_stat stat;
     pyr_log_stat(kv->log, &stat);
     TRY(pyr_log_delete_before(kv->log, stat.offset_committed, reterr));
     return load_table(kv, effective, reterr);
-}
-
-static bool waits_for_disk(const struct pyr_log *log)
-{
-    const struct partition_options *options = &log->partition->options;
-    return options->policy == PARTITION_POLICY_ALWAYS || !options->is_cached;
 }
 
 static enum pyr_err open_log(struct pyr_store *store,
@@ -129,11 +121,11 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     }
     struct pyr_kv *kv = io_alloc(store->io, sizeof *kv, _Alignof(struct pyr_kv));
     if (!kv) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open table '%s'", name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening table '%s'", name);
     }
     enum pyr_err err = open_log(store, name, effective, &kv->log, reterr);
     if (err != PYR_OK) {
-        goto fail_free;
+        goto fail_close;
     }
     kv->is_cache = effective->is_cache;
     kv->is_larger_than_memory = effective->is_larger_than_memory;
@@ -152,7 +144,7 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
     if (effective->cache_hit_percent > 0) {
         kv_table_set_hit_target(kv->table, effective->cache_hit_percent);
     }
-    kv->waits_for_disk = waits_for_disk(kv->log);
+    kv->waits_for_disk = effective->sync == PYR_SYNC_ALWAYS || !store->is_cached;
     kv->opened_at = kv->offset_end;
     io_mutex_init(&kv->lock, kv->log->store->io, USAGE_SITE_TABLE);
     (void)pthread_mutex_init(&kv->snapshot_lock, NULL);
@@ -162,7 +154,6 @@ enum pyr_err pyr_kv_open(struct pyr_store *store,
 fail_close:
     kv_engine_deinit(&kv->engine);
     pyr_log_close(kv->log);
-fail_free:
     io_free(store->io, kv);
     err_wrap(reterr, "open table '%s'", name);
     return err;
@@ -249,11 +240,12 @@ enum pyr_err kv_check_one_partition(const struct pyr_kv *kv,
                                     const char *instead,
                                     struct pyr_error *reterr)
 {
-    return kv_partition_count(kv) == 1
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_INVALID,
-                         "each of the table's %" PRIu32 " partitions has its own versions; call %s",
-                         kv_partition_count(kv), instead);
+    if (kv_partition_count(kv) == 1) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_INVALID,
+                   "each of the table's %" PRIu32 " partitions has its own versions; call %s",
+                   kv_partition_count(kv), instead);
 }
 
 enum pyr_err pyr_kv_partition_stat(struct pyr_kv *kv,

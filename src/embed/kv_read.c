@@ -103,13 +103,14 @@ static enum pyr_err get_served(struct pyr_kv_reader *reader,
     if (err == PYR_ERR_NOT_FOUND) { /* The table was deleted, which is not a missing key. */
         return err_recode(reterr, PYR_ERR_CLOSED);
     }
-    if (err == PYR_OK && !entry.value) {
+    TRY(err);
+    if (!entry.value) {
         return err_set(reterr, PYR_ERR_NOT_FOUND, "the key does not exist");
     }
-    if (err == PYR_OK && ret_entry) {
+    if (ret_entry) {
         *ret_entry = entry;
     }
-    return err;
+    return PYR_OK;
 }
 
 static inline void export_or_null(const struct kv_entry *entry, struct pyr_kv_entry *ret_entry)

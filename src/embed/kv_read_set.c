@@ -100,25 +100,22 @@ void pyr_kv_txn_scan(struct pyr_kv_txn *txn, const struct pyr_kv_range *range)
     const struct served_table *served = txn->kv->served;
     struct pyr_kv_range unlimited = range ? *range : (struct pyr_kv_range){.limit = 0};
     struct kv_span *span = span_add(txn, &unlimited);
-    struct pyr_error error = {0};
     int32_t partition = served ? served_range_partition(served, &unlimited) : 0;
     unlimited.limit = 0; /* The transaction's own deletes may hide some of the table's entries. */
     txn->has_lookahead = false;
     txn->is_table_exhausted = false;
     if (unlimited.index) {
-        (void)err_set(&error, PYR_ERR_UNSUPPORTED, "a transaction cannot scan a secondary index");
+        (void)err_set(kv_txn_reterr(txn), PYR_ERR_UNSUPPORTED,
+                      "a transaction cannot scan a secondary index");
     } else if (served && partition < 0) {
-        (void)err_set(&error, PYR_ERR_INVALID,
+        (void)err_set(kv_txn_reterr(txn), PYR_ERR_INVALID,
                       "a transaction must stay within one partition, but its scan covers "
                       "partitions 0 to %" PRIu32 "; scan a prefix that contains a {tag}",
                       served->partition_count - 1);
     } else if (span && kv_txn_may_read(txn, partition) &&
-               pyr_kv_scan(txn->reader, &unlimited, &error) == PYR_OK) {
+               pyr_kv_scan(txn->reader, &unlimited, kv_txn_reterr(txn)) == PYR_OK) {
         span->seen.version_end =
             served ? served_pinned_version(txn->reader->served, (uint32_t)partition) : txn->version;
-    }
-    if (error.code != PYR_OK) {
-        kv_txn_fail(txn, &error);
     }
 }
 
@@ -127,9 +124,7 @@ static bool read_ahead(struct pyr_kv_txn *txn)
 {
     struct pyr_kv_entry *entry = &txn->lookahead;
     if (!pyr_kv_next(txn->reader, entry)) {
-        if (txn->reader->scan_error.code != PYR_OK) {
-            kv_txn_fail(txn, &txn->reader->scan_error);
-        }
+        (void)!pyr_kv_scan_error(txn->reader, kv_txn_reterr(txn));
         return false;
     }
     if (txn->copies_entries) {

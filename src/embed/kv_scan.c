@@ -52,13 +52,13 @@ static bool next_served(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_e
         reader->scan_left > 0 ? served_next(reader->served, &reader->scan_error) : NULL;
     if (!row) {
         served_scan_end(reader->served);
-    } else if (ret_entry) {
+        return false;
+    }
+    if (ret_entry) {
         *ret_entry = served_entry(row);
     }
-    if (row) {
-        reader->scan_left--;
-    }
-    return row;
+    reader->scan_left--;
+    return true;
 }
 
 bool pyr_kv_next(struct pyr_kv_reader *reader, struct pyr_kv_entry *ret_entry)

@@ -112,21 +112,6 @@ bool kv_load_snapshot(struct pyr_kv *kv,
 
 /* -- Writing -- */
 
-static enum pyr_err write_blocks(struct pyr_kv *kv,
-                                 struct kv_snapshot_writer *writer,
-                                 struct pyr_error *reterr)
-{
-    ASSERT(writer->offset <= kv_table_visible_end(kv->table));
-    bool is_done = false;
-    while (!is_done) {
-        if (atomic_load_explicit(&kv->is_closing, memory_order_relaxed)) {
-            return err_set(reterr, PYR_ERR_BUSY, "snapshot canceled: the table is being closed");
-        }
-        TRY(kv_snapshot_writer_step(writer, &is_done, reterr));
-    }
-    return PYR_OK;
-}
-
 /* Finish the snapshot. The log is synced first, because the snapshot omits keys that changed while
  * it was being written, and relies on the log for them. */
 static enum pyr_err finish_snapshot(struct pyr_kv *kv,
@@ -172,14 +157,21 @@ static enum pyr_err check_disk_space(struct pyr_kv *kv, struct pyr_error *reterr
     return err_check_errno(reterr, error, "check free disk space");
 }
 
-static enum pyr_err write_file(struct pyr_kv *kv,
-                               struct kv_snapshot_writer *writer,
-                               struct kv_reader_slot *slot,
-                               const char *path,
-                               struct pyr_error *reterr)
+static enum pyr_err write_snapshot(struct pyr_kv *kv,
+                                   struct kv_snapshot_writer *writer,
+                                   struct kv_reader_slot *slot,
+                                   struct pyr_error *reterr)
 {
+    char path[PATH_BYTES_MAX];
+    snapshot_path(kv, path);
+    TRY(check_disk_space(kv, reterr));
     TRY(kv_snapshot_writer_open(writer, kv->table, slot, path, reterr));
-    TRY(write_blocks(kv, writer, reterr));
+    for (bool is_done = false; !is_done;) {
+        if (atomic_load_explicit(&kv->is_closing, memory_order_relaxed)) {
+            return err_set(reterr, PYR_ERR_BUSY, "snapshot canceled: the table is being closed");
+        }
+        TRY(kv_snapshot_writer_step(writer, &is_done, reterr));
+    }
     TRY(finish_snapshot(kv, writer, reterr));
     kv_lock(kv);
     kv->snapshot_version = writer->offset;
@@ -189,19 +181,6 @@ static enum pyr_err write_file(struct pyr_kv *kv,
     partition_purge_below(kv->log->partition, writer->offset);
     store_unlock(kv->log->store);
     return PYR_OK;
-}
-
-static enum pyr_err write_snapshot(struct pyr_kv *kv,
-                                   struct kv_reader_slot *slot,
-                                   struct pyr_error *reterr)
-{
-    char path[PATH_BYTES_MAX];
-    struct kv_snapshot_writer writer;
-    TRY(check_disk_space(kv, reterr));
-    snapshot_path(kv, path);
-    enum pyr_err err = write_file(kv, &writer, slot, path, reterr);
-    kv_snapshot_writer_close(&writer);
-    return err;
 }
 
 enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
@@ -231,7 +210,9 @@ enum pyr_err pyr_kv_snapshot(struct pyr_kv *kv, struct pyr_error *reterr)
             err_set(reterr, PYR_ERR_BUSY,
                     "cannot write a snapshot: the table has reached its maximum number of readers");
     } else if (has_changes) {
-        err = write_snapshot(kv, slot, reterr);
+        struct kv_snapshot_writer writer = {0};
+        err = write_snapshot(kv, &writer, slot, reterr);
+        kv_snapshot_writer_close(&writer);
     }
     kv_lock(kv);
     if (slot) {

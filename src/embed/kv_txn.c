@@ -7,14 +7,6 @@
 
 /* -- Errors and memory accounting -- */
 
-void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error)
-{
-    ASSERT(error->code != PYR_OK);
-    if (txn->failed.code == PYR_OK) {
-        txn->failed = *error;
-    }
-}
-
 enum pyr_err pyr_kv_txn_error(const struct pyr_kv_txn *txn, struct pyr_error *reterr)
 {
     const struct pyr_error *error = &txn->failed;
@@ -41,11 +33,9 @@ static bool charge(struct pyr_kv_txn *txn, uint64_t bytes)
     if (txn->bytes + txn->lookups.bytes + txn->writes.bytes <= KV_TXN_BYTES_MAX) {
         return true;
     }
-    struct pyr_error error;
-    (void)err_set(&error, PYR_ERR_TOO_LARGE,
+    (void)err_set(kv_txn_reterr(txn), PYR_ERR_TOO_LARGE,
                   "transaction too large: its reads and writes are limited to %" PRIu64 " bytes",
                   KV_TXN_BYTES_MAX);
-    kv_txn_fail(txn, &error);
     return false;
 }
 
@@ -53,8 +43,7 @@ struct kv_txn_write *kv_txn_write_of(const struct kv_view *view)
 {
     struct kv_txn_write *buffered = NULL;
     ASSERT(view->value.count == sizeof(void *));
-    memcpy(&buffered, view->value.data,
-           view->value.count); /* The map entry's value is a pointer to the buffered write. */
+    memcpy(&buffered, view->value.data, view->value.count);
     return buffered;
 }
 
@@ -68,9 +57,7 @@ static struct kv_txn_write *copy_value(struct pyr_kv_txn *txn, struct bytes valu
     }
     struct kv_txn_write *buffered = io_alloc(kv_io(txn->kv), bytes, _Alignof(struct kv_txn_write));
     if (!buffered) {
-        struct pyr_error error;
-        (void)err_set(&error, PYR_ERR_NO_MEMORY, "out of memory in a transaction");
-        kv_txn_fail(txn, &error);
+        (void)err_set(kv_txn_reterr(txn), PYR_ERR_NO_MEMORY, "out of memory in a transaction");
         return NULL;
     }
     buffered->bytes = value.count;
@@ -253,7 +240,7 @@ static bool look_up(struct pyr_kv_txn *txn,
         err = kv_map_put(&txn->lookups, key, value, entry->version, &error);
     }
     if (err != PYR_OK) {
-        kv_txn_fail(txn, &error);
+        (void)err_set(kv_txn_reterr(txn), err, "%s", error.message);
     }
     return err == PYR_OK && charge(txn, 0);
 }
@@ -296,7 +283,6 @@ static void buffer_write(struct pyr_kv_txn *txn,
                          struct bytes value,
                          bool is_deletion)
 {
-    struct pyr_error error = {0};
     struct kv_txn_write *buffered = copy_value(txn, value);
     if (!buffered) {
         return;
@@ -306,8 +292,7 @@ static void buffer_write(struct pyr_kv_txn *txn,
     struct kv_txn_write *older =
         kv_map_get(&txn->writes, key, &view) ? kv_txn_write_of(&view) : NULL;
     struct bytes pointer = {(const uint8_t *)&buffered, sizeof(void *)};
-    if (kv_map_put(&txn->writes, key, pointer, 0, &error) != PYR_OK) {
-        kv_txn_fail(txn, &error);
+    if (kv_map_put(&txn->writes, key, pointer, 0, kv_txn_reterr(txn)) != PYR_OK) {
         older = buffered;
     }
     txn->bytes -= older ? sizeof *older + older->bytes : 0;

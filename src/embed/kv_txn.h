@@ -78,8 +78,11 @@ void *kv_txn_alloc(struct pyr_kv_txn *txn, size_t bytes);
 /** Fill @ret_reads with the read set of @txn, in memory that @txn owns. On error, fail @txn. */
 void kv_txn_read_set(struct pyr_kv_txn *txn, struct kv_read_set *ret_reads);
 
-/** Record @error in @txn, unless an earlier error is already recorded. */
-void kv_txn_fail(struct pyr_kv_txn *txn, const struct pyr_error *error);
+/** Return the `reterr` for an error that fails @txn: NULL if an earlier error is recorded. */
+static inline struct pyr_error *kv_txn_reterr(struct pyr_kv_txn *txn)
+{
+    return txn->failed.code == PYR_OK ? &txn->failed : NULL;
+}
 
 /** Return whether @txn may read from @partition. If not, @txn has failed. */
 bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition);

@@ -10,10 +10,9 @@
  */
 #include <inttypes.h>
 
+#include "base/time_units.h"
 #include "embed/kv.h"
 #include "kv/skiplist.h"
-
-#define NS_A_MS UINT64_C(1000000)
 
 struct pyr_kv_watch {
     struct pyr_kv *kv;
@@ -202,7 +201,7 @@ static int64_t remaining_ms(struct io *io, uint64_t start_ns, int64_t timeout_ms
     if (timeout_ms <= 0) {
         return timeout_ms;
     }
-    int64_t elapsed_ms = (int64_t)((io_now_mono_ns(io) - start_ns) / NS_A_MS);
+    int64_t elapsed_ms = (int64_t)((io_now_mono_ns(io) - start_ns) / NS_PER_MS);
     return elapsed_ms < timeout_ms ? timeout_ms - elapsed_ms : 0;
 }
 

@@ -175,8 +175,7 @@ static enum pyr_err write_once(struct pyr_kv *kv,
     if (err == PYR_OK || is_rejected) {
         /* Even a failed condition must wait: it may have been checked against an earlier write that
          * is not committed yet. If that write fails to commit, return its error instead. */
-        enum pyr_err wait_err = wait_and_publish(kv, offset_end, reterr);
-        err = wait_err == PYR_OK ? err : wait_err;
+        TRY(wait_and_publish(kv, offset_end, reterr));
     }
     if (err == PYR_OK && ret_receipt) {
         bool is_durable = kv->log->options.sync == PYR_SYNC_ALWAYS && receipt.offset_end > 0;
@@ -211,12 +210,13 @@ static enum pyr_err check_cache_write_limit(struct pyr_kv *kv,
         bytes += writes[index].key_bytes + writes[index].value_bytes;
     }
     uint64_t bytes_max = kv->memory_max / KV_PAGES_SHARE;
-    return bytes <= bytes_max
-               ? PYR_OK
-               : err_set(reterr, PYR_ERR_TOO_LARGE,
-                         "%" PRIu64 " bytes in one write is too much for a cache of %" PRIu64
-                         " bytes: the limit is %" PRIu64,
-                         bytes, kv->memory_max, bytes_max);
+    if (bytes <= bytes_max) {
+        return PYR_OK;
+    }
+    return err_set(reterr, PYR_ERR_TOO_LARGE,
+                   "%" PRIu64 " bytes in one write is too much for a cache of %" PRIu64
+                   " bytes: the limit is %" PRIu64,
+                   bytes, kv->memory_max, bytes_max);
 }
 
 /* Write, retrying while a full table can free memory by expiry or eviction. */

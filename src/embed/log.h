@@ -43,17 +43,21 @@ struct pyr_log {
     /* The open batch. */
     struct builder builder;
     struct compressor compressor;
-    bool has_open_batch; /* A batch is open: cache space is reserved and the builder is active. */
-    bool is_sealed;      /* The batch is sealed, but the WAL has not accepted it yet. */
+    bool is_sealed; /* The batch is sealed, but the WAL has not accepted it yet. */
     size_t sealed_bytes;
     enum pyr_err seal_err; /* Result of the last attempt to submit the batch to the WAL. */
     /* A caller has been given an offset in the open batch, so the batch must not be dropped
      * (EMB-4). */
     bool has_returned_offset;
-    bool is_listed;       /* The log is in the store's list of logs with an open batch. */
-    struct pyr_log *next; /* Next log in the store's list of logs with an open batch. */
+    struct list_node link; /* In the store's list of logs with an open batch. */
     uint64_t batch_opened_ns;
 };
+
+/** Return whether @log has an open batch: cache space is reserved and the builder is active. */
+static inline bool log_has_open_batch(const struct pyr_log *log)
+{
+    return list_is_linked(&log->link);
+}
 
 /** Format the name @topic-@partition into @ret_name, which holds LOG_NAME_BYTES_MAX bytes. Returns
  * PYR_ERR_INVALID if it is too long. */

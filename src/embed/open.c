@@ -6,11 +6,8 @@
  * them in reverse. The housekeeper runs timers, and drives the event loop when I/O is in flight
  * that no caller is waiting for. It blocks all signals, which belong to the application.
  */
-#include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 #include "base/assert.h"
@@ -110,9 +107,7 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
             reterr, PYR_ERR_INVALID,
             "sync_interval_ms: must not be 0 with PYR_SYNC_BATCH; use PYR_SYNC_ALWAYS instead");
     }
-    if (compaction_settings_check(&options->compaction, reterr) != PYR_OK) {
-        return PYR_ERR_INVALID;
-    }
+    TRY(compaction_settings_check(&options->compaction, reterr));
     if (options->write_through && options->sync != PYR_SYNC_OS) {
         return err_set(reterr, PYR_ERR_INVALID, "write_through: requires PYR_SYNC_OS");
     }
@@ -150,19 +145,9 @@ static bool housekeeper_must_drive(struct pyr_store *store, uint64_t now_ns)
     return is_late || (is_undriven && io_loop_pending(store->loop) > 0);
 }
 
-/* Sleep until signaled or until @until_ns. The caller holds the store lock. */
-static void housekeeper_sleep(struct pyr_store *store, uint64_t until_ns)
-{
-    store->housekeeper_until_ns = until_ns;
-    io_mutex_wait(&store->lock, &store->housekeeper_wake, until_ns);
-    store->housekeeper_until_ns = 0;
-}
-
 /* Return when the store's background thread should next wake up on its own. */
 static uint64_t housekeeper_deadline_ns(struct pyr_store *store, uint64_t now_ns)
 {
-    ASSERT(!store->is_closing);
-
     uint64_t interval_ns = store->has_async_appends ? SEAL_LINGER_NS : HOUSEKEEPER_POLL_NS;
     bool is_busy = store->has_async_appends || store->is_driven || io_loop_pending(store->loop) > 0;
     uint64_t until_ns = store->is_driven ? IO_TIME_NEVER : io_loop_timer_ns(store->loop);
@@ -186,25 +171,16 @@ static void *housekeeper_main(void *ctx)
             store_ensure_driver(store);
             continue;
         }
-        housekeeper_sleep(store, housekeeper_deadline_ns(store, now_ns));
+        store->housekeeper_until_ns = housekeeper_deadline_ns(store, now_ns);
+        io_mutex_wait(&store->lock, &store->housekeeper_wake, store->housekeeper_until_ns);
+        store->housekeeper_until_ns = 0;
     }
     store_unlock(store);
     return NULL;
 }
 
-static enum pyr_err housekeeper_start(struct pyr_store *store, struct pyr_error *reterr)
-{
-    int error = kernel_thread_start(&store->housekeeper, "pyr-store", housekeeper_main, store);
-    TRY(err_check_errno(reterr, error, "cannot start the store's housekeeper thread"));
-    store->has_housekeeper = true;
-    return PYR_OK;
-}
-
 static void housekeeper_stop(struct pyr_store *store)
 {
-    if (!store->has_housekeeper) {
-        return;
-    }
     store_lock(store);
     store->is_closing = true;
     int error = pthread_cond_signal(&store->housekeeper_wake);
@@ -213,26 +189,9 @@ static void housekeeper_stop(struct pyr_store *store)
     io_loop_wake(store->loop);
     error = pthread_join(store->housekeeper, NULL);
     ASSERT(error == 0);
-    store->has_housekeeper = false;
 }
 
 /* -- Stores -- */
-
-static enum pyr_err store_locks_init(struct pyr_store *store, struct pyr_error *reterr)
-{
-    pthread_condattr_t attributes;
-    int error = pthread_condattr_init(&attributes);
-    if (error == 0) {
-        error = pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
-    }
-    if (error == 0) {
-        error = pthread_cond_init(&store->housekeeper_wake, &attributes);
-    }
-    TRY(err_check_errno(reterr, error, "initialize the store's lock"));
-    (void)pthread_condattr_destroy(&attributes);
-
-    return fork_guard_create(&store->fork_mark, reterr);
-}
 
 static enum pyr_err store_io_open(struct pyr_store *store,
                                   const struct pyr_store_options *options,
@@ -278,10 +237,17 @@ static enum pyr_err store_start(struct pyr_store *store,
                                 const struct pyr_store_options *options,
                                 struct pyr_error *reterr)
 {
-    TRY(store_locks_init(store, reterr));
+    pthread_condattr_t attributes;
+    (void)pthread_condattr_init(&attributes);
+    (void)pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    int error = pthread_cond_init(&store->housekeeper_wake, &attributes);
+    (void)pthread_condattr_destroy(&attributes);
+    TRY(err_check_errno(reterr, error, "initialize the store's lock"));
+    TRY(fork_guard_create(&store->fork_mark, reterr));
     TRY(store_io_open(store, options, reterr));
     TRY(store_shards_open(store, path, options, reterr));
-    return housekeeper_start(store, reterr);
+    error = kernel_thread_start(&store->housekeeper, "pyr-store", housekeeper_main, store);
+    return err_check_errno(reterr, error, "cannot start the store's housekeeper thread");
 }
 
 enum pyr_err pyr_store_open(const char *path,
@@ -298,7 +264,7 @@ enum pyr_err pyr_store_open(const char *path,
     TRY(store_options_check(effective, reterr));
     struct pyr_store *store = calloc(1, sizeof *store);
     if (!store) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open store '%s'", path);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening store '%s'", path);
     }
     store->linger_timer.deadline_ns = IO_TIME_NEVER;
     store->is_cached = effective->cache_enabled;
@@ -373,7 +339,7 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     TRY(log_format_name(topic, partition, name, reterr));
     struct pyr_log *log = calloc(1, sizeof *log);
     if (!log) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open log '%s'", name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening log '%s'", name);
     }
     log->store = store;
     log->number = partition;
@@ -451,7 +417,7 @@ void pyr_log_close(struct pyr_log *log)
     struct pyr_store *store = log->store;
     enum pyr_err err = sync_before_close(log);
     store_lock(store);
-    if (err != PYR_OK && log->has_open_batch) {
+    if (err != PYR_OK && log_has_open_batch(log)) {
         log_discard_batch(log);
     }
     shard_partition_release(log->partition);

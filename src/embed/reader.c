@@ -22,9 +22,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/assert.h"
 #include "base/mutant.h"
 #include "embed/log.h"
+#include "io/grow.h"
 #include "record/compress.h"
 #include "record/public_record.h"
 
@@ -54,17 +54,15 @@ struct pyr_reader {
     struct cache_cursor place;
     struct segment_cursor cursor;
     size_t read_bytes; /* Size limit of the next read of batches; READ_BYTES_FIRST after a seek. */
-    uint32_t missing_retries; /* Consecutive attempts that found the segment file missing. */
-    uint8_t *decompressed;    /* Decompressed records of the current batch. */
-    size_t decompressed_bytes;
-    uint8_t *workspace; /* Decompression workspace. */
-    size_t workspace_bytes;
+    uint32_t missing_retries;      /* Consecutive attempts that found the segment file missing. */
+    struct bytes_mut decompressed; /* Decompressed records of the current batch. */
+    struct bytes_mut workspace;
 };
 
 void log_flush_for_readers(struct pyr_log *log)
 {
     bool waits_for_disk = log->partition->options.policy == PARTITION_POLICY_ALWAYS;
-    if (log->has_open_batch && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
+    if (log_has_open_batch(log) && !waits_for_disk && log_seal(log, NULL) == PYR_OK) {
         /* Make sure that a thread runs the event loop, so that the WAL syncs the batch on time. */
         shard_kick(log->partition->shard);
         store_ensure_driver(log->store);
@@ -82,26 +80,6 @@ static void run_release(struct pyr_reader *reader)
     reader->run = (struct bytes){NULL, 0};
     reader->run_position = 0;
     reader->is_in_batch = false;
-}
-
-static enum pyr_err buffer_grow(uint8_t **buffer,
-                                size_t *bytes,
-                                size_t wanted,
-                                struct pyr_error *reterr)
-{
-    if (*bytes >= wanted) {
-        return PYR_OK;
-    }
-    size_t rounded = (size_t)align_up(wanted, BLOCK_BYTES);
-    uint8_t *grown = aligned_alloc(BLOCK_BYTES, rounded);
-    if (!grown) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory while allocating a read buffer of %zu bytes", rounded);
-    }
-    free(*buffer);
-    *buffer = grown;
-    *bytes = rounded;
-    return PYR_OK;
 }
 
 /* Read consecutive batches from the segment that reader->view holds a reference to, then release
@@ -160,31 +138,24 @@ static enum pyr_err run_from_view_unlock(struct pyr_reader *reader,
                                          uint64_t deadline_ns,
                                          struct pyr_error *reterr)
 {
-    ASSERT(reader->run.count == 0);
-
-    enum pyr_err err = PYR_OK;
-    switch (reader->view.kind) {
-    case PARTITION_VIEW_NONE:
+    if (reader->view.kind == PARTITION_VIEW_NONE) {
         return run_wait_unlock(reader, deadline_ns, reterr);
-    case PARTITION_VIEW_CACHE:
-        store_unlock(reader->log->store);
+    }
+    store_unlock(reader->log->store);
+    if (reader->view.kind == PARTITION_VIEW_CACHE) {
         reader->run = reader->view.data;
         reader->run_next = reader->view.offset_next;
         return PYR_OK;
-    case PARTITION_VIEW_SEGMENT:
-        store_unlock(reader->log->store);
-        err = run_from_segment(reader, reterr);
-        if (err == PYR_ERR_NOT_FOUND && reader->missing_retries < MISSING_MAX) {
-            reader->missing_retries++;
-            return PYR_OK; /* The segment was deleted or replaced concurrently; retry. */
-        }
-        reader->missing_retries = 0;
-        if (err == PYR_OK && reader->run.count == 0) {
-            reader->offset = reader->run_next;
-        }
-        return err;
     }
-    ASSERT(false);
+    enum pyr_err err = run_from_segment(reader, reterr);
+    if (err == PYR_ERR_NOT_FOUND && reader->missing_retries < MISSING_MAX) {
+        reader->missing_retries++;
+        return PYR_OK; /* The segment was deleted or replaced concurrently; retry. */
+    }
+    reader->missing_retries = 0;
+    if (err == PYR_OK && reader->run.count == 0) {
+        reader->offset = reader->run_next;
+    }
     return err;
 }
 
@@ -218,7 +189,6 @@ static enum pyr_err batch_decompress(struct pyr_reader *reader,
                                      struct bytes *ret_records,
                                      struct pyr_error *reterr)
 {
-    ASSERT(header->bytes >= BATCH_HEADER_BYTES);
     if (batch_codec(header) == BATCH_CODEC_NONE) {
         *ret_records = batch_records(batch, header);
         return PYR_OK;
@@ -228,23 +198,23 @@ static enum pyr_err batch_decompress(struct pyr_reader *reader,
     size_t bytes_max = 0;
     size_t bytes = 0;
     TRY(compress_decoded_bytes_max(codec, compressed, &bytes_max, reterr));
-    TRY(buffer_grow(&reader->decompressed, &reader->decompressed_bytes, bytes_max, reterr));
-    size_t workspace_bytes = compress_decode_workspace_bytes(codec);
-    TRY(buffer_grow(&reader->workspace, &reader->workspace_bytes, workspace_bytes, reterr));
-    struct bytes_mut workspace = {reader->workspace, reader->workspace_bytes};
-    struct bytes_mut out = {reader->decompressed, bytes_max};
-    TRY(compress_decode(codec, compressed, workspace, out, &bytes, reterr));
-    *ret_records = (struct bytes){reader->decompressed, bytes};
+    struct io *io = reader->log->store->io;
+    if (!IO_ENSURE(io, &reader->decompressed, align_up(bytes_max, BLOCK_BYTES),
+                   COMPRESS_WORKSPACE_ALIGNMENT) ||
+        !IO_ENSURE(io, &reader->workspace, compress_decode_workspace_bytes(codec),
+                   COMPRESS_WORKSPACE_ALIGNMENT)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while decompressing a batch");
+    }
+    struct bytes_mut out = {reader->decompressed.data, bytes_max};
+    TRY(compress_decode(codec, compressed, reader->workspace, out, &bytes, reterr));
+    *ret_records = (struct bytes){out.data, bytes};
     return PYR_OK;
 }
 
 /* Move to the next fetched batch, and start iterating over it. */
 static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *reterr)
 {
-    ASSERT(reader->run_position <= reader->run.count);
-
-    struct bytes rest = {reader->run.data + reader->run_position,
-                         reader->run.count - reader->run_position};
+    struct bytes rest = bytes_after(reader->run, reader->run_position);
     struct batch_header header;
     TRY(batch_header_read(rest, &header, reterr));
     reader->run_position += header.bytes;
@@ -272,34 +242,6 @@ static bool batch_next_record(struct pyr_reader *reader, struct record_view *vie
     return false;
 }
 
-/* Return the next fetched record at or after the reader's offset, or false if the fetched batches
- * are used up. */
-static bool run_next_record(struct pyr_reader *reader,
-                            struct record_view *view,
-                            enum pyr_err *ret_err,
-                            struct pyr_error *reterr)
-{
-    ASSERT(reader->run_position <= reader->run.count);
-
-    for (;;) {
-        if (batch_next_record(reader, view)) {
-            return true;
-        }
-        if (reader->is_in_batch) {
-            reader->is_in_batch = false;
-            *ret_err = record_iter_end(&reader->iter, reterr);
-        }
-        bool is_run_done = reader->run_position == reader->run.count;
-        if (*ret_err != PYR_OK || is_run_done) {
-            return false;
-        }
-        *ret_err = batch_next(reader, reterr);
-        if (*ret_err != PYR_OK) {
-            return false;
-        }
-    }
-}
-
 enum pyr_err pyr_reader_next(struct pyr_reader *reader,
                              int64_t timeout_ms,
                              struct pyr_record *ret_record,
@@ -307,10 +249,16 @@ enum pyr_err pyr_reader_next(struct pyr_reader *reader,
 {
     struct record_view view;
     uint64_t deadline_ns = 0;
-    enum pyr_err err = PYR_OK;
     TRY(store_check_fork(reader->log->store, reterr));
-    while (!run_next_record(reader, &view, &err, reterr)) {
-        TRY(err);
+    while (!batch_next_record(reader, &view)) {
+        if (reader->is_in_batch) {
+            reader->is_in_batch = false;
+            TRY(record_iter_end(&reader->iter, reterr));
+        }
+        if (reader->run_position < reader->run.count) {
+            TRY(batch_next(reader, reterr));
+            continue;
+        }
         if (timeout_ms != 0 && deadline_ns == 0) {
             deadline_ns = store_deadline_ns(reader->log->store, timeout_ms);
         }
@@ -407,8 +355,8 @@ void pyr_reader_close(struct pyr_reader *reader)
     }
     run_release(reader);
     log_reader_deinit(&reader->segments);
-    free(reader->decompressed);
-    free(reader->workspace);
+    io_free(reader->log->store->io, reader->decompressed.data);
+    io_free(reader->log->store->io, reader->workspace.data);
     free(reader);
 }
 

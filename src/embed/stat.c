@@ -98,7 +98,7 @@ enum pyr_err pyr_store_write_slow_log(struct pyr_store *store, FILE *out, struct
 {
     TRY(store_check_fork(store, reterr));
     TRY(slow_log_write(store->slow_log, out, reterr));
-    if ((fflush(out) != 0 || ferror(out))) {
+    if (fflush(out) != 0 || ferror(out)) {
         return err_set(reterr, PYR_ERR_IO, "cannot write the slow log to the output stream");
     }
     return PYR_OK;

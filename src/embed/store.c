@@ -3,11 +3,7 @@
 
 #include <errno.h>
 #include <sched.h>
-#include <signal.h>
-#include <stdio.h>
-#include <sys/mman.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "embed/log.h"
@@ -25,11 +21,8 @@ enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *r
 
 /* -- Waiters -- */
 
-bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter)
+bool waiter_is_ready(const struct waiter *waiter)
 {
-    ASSERT(store->loop);
-    ASSERT(waiter->kind <= WAITER_PROGRESS);
-
     switch (waiter->kind) {
     case WAITER_COMMITTED:
         /* Stop waiting if the log was deleted; the caller's next call reports that. */
@@ -95,7 +88,7 @@ static struct waiter *waiters_complete_ready(struct pyr_store *store)
         struct waiter *waiter = container_of(node, struct waiter, link);
         enum pyr_err health = shard_health(waiter->shard, NULL);
         bool is_disk_full = waiter_hit_disk_full(waiter);
-        bool is_ready = waiter_is_ready(store, waiter);
+        bool is_ready = waiter_is_ready(waiter);
         if (is_ready || is_disk_full || health != PYR_OK) {
             enum pyr_err reason = health != PYR_OK ? health : PYR_ERR_DISK_FULL;
             to_wake = waiter_complete(waiter, is_ready ? PYR_OK : reason, to_wake);
@@ -124,8 +117,6 @@ static void waiters_request_sync(struct pyr_store *store)
  * they do not block on it. */
 static void waiters_post(struct waiter *to_wake)
 {
-    ASSERT(to_wake->kind <= WAITER_PROGRESS);
-
     while (to_wake) {
         struct waiter *next = to_wake->next;
         ASSERT(to_wake->is_posted); /* EMB-3 */
@@ -182,7 +173,9 @@ bool store_drive(struct pyr_store *store, uint64_t deadline_ns)
     io_loop_wait(store->loop, deadline_ns);
     store_lock(store);
     (void)io_loop_dispatch(store->loop);
-    store_step(store);
+    for (uint32_t index = 0; index < store->shard_count; index++) {
+        shard_step(store->shards[index]);
+    }
     log_seal_ready(store, SEAL_TRIGGER_TICK);
     log_discard_on_disk_full(store);
     waiters_request_sync(store);
@@ -286,8 +279,7 @@ enum pyr_err store_wait_unlock(struct pyr_store *store, struct waiter *waiter, u
     store_unlock(store);
     if (is_timed_out && err != PYR_ERR_TIMEOUT && waiter->is_posted) {
         /* The wait completed just as it timed out; consume the pending sem_post. */
-        while (!waiter_sleep(waiter, IO_TIME_NEVER)) {
-        }
+        (void)waiter_sleep(waiter, IO_TIME_NEVER);
     }
     (void)sem_destroy(&waiter->wake);
     return err;

@@ -89,8 +89,6 @@ struct pyr_store {
     struct dir dir;
     struct pyr_recovery recovery;
     char description[256];
-    /* The background (housekeeper) thread is running. Used only by open and close. */
-    bool has_housekeeper;
     const uint8_t *fork_mark; /* A page that fork() wipes: 1 in the parent, 0 in a child. */
 
     struct io_mutex lock; /* Guards the shards and all fields below. */
@@ -106,7 +104,7 @@ struct pyr_store {
     uint64_t housekeeper_iterations;
     uint64_t housekeeper_until_ns; /* When the background thread wakes; 0 while it is awake. */
     struct list waiters;
-    struct pyr_log *open_batches; /* List of logs with an open batch. */
+    struct list open_batches; /* The logs that have an open batch. */
     struct io_timer linger_timer;
     uint32_t log_count;
 };
@@ -122,7 +120,7 @@ struct pyr_store {
 enum pyr_err store_check_fork(const struct pyr_store *store, struct pyr_error *reterr);
 
 /** Return whether the condition of @waiter holds. The caller holds the store lock. */
-bool waiter_is_ready(const struct pyr_store *store, const struct waiter *waiter);
+bool waiter_is_ready(const struct waiter *waiter);
 
 /**
  * Wait until the condition of @waiter holds, driving the event loop if no other thread is. The
@@ -166,12 +164,5 @@ void store_shards_close(struct pyr_store *store);
 
 /** Return the shard that owns the log named @name. */
 struct shard *store_shard_of(const struct pyr_store *store, const char *name);
-
-/** Call shard_step on every shard. The caller holds the store lock. */
-void store_step(struct pyr_store *store);
-
-/** Call shard_kick on every shard, to start pending WAL flushes. The caller holds the store
- * lock. */
-void store_kick(struct pyr_store *store);
 
 #endif /* EMBED_STORE_H */

@@ -10,7 +10,6 @@
  * log's struct partition. Store-wide limits, such as the cache size, are divided among the shards.
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,30 +21,12 @@
 /* Minimum number of open segments per shard, however many shards there are. */
 enum { SEGMENT_HANDLES_MIN = 8 };
 
-/* -- Operations on all shards -- */
-
-void store_step(struct pyr_store *store)
-{
-    for (uint32_t index = 0; index < store->shard_count; index++) {
-        shard_step(store->shards[index]);
-    }
-}
-
-void store_kick(struct pyr_store *store)
-{
-    for (uint32_t index = 0; index < store->shard_count; index++) {
-        shard_kick(store->shards[index]);
-    }
-}
-
 struct shard *store_shard_of(const struct pyr_store *store, const char *name)
 {
     ASSERT(store->shard_count == store->dir.shards);
 
     return store->shards[dir_shard_of(name, store->shard_count)];
 }
-
-/* -- Opening -- */
 
 static void recovery_fill(struct pyr_store *store,
                           const struct shard_report *report,
@@ -106,7 +87,7 @@ static enum pyr_err shards_open(struct pyr_store *store,
     store->counters = calloc(store->dir.shards, sizeof *store->counters);
     store->opened_ns = io_now_mono_ns(store->io);
     if (!store->shards || !store->counters) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open the store's shards");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening the store's shards");
     }
     while (store->shard_count < store->dir.shards) {
         struct shard_report shard_report;
@@ -119,24 +100,6 @@ static enum pyr_err shards_open(struct pyr_store *store,
         shard_report_add(report, &shard_report);
     }
     return PYR_OK;
-}
-
-/* Reshard the store if @wanted is neither 0 nor the current number of shards. */
-static enum pyr_err reshard_if_needed(struct pyr_store *store,
-                                      const struct shard_options *options,
-                                      uint32_t wanted,
-                                      struct shard_report *report,
-                                      struct pyr_error *reterr)
-{
-    ASSERT(wanted <= STORE_SHARDS_MAX);
-
-    if (wanted == 0 && store->dir.shards > STORE_SHARDS_MAX) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "data directory '%s' has %" PRIu32
-                       " shards, but an embedded store supports at most %d",
-                       store->dir.path, store->dir.shards, STORE_SHARDS_MAX);
-    }
-    return reshard_run(store->loop, options, wanted, report, reterr);
 }
 
 enum pyr_err store_shards_open(struct pyr_store *store,
@@ -152,17 +115,21 @@ enum pyr_err store_shards_open(struct pyr_store *store,
     struct shard_report report = {.was_clean = true};
     uint32_t shards = options->shards > 0 ? options->shards : store->dir.shards;
     struct shard_options shard_options = shard_options_of(store, options, shards);
-    TRY(reshard_if_needed(store, &shard_options, options->shards, &report, reterr));
+    if (shards > STORE_SHARDS_MAX) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "data directory '%s' has %" PRIu32
+                       " shards, but an embedded store supports at most %d",
+                       store->dir.path, shards, STORE_SHARDS_MAX);
+    }
+    TRY(reshard_run(store->loop, &shard_options, options->shards, &report, reterr));
     TRY(shards_open(store, &shard_options, &report, reterr));
     TRY(dir_set_ready(&store->dir, reterr));
     reshard_remove_old_wals(&store->dir);
     recovery_fill(store, &report, io_now_mono_ns(store->io) - begin_ns);
-    const char *description = shard_describe(store->shards[0]);
-    if (store->shard_count == 1) {
-        (void)snprintf(store->description, sizeof store->description, "%s", description);
-    } else {
-        (void)snprintf(store->description, sizeof store->description, "%s, %" PRIu32 " shards",
-                       description, store->shard_count);
+    struct strbuf text = strbuf_of(store->description, sizeof store->description);
+    strbuf_put(&text, shard_describe(store->shards[0]));
+    if (store->shard_count > 1) {
+        strbuf_format(&text, ", %" PRIu32 " shards", store->shard_count);
     }
     return PYR_OK;
 }
@@ -172,9 +139,6 @@ void store_shards_close(struct pyr_store *store)
     for (uint32_t index = 0; index < store->shard_count; index++) {
         shard_close(store->shards[index]);
     }
-    store->shard_count = 0;
     free(store->shards);
-    store->shards = NULL;
     free(store->counters);
-    store->counters = NULL;
 }

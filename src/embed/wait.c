@@ -5,24 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/assert.h"
 #include "embed/log.h"
-
-/* The state that an append must reach before it is acknowledged. */
-enum append_wait {
-    APPEND_WAIT_NONE,
-    APPEND_WAIT_WRITTEN,
-    APPEND_WAIT_COMMITTED,
-};
-
-static enum append_wait append_wait_of(const struct pyr_log *log)
-{
-    const struct partition_options *options = &log->partition->options;
-    if (options->policy == PARTITION_POLICY_ALWAYS || !options->is_cached) {
-        return APPEND_WAIT_COMMITTED;
-    }
-    return options->write_through ? APPEND_WAIT_WRITTEN : APPEND_WAIT_NONE;
-}
 
 /* Add the wait of @waiter, from @start_ns until now, to the slow log if it was slow. The caller
  * does not hold the store lock. */
@@ -57,7 +40,7 @@ static enum pyr_err log_wait_unlock(struct pyr_log *log,
                                     struct pyr_error *reterr)
 {
     struct waiter waiter = {.kind = kind, .log = log, .offset_end = offset_end};
-    if (waiter_is_ready(log->store, &waiter)) {
+    if (waiter_is_ready(&waiter)) {
         store_ensure_driver(log->store);
         store_unlock(log->store);
         return PYR_OK;
@@ -94,19 +77,17 @@ enum pyr_err log_wait_ack_unlock(struct pyr_log *log,
                                  uint64_t deadline_ns,
                                  struct pyr_error *reterr)
 {
-    switch (append_wait_of(log)) {
-    case APPEND_WAIT_NONE:
-        log->has_returned_offset = true;
-        store_ensure_driver(log->store);
-        store_unlock(log->store);
-        return PYR_OK;
-    case APPEND_WAIT_WRITTEN:
-        return log_wait_unlock(log, WAITER_WRITTEN, offset_end, deadline_ns, reterr);
-    case APPEND_WAIT_COMMITTED:
+    const struct partition_options *options = &log->partition->options;
+    if (options->policy == PARTITION_POLICY_ALWAYS || !options->is_cached) {
         return log_wait_unlock(log, WAITER_COMMITTED, offset_end, deadline_ns, reterr);
     }
-    ASSERT(false);
-    return PYR_ERR_INVALID;
+    if (options->write_through) {
+        return log_wait_unlock(log, WAITER_WRITTEN, offset_end, deadline_ns, reterr);
+    }
+    log->has_returned_offset = true;
+    store_ensure_driver(log->store);
+    store_unlock(log->store);
+    return PYR_OK;
 }
 
 uint64_t store_deadline_ns(const struct pyr_store *store, int64_t timeout_ms)
