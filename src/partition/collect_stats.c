@@ -38,7 +38,7 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
     }
     ASSERT(dash);
     size_t count = (size_t)(dash - partition->name);
-    memcpy(row->topic, partition->name, count < sizeof row->topic ? count : sizeof row->topic - 1);
+    memcpy(row->topic, partition->name, MIN(count, sizeof row->topic - 1));
     row->number = (uint32_t)strtoul(dash + 1, NULL, 10);
 
     const struct record_bounds bounds = partition_record_bounds(partition);

@@ -26,6 +26,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
 #include "io/turn.h"
 #include "partition/cleanup/internal.h"
 #include "partition/cleanup/progress_file.h"
@@ -120,7 +121,7 @@ void shard_moves_stop(struct shard *shard)
 static enum pyr_err check_can_move(const struct shard *shard, struct pyr_error *reterr)
 {
     TRY(shard_health(shard, reterr));
-    if ((shard->checkpoint.state != SHARD_CHECKPOINT_IDLE || shard->progress_file.is_running)) {
+    if (shard->checkpoint.state != SHARD_CHECKPOINT_IDLE || shard->progress_file.is_running) {
         return err_set(reterr, PYR_ERR_BUSY, "a checkpoint is in progress; retry");
     }
     return PYR_OK;
@@ -144,11 +145,9 @@ static enum pyr_err move_rename(struct log_move *move,
     const struct shard *shard = move->shard;
     int error = io_rename(shard->io, from, to);
     TRY(err_check_errno(reterr, error, "rename '%s' to '%s'", from, to));
-    error = io_sync_dir(shard->io, shard->dir->path);
-    move->has_failed_sync = error != 0;
-    return error == 0
-               ? PYR_OK
-               : err_set_errno(reterr, error, "cannot sync directory '%s'", shard->dir->path);
+    enum pyr_err err = io_dir_sync(shard->io, shard->dir->path, reterr);
+    move->has_failed_sync = err != PYR_OK;
+    return err;
 }
 
 /* -- Delete -- */
@@ -156,7 +155,6 @@ static enum pyr_err move_rename(struct log_move *move,
 /* Start flushing @partition. Return PYR_ERR_BUSY until it is synced and has no I/O in flight. */
 static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error *reterr)
 {
-    ASSERT(partition->is_deleting);
     ASSERT(!partition->is_deleted);
 
     struct shard *shard = partition->shard;
@@ -179,9 +177,11 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
         shard_sync_start(shard);
         shard_checkpoint_request(shard);
     }
-    return is_busy ? err_set(reterr, PYR_ERR_BUSY, "log '%s' has I/O in progress; retry",
-                             partition->name)
-                   : PYR_OK;
+    if (is_busy) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' has I/O in progress; retry",
+                       partition->name);
+    }
+    return PYR_OK;
 }
 
 /* Remove @partition from the shard. An open handle keeps it allocated. */
@@ -228,7 +228,7 @@ static enum pyr_err delete_start(struct partition *partition, struct pyr_error *
     struct log_move *move = state.data ? move_create(shard, partition->name, &partition->id) : NULL;
     if (!move) {
         io_free(shard->io, state.data);
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for " DELETED_STATE_FILE_NAME);
     }
     move->state = state;
     move->removes_progress_file =

@@ -28,7 +28,6 @@ static void shard_free(struct shard *shard)
         logs_remove(shard, partition);
         log_unload(shard, partition);
     }
-    /* A failed WAL replay may have started the flush timer. */
     io_timer_stop(shard->loop, &shard->flush.timer);
     wal_destroy(shard->wal);
     prefault_wait(&shard->prefault);
@@ -92,7 +91,7 @@ static enum pyr_err shard_start(struct shard *shard,
     shard->pending = io_alloc_raw(shard->io, SHARD_PENDING_MAX * sizeof *shard->pending,
                                   _Alignof(struct partition_pending));
     if (!shard->pending) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening shard %u", options->index);
     }
     TRY(shard_wal_open(shard->loop, options, shard->dir->wal_generation, shard->dir->is_new,
                        &shard->wal, reterr));
@@ -114,7 +113,7 @@ enum pyr_err shard_open(struct io_loop *loop,
     struct io *io = io_loop_io(loop);
     struct shard *shard = io_alloc(io, sizeof *shard, _Alignof(struct shard));
     if (!shard) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open shard %u", (unsigned)options->index);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening shard %u", options->index);
     }
     shard->io = io;
     shard->slept_ns = io_suspended_ns(io);
@@ -235,7 +234,6 @@ void shard_close(struct shard *shard)
     wal_stop(shard->wal);
     shard_run_until(shard, shard_is_quiet);
     progress_file_save(shard);
-    io_timer_stop(shard->loop, &shard->flush.timer);
     shard_free(shard);
 }
 

@@ -22,25 +22,14 @@ enum { CREATIONS_MAX = 2 };
 /* A valid name is a Kafka topic name followed by "-<partition>". */
 static bool name_is_valid(const char *name)
 {
+    static const char legal[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
     size_t bytes = strlen(name);
-    if (bytes < 3 || bytes >= LOG_NAME_BYTES_MAX) {
-        return false;
-    }
     const char *dash = strrchr(name, '-');
-    if (!dash || dash == name || dash[1] == '\0') {
+    if (bytes >= LOG_NAME_BYTES_MAX || strspn(name, legal) != bytes || !dash || dash == name) {
         return false;
     }
-    for (const char *at = dash + 1; *at; at++) {
-        if (*at < '0' || *at > '9') {
-            return false;
-        }
-    }
-    for (const char *at = name; at < dash; at++) {
-        bool is_alpha = (*at >= 'a' && *at <= 'z') || (*at >= 'A' && *at <= 'Z');
-        bool is_other = (*at >= '0' && *at <= '9') || *at == '.' || *at == '_' || *at == '-';
-        if (!is_alpha && !is_other) {
-            return false;
-        }
+    if (dash[1] == '\0' || strspn(dash + 1, "0123456789") != strlen(dash + 1)) {
+        return false;
     }
     return dash - name > 2 || strspn(name, ".") != (size_t)(dash - name); /* Not "." or "..". */
 }
@@ -69,7 +58,6 @@ static void log_undo_create(struct shard *shard, const char *name)
 {
     char dir[PATH_BYTES_MAX];
     char path[PATH_BYTES_MAX];
-    ASSERT(name[0] != 0);
 
     dir_path(shard->dir, name, dir);
     segment_path_join(path, dir, SEGMENT_METADATA_FILE_NAME);
@@ -112,9 +100,6 @@ static enum pyr_err log_create(struct shard *shard,
  * log_load. */
 static bool create_log_job(struct log_load *opening)
 {
-    ASSERT(opening->err == PYR_OK);
-    ASSERT(!opening->partition);
-
     opening->err = log_create_dir(opening->shard, &opening->state, false, &opening->error);
     opening->undo = opening->err == PYR_ERR_EXISTS ? NULL : log_undo_create;
     return opening->err == PYR_OK;

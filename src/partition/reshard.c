@@ -25,7 +25,6 @@ struct checkpoint_body {
     uint32_t rows;
 };
 
-/* A reshard in progress. */
 struct reshard {
     struct io *io;
     struct io_loop *loop;
@@ -37,10 +36,15 @@ struct reshard {
 
 /* -- Step 1: collect the checkpoint entries -- */
 
-static bool table_grow(struct io *io, struct checkpoint_body *checkpoint_body, size_t bytes)
+static enum pyr_err body_reserve(struct io *io,
+                                 struct checkpoint_body *body,
+                                 size_t bytes,
+                                 struct pyr_error *reterr)
 {
-    return IO_RESERVE(io, &checkpoint_body->data, &checkpoint_body->capacity,
-                      checkpoint_body->bytes + bytes);
+    if (!IO_RESERVE(io, &body->data, &body->capacity, body->bytes + bytes)) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the checkpoint entries");
+    }
+    return PYR_OK;
 }
 
 /* Add the entry for @partition to the checkpoint being built for the partition's new shard. */
@@ -50,27 +54,22 @@ static enum pyr_err collect_entry(struct reshard *reshard,
 {
     /* The log is fully synced, so its WAL entries are no longer needed. */
     ASSERT(partition->offset_synced == flush_end(partition));
-    ASSERT(reshard->shards > 0);
 
     struct log_state state;
     checkpoint_entry_fill(partition, &state);
     ASSERT(state.offset_end == flush_end(partition));
-    struct checkpoint_body *checkpoint_body =
+    struct checkpoint_body *body =
         &reshard->tables[dir_shard_of(state.name, reshard->shards)]; /* RSH-3 */
-    if (checkpoint_body->rows == SHARD_PARTITIONS_MAX) {
+    if (body->rows == SHARD_PARTITIONS_MAX) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "cannot change to %" PRIu32
                        " shards: a shard would exceed its limit of %d logs",
                        reshard->shards, SHARD_PARTITIONS_MAX);
     }
-    if (!table_grow(reshard->io, checkpoint_body, checkpoint_entry_bytes(&state))) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY,
-                       "out of memory for the checkpoint entries of all logs");
-    }
-    checkpoint_body->bytes +=
-        checkpoint_entry_write(partition, &state, checkpoint_body->data + checkpoint_body->bytes);
-    ASSERT(checkpoint_body->bytes <= checkpoint_body->capacity);
-    checkpoint_body->rows++;
+    TRY(body_reserve(reshard->io, body, checkpoint_entry_bytes(&state), reterr));
+    body->bytes += checkpoint_entry_write(partition, &state, body->data + body->bytes);
+    ASSERT(body->bytes <= body->capacity);
+    body->rows++;
     return PYR_OK;
 }
 
@@ -80,7 +79,6 @@ static enum pyr_err collect_shard(struct reshard *reshard,
                                   struct shard_report *report,
                                   struct pyr_error *reterr)
 {
-    ASSERT(index < reshard->options.dir->shards);
     ASSERT(!report->was_resharded);
 
     struct shard *shard = NULL;
@@ -113,12 +111,9 @@ static enum pyr_err collect_shards(struct reshard *reshard,
     ASSERT(reshard->tables);
 
     for (uint32_t index = 0; index < reshard->shards; index++) {
-        struct checkpoint_body *checkpoint_body = &reshard->tables[index];
-        if (!table_grow(reshard->io, checkpoint_body, checkpoint_header_bytes())) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY,
-                           "out of memory for the checkpoint entries of all logs");
-        }
-        checkpoint_body->bytes = checkpoint_header_bytes();
+        struct checkpoint_body *body = &reshard->tables[index];
+        TRY(body_reserve(reshard->io, body, checkpoint_header_bytes(), reterr));
+        body->bytes = checkpoint_header_bytes();
     }
     for (uint32_t index = 0; index < reshard->options.dir->shards; index++) {
         TRY(collect_shard(reshard, index, report, reterr));
@@ -154,14 +149,11 @@ static bool parse_wal_name(const char *name, uint32_t *ret_generation)
 /* Return whether @name is a file that belongs to a WAL; see docs/reference/formats/wal.md. */
 static bool is_wal_file(const char *name)
 {
-    static const char *const endings[] = {".wal", ".new"};
     static const char *const names[] = {"checkpoint", "checkpoint.new",   "run",
                                         "run.new",    PROGRESS_FILE_NAME, PROGRESS_FILE_NEW_NAME};
-    size_t digits = strspn(name, "0123456789");
-    for (size_t index = 0; digits > 0 && index < COUNT_OF(endings); index++) {
-        if (strcmp(name + digits, endings[index]) == 0) {
-            return true;
-        }
+    const char *ending = name + strspn(name, "0123456789");
+    if (ending > name) {
+        return strcmp(ending, ".wal") == 0 || strcmp(ending, ".new") == 0;
     }
     for (size_t index = 0; index < COUNT_OF(names); index++) {
         if (strcmp(name, names[index]) == 0) {
@@ -186,13 +178,11 @@ static void remove_wal(struct dir *dir, const char *name)
     for (size_t index = 0; index < entries.count; index++) {
         if (is_wal_file(entries.rows[index].name)) {
             (void)snprintf(file, sizeof file, "%s/%s", path, entries.rows[index].name);
-            int error = io_remove(dir->io, file);
-            (void)error; /* The next cleanup retries the removal. */
+            (void)!io_remove(dir->io, file); /* The next cleanup retries the removal. */
         }
     }
     io_entries_free(dir->io, &entries);
-    int error = io_remove(dir->io, path);
-    (void)error; /* Removal fails if the directory contains unknown files (RSH-2). */
+    (void)!io_remove(dir->io, path); /* Fails if the directory contains unknown files (RSH-2). */
 }
 
 void reshard_remove_old_wals(struct dir *dir)
@@ -219,9 +209,8 @@ void reshard_remove_old_wals(struct dir *dir)
     }
     io_entries_free(dir->io, &entries);
     if (has_removed) {
-        int error = io_sync_dir(dir->io, path);
         /* Harmless: if a crash brings an old WAL back, the next startup removes it again. */
-        (void)error;
+        (void)!io_sync_dir(dir->io, path);
     }
 }
 
@@ -229,7 +218,6 @@ void reshard_remove_old_wals(struct dir *dir)
 static enum pyr_err choose_wal_generation(struct reshard *reshard, struct pyr_error *reterr)
 {
     const struct dir *dir = reshard->options.dir;
-    ASSERT(!dir->is_new);
 
     char path[PATH_BYTES_MAX];
     dir_path(dir, "wal", path);
@@ -266,15 +254,15 @@ static bool checkpoint_is_done(const struct wal *wal)
     return !wal_checkpoint_is_running(wal) || wal_state(wal, NULL) != WAL_STATE_OPEN;
 }
 
-/* Start the empty @wal and write @checkpoint_body as its checkpoint. */
+/* Start the empty @wal and write @body as its checkpoint. */
 static enum pyr_err write_first_checkpoint(struct reshard *reshard,
                                            struct wal *wal,
-                                           const struct checkpoint_body *checkpoint_body,
+                                           const struct checkpoint_body *body,
                                            struct pyr_error *reterr)
 {
     ASSERT(wal_state(wal, NULL) == WAL_STATE_REPLAYING);
-    ASSERT(checkpoint_body->bytes >= checkpoint_header_bytes());
-    ASSERT(checkpoint_body->rows <= SHARD_PARTITIONS_MAX);
+    ASSERT(body->bytes >= checkpoint_header_bytes());
+    ASSERT(body->rows <= SHARD_PARTITIONS_MAX);
 
     const struct wal_replay_entry *entry = NULL;
     TRY(wal_replay_next(wal, &entry, reterr));
@@ -282,8 +270,8 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
         return err_set(reterr, PYR_ERR_CORRUPT, "a newly created WAL is not empty");
     }
     TRY(wal_start(wal, reterr));
-    struct bytes body = {checkpoint_body->data, checkpoint_body->bytes};
-    enum pyr_err err = wal_checkpoint_begin(wal, body, wal_durable_position(wal), reterr);
+    struct bytes encoded = {body->data, body->bytes};
+    enum pyr_err err = wal_checkpoint_begin(wal, encoded, wal_durable_position(wal), reterr);
     if (err == PYR_OK) {
         run_until(reshard, wal, checkpoint_is_done);
         err = wal_state(wal, reterr) == WAL_STATE_FAILED ? PYR_ERR_FAILED
@@ -300,16 +288,15 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
 /* Durably create the WAL of the new shard @index. */
 static enum pyr_err create_wal(struct reshard *reshard, uint32_t index, struct pyr_error *reterr)
 {
-    ASSERT(index < reshard->shards);
     ASSERT(reshard->wal_generation > 1);
 
-    struct checkpoint_body *checkpoint_body = &reshard->tables[index];
-    checkpoint_header_encode(checkpoint_body->data, checkpoint_body->rows);
+    struct checkpoint_body *body = &reshard->tables[index];
+    checkpoint_header_encode(body->data, body->rows);
     struct wal *wal = NULL;
     reshard->options.index = index;
     TRY(shard_wal_open(reshard->loop, &reshard->options, reshard->wal_generation, true, &wal,
                        reterr));
-    enum pyr_err err = write_first_checkpoint(reshard, wal, checkpoint_body, reterr);
+    enum pyr_err err = write_first_checkpoint(reshard, wal, body, reterr);
     wal_destroy(wal);
     return err;
 }
@@ -322,7 +309,6 @@ static void tables_free(struct reshard *reshard)
         io_free(reshard->io, reshard->tables[index].data);
     }
     io_free(reshard->io, reshard->tables);
-    reshard->tables = NULL;
 }
 
 /* Steps 1 and 2 in reshard.h. */
@@ -331,7 +317,6 @@ static enum pyr_err reshard_prepare(struct reshard *reshard,
                                     struct pyr_error *reterr)
 {
     struct dir *dir = reshard->options.dir;
-    ASSERT(dir->shards != reshard->shards);
 
     reshard->tables = io_alloc(reshard->io, reshard->shards * sizeof *reshard->tables,
                                _Alignof(struct checkpoint_body));

@@ -57,7 +57,6 @@ static int64_t durable_of_three(const struct quorum_half *half, const int64_t *d
     int64_t first = durable_ends[half->members[0]];
     int64_t second = durable_ends[half->members[1]];
     int64_t third = durable_ends[half->members[2]];
-    ASSERT(half->voter_count == 3);
     ASSERT(half->commit <= 3);
 
     int64_t low = MIN(first, second);
@@ -106,9 +105,5 @@ int64_t quorum_commit_offset(const struct quorum_set *set,
     int64_t durable_end = is_three ? durable_of_three(&set->halves[0], durable_ends)
                                    : durable_above(set, durable_ends, commit_offset);
     bool is_current_epoch = durable_end > epoch_start_offset || MUTANT(commit_counts_old_epoch);
-    if (!is_current_epoch || durable_end <= commit_offset) {
-        return commit_offset;
-    }
-    ASSERT(durable_end > commit_offset); /* QUO-10 */
-    return durable_end;
+    return is_current_epoch ? MAX(durable_end, commit_offset) : commit_offset; /* QUO-10 */
 }

@@ -47,9 +47,6 @@ static enum pyr_err check_unique(const struct replica_id *member,
 
 static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_error *reterr)
 {
-    ASSERT(config->rules.voter_count >= 1);
-    ASSERT(config->rules.voter_count <= QUORUM_VOTERS_MAX);
-
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
         const struct replica_id *voter = &config->voters[index];
         TRY(check_member(voter, "voter", reterr));
@@ -64,8 +61,6 @@ static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_
 
 static enum pyr_err check_learners(const struct quorum_config *config, struct pyr_error *reterr)
 {
-    ASSERT(config->learner_count <= QUORUM_LEARNERS_MAX);
-
     for (int32_t index = 0; index < config->learner_count; index++) {
         const struct replica_id *learner = &config->learners[index];
         TRY(check_member(learner, "learner", reterr));

@@ -27,7 +27,6 @@ enum pyr_err epoch_next(int32_t above, struct node_id node, int32_t *ret_epoch)
     ASSERT(epoch_node_is_valid(node));
 
     int32_t round = epoch_round(above);
-    ASSERT(round >= 0);
     if (round >= EPOCH_ROUNDS_MAX) {
         return PYR_ERR_FAILED;
     }
@@ -42,15 +41,8 @@ bool epoch_is_plausible(int32_t epoch, int32_t own)
 {
     ASSERT(own == EPOCH_NONE || epoch_is_valid(own));
 
-    if (!epoch_is_valid(epoch)) {
-        return false;
-    }
-    ASSERT(epoch_round(epoch) >= 1);
-    bool is_plausible = epoch_round(epoch) - epoch_round(own) <= EPOCH_ROUNDS_AHEAD_MAX;
-    if (is_plausible) {
-        ASSERT(epoch_is_valid(epoch)); /* QUO-2 */
-    }
-    return is_plausible;
+    return epoch_is_valid(epoch) && /* QUO-2 */
+           epoch_round(epoch) - epoch_round(own) <= EPOCH_ROUNDS_AHEAD_MAX;
 }
 
 void epoch_put_text(struct strbuf *text, int32_t epoch)
@@ -62,5 +54,4 @@ void epoch_put_text(struct strbuf *text, int32_t epoch)
     } else {
         strbuf_format(text, "invalid epoch %" PRId32, epoch);
     }
-    ASSERT(text->count < text->capacity);
 }

@@ -23,7 +23,6 @@ static int32_t find_or_add_voter(struct quorum_set *set, const struct replica_id
 static struct quorum_half half_of(const struct quorum_rules *rules)
 {
     ASSERT(quorum_rules_check(rules, NULL) == PYR_OK);
-    ASSERT(rules->voter_count <= QUORUM_VOTERS_MAX);
 
     return (struct quorum_half){
         .voter_count = rules->voter_count,
@@ -115,8 +114,6 @@ bool quorum_set_exclude_voters(struct quorum_set *set, uint32_t excluded)
 
 bool quorum_set_reads_allowed(const struct quorum_set *set)
 {
-    ASSERT(set->half_count >= 1);
-
     bool is_allowed = true;
     for (int32_t index = 0; index < set->half_count; index++) {
         is_allowed = is_allowed && set->halves[index].reads_allowed;

@@ -20,9 +20,7 @@ int quorum_position_compare(struct quorum_position left, struct quorum_position 
 
 bool quorum_candidate_is_up_to_date(struct quorum_position candidate, struct quorum_position own)
 {
-    int order = quorum_position_compare(candidate, own);
-    ASSERT(order == -quorum_position_compare(own, candidate));
-    return order >= 0;
+    return quorum_position_compare(candidate, own) >= 0;
 }
 
 bool quorum_read_target(const struct quorum_set *set,

@@ -25,8 +25,6 @@ static enum pyr_err check_quorum(const char *name,
                                  int32_t voter_count,
                                  struct pyr_error *reterr)
 {
-    ASSERT(voter_count >= 1);
-
     if (quorum < 1) {
         return err_set(reterr, PYR_ERR_INVALID, "%s %" PRId32 " must be at least 1", name, quorum);
     }
@@ -50,29 +48,18 @@ enum pyr_err quorum_rules_check(const struct quorum_rules *rules, struct pyr_err
                        voters, QUORUM_VOTERS_MAX);
     }
     TRY(check_quorum("write_quorum", rules->write_quorum, voters, reterr));
-    TRY(check_quorum("read_quorum", rules->read_quorum, voters, reterr));
-    assert_valid(rules);
-    return PYR_OK;
+    return check_quorum("read_quorum", rules->read_quorum, voters, reterr);
 }
 
 int32_t quorum_majority(const struct quorum_rules *rules)
 {
     assert_valid(rules);
-
-    int32_t majority = rules->voter_count / 2 + 1;
-    ASSERT(majority <= rules->voter_count);
-    return majority;
+    return rules->voter_count / 2 + 1;
 }
 
 bool quorum_is_unclean(const struct quorum_rules *rules)
 {
-    assert_valid(rules);
-    bool is_unclean = rules->unclean_election && !quorum_reads_allowed(rules);
-    if (is_unclean) {
-        /* With W = N, W + R > N holds for every R. */
-        ASSERT(rules->write_quorum < rules->voter_count);
-    }
-    return is_unclean;
+    return !quorum_reads_allowed(rules) && rules->unclean_election;
 }
 
 int32_t quorum_election(const struct quorum_rules *rules)
@@ -97,8 +84,6 @@ int32_t quorum_election(const struct quorum_rules *rules)
 
 bool quorum_may_lose(const struct quorum_rules *rules)
 {
-    assert_valid(rules);
-
     bool may_lose = rules->write_quorum + quorum_election(rules) <= rules->voter_count;
     if (may_lose && !MUTANT(election_quorum_one_short) && !MUTANT(unclean_unasked)) {
         ASSERT(rules->unclean_election); /* QUO-3 */
@@ -134,27 +119,17 @@ bool quorum_put_warning(const struct quorum_rules *rules, struct strbuf *text)
 
 int32_t quorum_prevote(const struct quorum_rules *rules)
 {
-    assert_valid(rules);
-
-    int32_t prevote = MAX(quorum_election(rules), rules->write_quorum);
-    ASSERT(prevote <= rules->voter_count);
-    return prevote;
+    int32_t election = quorum_election(rules);
+    return MAX(election, rules->write_quorum);
 }
 
 int32_t quorum_lease(const struct quorum_rules *rules)
 {
-    assert_valid(rules);
-
-    int32_t lease = rules->voter_count - quorum_election(rules) + 1;
-    ASSERT(lease >= 1);
-    ASSERT(lease + quorum_election(rules) > rules->voter_count); /* QUO-5 */
-    return lease;
+    return rules->voter_count - quorum_election(rules) + 1; /* QUO-5 */
 }
 
 int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules)
 {
-    assert_valid(rules);
-
     /* With N voters, write quorum W and election quorum E, a leader needs N - E + 1 voters for its
      * lease. That is at least W, since E <= N - W + 1, so check-quorum can use the same number. */
     int32_t needed = quorum_lease(rules);

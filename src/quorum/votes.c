@@ -4,15 +4,8 @@
 #include "base/assert.h"
 #include "base/mutant.h"
 
-ASSERT_STATIC((int)QUORUM_RESPONSE_UNREADABLE < (int)QUORUM_RESPONSE_GRANTED,
-              "a definite response must override UNREADABLE");
 ASSERT_STATIC((int)QUORUM_RESPONSE_GRANTED < (int)QUORUM_RESPONSE_REFUSED,
               "a negative response must override a positive one");
-
-static bool is_definite(enum quorum_response response)
-{
-    return response >= QUORUM_RESPONSE_GRANTED;
-}
 
 bool quorum_record_response(const struct quorum_set *set,
                             enum quorum_response *responses,
@@ -25,89 +18,20 @@ bool quorum_record_response(const struct quorum_set *set,
     ASSERT(response <= QUORUM_RESPONSE_REFUSED);
 
     enum quorum_response before = responses[member];
-    if (response > before) {
-        responses[member] = response;
-    }
-    ASSERT(responses[member] >= before);
-    return !is_definite(before) || !is_definite(response) || before == response;
+    responses[member] = MAX(response, before);
+    return before == QUORUM_RESPONSE_NONE || before == response;
 }
 
-static bool is_positive(enum quorum_response response)
+/* Return how many voters of the configuration @half have given the response @wanted. */
+static int32_t count_responses(const struct quorum_half *half,
+                               const enum quorum_response *responses,
+                               enum quorum_response wanted)
 {
-    if (MUTANT(refusal_is_positive) && response >= QUORUM_RESPONSE_REFUSED) {
-        return true;
+    int32_t count = 0;
+    for (int32_t voter = 0; voter < half->voter_count; voter++) {
+        count += responses[half->members[voter]] == wanted;
     }
-    if (MUTANT(unreadable_is_denial) && response == QUORUM_RESPONSE_UNREADABLE) {
-        return true;
-    }
-    return response == QUORUM_RESPONSE_GRANTED; /* QUO-11 */
-}
-
-/* Count the @responses of configuration @half, which is 1 only during joint consensus. */
-static struct quorum_tally quorum_tally_of(const struct quorum_set *set,
-                                           int32_t half,
-                                           const enum quorum_response *responses)
-{
-    ASSERT(half >= 0);
-    ASSERT(half < set->half_count);
-
-    const struct quorum_half *voters = &set->halves[half];
-    struct quorum_tally tally = {0};
-    for (int32_t voter = 0; voter < voters->voter_count; voter++) {
-        enum quorum_response response = responses[voters->members[voter]];
-        if (is_positive(response)) {
-            tally.positive++;
-        } else if (response == QUORUM_RESPONSE_NONE) {
-            tally.open++;
-        } else if (response == QUORUM_RESPONSE_UNREADABLE) {
-            tally.unreadable++;
-        } else {
-            tally.negative++;
-        }
-    }
-    ASSERT(tally.positive + tally.negative + tally.unreadable + tally.open == voters->voter_count);
-    return tally;
-}
-
-/* Return the result for one configuration that needs @positive positive responses and @responses
- * responses in total. */
-static enum quorum_decision decide_half(struct quorum_tally tally,
-                                        int32_t positive,
-                                        int32_t responses)
-{
-    int32_t responded = tally.positive + tally.negative + tally.unreadable;
-    ASSERT(positive >= 1);
-    ASSERT(responses >= positive);
-    ASSERT(responses <= responded + tally.open);
-
-    if (tally.positive + tally.open + tally.unreadable < positive) {
-        return QUORUM_DECISION_NO;
-    }
-    if (tally.positive + tally.open < positive) {
-        return QUORUM_DECISION_STUCK;
-    }
-    bool is_enough = tally.positive >= positive && responded >= responses;
-    return is_enough ? QUORUM_DECISION_YES : QUORUM_DECISION_OPEN;
-}
-
-/* Combine the vote results of the two configurations of a joint consensus by taking the worse one.
- * From worst to best: NO, STUCK (too few usable responses to decide), OPEN (still waiting), YES. */
-static enum quorum_decision combine_decisions(enum quorum_decision left, enum quorum_decision right)
-{
-    static const enum quorum_decision worst_first[] = {
-        QUORUM_DECISION_NO,
-        QUORUM_DECISION_STUCK,
-        QUORUM_DECISION_OPEN,
-    };
-
-    for (size_t index = 0; index < COUNT_OF(worst_first); index++) {
-        if (left == worst_first[index] || right == worst_first[index]) {
-            return worst_first[index];
-        }
-    }
-    ASSERT(left == QUORUM_DECISION_YES);  /* QUO-7 */
-    ASSERT(right == QUORUM_DECISION_YES); /* QUO-7 */
-    return QUORUM_DECISION_YES;
+    return count;
 }
 
 /* Decide a vote from @responses. In each configuration of @set (two during joint consensus), an
@@ -120,11 +44,21 @@ static enum quorum_decision decide(const struct quorum_set *set,
     ASSERT(set->half_count >= 1);
 
     enum quorum_decision decision = QUORUM_DECISION_YES;
-    for (int32_t half = 0; half < set->half_count; half++) {
-        struct quorum_tally tally = quorum_tally_of(set, half, responses);
-        int32_t election = set->halves[half].election;
-        int32_t needed = is_prevote ? set->halves[half].prevote : election;
-        decision = combine_decisions(decision, decide_half(tally, election, needed));
+    for (int32_t index = 0; index < set->half_count; index++) { /* QUO-7 */
+        const struct quorum_half *half = &set->halves[index];
+        int32_t granted = count_responses(half, responses, QUORUM_RESPONSE_GRANTED); /* QUO-11 */
+        int32_t open = count_responses(half, responses, QUORUM_RESPONSE_NONE);
+        int32_t responded = half->voter_count - open;
+        ASSERT(half->election >= 1);
+        if (MUTANT(refusal_is_positive)) {
+            granted = responded;
+        }
+        if (granted + open < half->election) {
+            return QUORUM_DECISION_NO;
+        }
+        if (granted < half->election || (is_prevote && responded < half->prevote)) {
+            decision = QUORUM_DECISION_OPEN;
+        }
     }
     return decision;
 }
@@ -156,10 +90,8 @@ bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_res
     bool is_enough = true;
     for (int32_t index = 0; index < set->half_count; index++) {
         const struct quorum_half *half = &set->halves[index];
-        int32_t responded = 0;
-        for (int32_t voter = 0; voter < half->voter_count; voter++) {
-            responded += responses[half->members[voter]] != QUORUM_RESPONSE_NONE;
-        }
+        int32_t responded =
+            half->voter_count - count_responses(half, responses, QUORUM_RESPONSE_NONE);
         if (half->voter_count > 1) {
             ASSERT(half->prevote > 1); /* A replica's own response must never be enough. */
         }

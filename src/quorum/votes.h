@@ -8,8 +8,6 @@
  *
  *     YES     every configuration has enough positive responses
  *     NO      some configuration can no longer get enough
- *     STUCK   YES is impossible without a voter that has responded "unreadable"
- *             (its data is unreadable, or it is still recovering)
  *     OPEN    the outstanding responses can still decide
  *
  * With N voters and a write quorum of W, the election quorum is E = N - W + 1. Unclean elections
@@ -25,10 +23,8 @@
  * read its disk, or has lost unsynced writes, must not count toward those E: it may have stored the
  * entry.
  *
- * If a voter responds more than once, the response with the highest precedence counts: negative,
- * then positive, then "unreadable". So "unreadable" can be superseded, a duplicate changes nothing,
- * and a voter that contradicts itself counts as negative. Each round of each request starts with a
- * zeroed array.
+ * A duplicate response changes nothing, and a voter that contradicts itself counts as negative.
+ * Each round of each request starts with a zeroed array.
  *
  * Invariants:
  *   QUO-11  In an election, only the response GRANTED counts as yes. Each voter is counted
@@ -50,8 +46,6 @@
 /* A voter's response. If a voter responds more than once, the value listed later here counts. */
 enum quorum_response {
     QUORUM_RESPONSE_NONE = 0,
-    /* The voter cannot answer, because its log is damaged or it is still recovering. */
-    QUORUM_RESPONSE_UNREADABLE,
     QUORUM_RESPONSE_GRANTED,
     QUORUM_RESPONSE_REFUSED,
 };
@@ -61,15 +55,6 @@ enum quorum_decision {
     QUORUM_DECISION_OPEN = 0,
     QUORUM_DECISION_YES,
     QUORUM_DECISION_NO,
-    QUORUM_DECISION_STUCK,
-};
-
-/* Response counts for one configuration. */
-struct quorum_tally {
-    int32_t positive;
-    int32_t negative;
-    int32_t unreadable;
-    int32_t open; /* No response yet. */
 };
 
 /** Record the response of voter @member in @responses. Returns false if it contradicts that voter's

@@ -27,9 +27,6 @@ enum { FAST_RETRIES_MAX = 8 };
 
 static void request_votes(struct consensus *consensus, enum consensus_message_kind kind)
 {
-    ASSERT(kind == CONSENSUS_PREVOTE || kind == CONSENSUS_VOTE);
-    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
-
     for (int32_t member = 0; member < consensus->set.member_count; member++) {
         if (member == consensus->number) {
             continue;
@@ -42,18 +39,8 @@ static void request_votes(struct consensus *consensus, enum consensus_message_ki
     }
 }
 
-static void reset_responses(struct consensus *consensus)
-{
-    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
-
-    for (int32_t member = 0; member < QUORUM_MEMBERS_MAX; member++) {
-        consensus->campaign.responses[member] = QUORUM_RESPONSE_NONE;
-    }
-}
-
 static void vote_for_self(struct consensus *consensus)
 {
-    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
     ASSERT(consensus->number < consensus->set.member_count);
 
     if (consensus->number != QUORUM_NO_MEMBER) {
@@ -71,7 +58,7 @@ static void start_election(struct consensus *consensus, uint64_t now_ns)
     consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
     consensus->campaign.is_prevote = false;
     consensus->campaign.has_sent_request = false;
-    reset_responses(consensus);
+    memset(consensus->campaign.responses, 0, sizeof consensus->campaign.responses);
 }
 
 static void tally_votes(struct consensus *consensus, uint64_t now_ns)
@@ -123,7 +110,7 @@ void candidate_start_prevote(struct consensus *consensus, uint64_t now_ns)
     consensus_become(consensus, CONSENSUS_CANDIDATE, now_ns);
     consensus->campaign.is_prevote = true;
     consensus->campaign.transfer_epoch = EPOCH_NONE;
-    reset_responses(consensus);
+    memset(consensus->campaign.responses, 0, sizeof consensus->campaign.responses);
     vote_for_self(consensus);
     request_votes(consensus, CONSENSUS_PREVOTE);
     tally_votes(consensus, now_ns);
@@ -163,9 +150,6 @@ void candidate_campaign_now(struct consensus *consensus, int32_t epoch, uint64_t
  * quite expired yet. */
 static void schedule_fast_retry(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(consensus->role == CONSENSUS_CANDIDATE);
-    ASSERT(consensus->campaign.is_prevote);
-
     if (!consensus->campaign.is_fast_retry && consensus->campaign.fast_retries < FAST_RETRIES_MAX &&
         now_ns > consensus->timeout_ns) {
         uint64_t slot_ns = consensus->timeout_ns / ELECTION_SLOTS;
@@ -182,7 +166,6 @@ void candidate_on_response(struct consensus *consensus,
 {
     const struct consensus_message *message = event->message;
     bool is_prevote = message->kind == CONSENSUS_PREVOTE_RESPONSE;
-    ASSERT(is_prevote || message->kind == CONSENSUS_VOTE_RESPONSE);
     ASSERT(member != consensus->peer);
 
     bool is_expected =

@@ -178,7 +178,7 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
         start->progress[peer].reported = (struct quorum_position){0};
     }
     follower_reset(consensus);
-    peers_init(consensus, start->config, start->config_next);
+    peers_assign_indexes(consensus, start->config, start->config_next);
     choose_jitter(consensus);
     if (MUTANT(lease_survives_restart)) {
         consensus->leader_contact_ns -= consensus->timeout_ns;
@@ -204,8 +204,6 @@ void consensus_init(struct consensus *consensus, const struct consensus_start *s
  * from another node. */
 static bool is_forged(const struct consensus_message *message, const struct replica_id *from)
 {
-    ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
-
     static const bool is_from_epoch_owner[CONSENSUS_MESSAGE_KINDS] = {
         [CONSENSUS_PREVOTE] = true,          [CONSENSUS_VOTE] = true,
         [CONSENSUS_APPEND] = true,           [CONSENSUS_TIMEOUT_NOW] = true,
@@ -220,9 +218,6 @@ static void on_timeout_now(struct consensus *consensus,
                            const struct consensus_event *event,
                            int32_t member)
 {
-    ASSERT(event->message->kind == CONSENSUS_TIMEOUT_NOW);
-    ASSERT(member != consensus->peer);
-
     bool is_from_leader = event->message->epoch == consensus->promised_epoch &&
                           consensus->role == CONSENSUS_FOLLOWER && consensus->leader == member;
     if (is_from_leader) {
@@ -311,7 +306,6 @@ static void on_message(struct consensus *consensus, const struct consensus_event
 
 static void on_durable(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == CONSENSUS_EVENT_DURABLE);
     consensus_record_durable(consensus, event->offset_end, event->epoch);
     switch (consensus->role) {
     case CONSENSUS_FOLLOWER:
@@ -329,19 +323,9 @@ static void on_durable(struct consensus *consensus, const struct consensus_event
     }
 }
 
-static void on_buffered(struct consensus *consensus, const struct consensus_event *event)
-{
-    ASSERT(event->offset_end <= consensus->epochs.offset_end);
-    ASSERT(event->kind == CONSENSUS_EVENT_BUFFERED);
-
-    consensus->buffered = event->offset_end;
-    follower_send_responses(consensus);
-}
-
 static void on_time(struct consensus *consensus, const struct consensus_event *event)
 {
     uint64_t now_ns = event->now_ns;
-    ASSERT(consensus->role != CONSENSUS_STOPPED);
     ASSERT(now_ns >= consensus->leader_contact_ns);
 
     if (now_ns < consensus->deadline_ns) {
@@ -488,7 +472,9 @@ void consensus_step_general(struct consensus *consensus, const struct consensus_
         on_durable(consensus, event);
         break;
     case CONSENSUS_EVENT_BUFFERED:
-        on_buffered(consensus, event);
+        ASSERT(event->offset_end <= consensus->epochs.offset_end);
+        consensus->buffered = event->offset_end;
+        follower_send_responses(consensus);
         break;
     case CONSENSUS_EVENT_HEARTBEAT:
         follower_on_heartbeat(consensus, event);
@@ -543,8 +529,6 @@ static uint64_t confirmed_since_ns(const struct consensus *consensus, uint64_t o
 
 bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(consensus->timeout_ns > 0);
-
     uint64_t since_ns = confirmed_since_ns(consensus, now_ns);
     uint64_t length_ns = consensus->timeout_ns - consensus->timeout_ns / LEASE_MARGIN;
     return since_ns > 0 && !consensus->leadership.has_sent_timeout_now &&

@@ -9,19 +9,6 @@ static void table_check(const struct epoch_table *table)
            table->rows[table->count - 2].epoch < table->rows[table->count - 1].epoch); /* EPT-1 */
 }
 
-/* Return the index in @table of the last epoch that starts at or below @offset, or table->count if
- * there is none. */
-static uint32_t row_of(const struct epoch_table *table, int64_t offset)
-{
-    ASSERT(offset < table->offset_end);
-
-    uint32_t index = table->count;
-    while (index > 0 && table->rows[index - 1].offset_start > offset) {
-        index--;
-    }
-    return index == 0 ? table->count : index - 1;
-}
-
 int32_t epochs_before_slow(const struct epoch_table *table, int64_t offset_end)
 {
     table_check(table);
@@ -31,8 +18,10 @@ int32_t epochs_before_slow(const struct epoch_table *table, int64_t offset_end)
         offset_end > table->offset_end) {
         return EPOCH_NONE;
     }
-    uint32_t index = row_of(table, offset_end - 1);
-    ASSERT(index < table->count);
+    uint32_t index = table->count - 1;
+    while (table->rows[index].offset_start >= offset_end) {
+        index--;
+    }
     return table->rows[index].epoch;
 }
 

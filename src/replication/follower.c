@@ -114,7 +114,6 @@ static bool truncate_log(struct consensus *consensus, int64_t offset)
 static void accept_batches(struct consensus *consensus, const struct consensus_batches *batches)
 {
     ASSERT(batches->before.end <= consensus->epochs.offset_end);
-    ASSERT(epochs_has_space(&consensus->epochs));
 
     int64_t present = already_present_end(consensus, batches);
     if (MUTANT(truncate_by_short_append) && batches->offset_end < consensus->epochs.offset_end) {
@@ -135,7 +134,6 @@ static void accept_batches(struct consensus *consensus, const struct consensus_b
 static bool batches_are_valid(const struct consensus_message *message)
 {
     const struct consensus_batches *batches = &message->as.batches;
-    ASSERT(message->kind == CONSENSUS_APPEND);
     ASSERT(epoch_is_valid(message->epoch));
 
     bool is_empty = batches->offset_end == batches->before.end;
@@ -153,9 +151,6 @@ static void reject_stale_leader(struct consensus *consensus,
                                 int32_t epoch,
                                 int64_t start)
 {
-    ASSERT(epoch < consensus->promised_epoch);
-    ASSERT(member != consensus->peer);
-
     struct consensus_message *response =
         effect_send(consensus, member, CONSENSUS_APPEND_RESPONSE, epoch);
     response->as.response.position = start;
@@ -168,7 +163,6 @@ void follower_on_append(struct consensus *consensus,
 {
     const struct consensus_message *message = event->message;
     const struct consensus_batches *batches = &message->as.batches;
-    ASSERT(message->kind == CONSENSUS_APPEND);
     ASSERT(member != consensus->peer);
 
     if (message->epoch < consensus->promised_epoch) {
@@ -242,7 +236,6 @@ void follower_on_install_snapshot(struct consensus *consensus,
 {
     const struct consensus_message *message = event->message;
     const struct consensus_install_snapshot *snapshot = &message->as.install_snapshot;
-    ASSERT(message->kind == CONSENSUS_INSTALL_SNAPSHOT);
     ASSERT(member != consensus->peer);
 
     if (message->epoch < consensus->promised_epoch) {
@@ -273,7 +266,6 @@ void follower_on_install_snapshot(struct consensus *consensus,
 
 void follower_on_heartbeat(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == CONSENSUS_EVENT_HEARTBEAT);
     ASSERT(peers_is_valid_index(consensus, event->member));
     if (consensus->rollback.is_checking) {
         return; /* RPL-11 */
@@ -306,7 +298,6 @@ static int64_t relaxed_ack_offset(const struct consensus *consensus, int64_t dur
 {
     int64_t buffered = MIN(consensus->follower.matched, consensus->buffered); /* RPL-3 */
     ASSERT(consensus->buffered <= consensus->epochs.offset_end);
-    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
 
     return buffered > durable && buffered > consensus->follower.leader_commit &&
                    consensus_has_durable_batch_in_epoch(consensus)

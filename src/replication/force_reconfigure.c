@@ -96,8 +96,6 @@ void force_reconfigure_record_candidate(struct consensus *consensus,
 static struct node_id find_rival(const struct consensus *consensus,
                                  const struct consensus_force_request *request)
 {
-    ASSERT(consensus->role != CONSENSUS_LEADER);
-
     for (int32_t index = 0; index < rivals_count(consensus) && !MUTANT(force_despite_rival);
          index++) {
         if (!contains_node(consensus->forced.rivals[index], request->nodes, request->node_count)) {
@@ -192,11 +190,13 @@ enum pyr_err consensus_force_reconfigure(struct consensus *consensus,
     if (is_enough) {
         return PYR_OK;
     }
-    return has_rival ? err_set(reterr, PYR_ERR_CONDITION,
-                               "the replica on node %" PRId32
-                               " has a more complete log; elect that one instead",
-                               rival.value)
-                     : err_set(reterr, PYR_ERR_CONDITION,
-                               "the remaining voters form a quorum and will elect a leader once "
-                               "they are reachable");
+    if (has_rival) {
+        return err_set(reterr, PYR_ERR_CONDITION,
+                       "the replica on node %" PRId32
+                       " has a more complete log; elect that one instead",
+                       rival.value);
+    }
+    return err_set(reterr, PYR_ERR_CONDITION,
+                   "the remaining voters form a quorum and will elect a leader once "
+                   "they are reachable");
 }

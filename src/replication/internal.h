@@ -56,11 +56,11 @@ static inline bool peers_can_campaign(const struct consensus *consensus)
     return !consensus->is_removed && (consensus->number != QUORUM_NO_MEMBER || is_being_removed);
 }
 
-/** Assign the initial peer indexes from @config. During a membership change @next is the target
+/** Assign the peer indexes from @config. During a membership change @next is the target
  * configuration; otherwise it is NULL. */
-void peers_init(struct consensus *consensus,
-                const struct quorum_config *config,
-                const struct quorum_config *next);
+void peers_assign_indexes(struct consensus *consensus,
+                          const struct quorum_config *config,
+                          const struct quorum_config *next);
 
 /** Return the peer index of a message's sender, which may be a non-member, or QUORUM_NO_MEMBER if
  * the message must be ignored. */

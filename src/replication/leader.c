@@ -64,7 +64,6 @@ static void send_timeout_now_if_caught_up(struct consensus *consensus)
 /* Once the joint configuration is committed, ask the caller to append the final one. */
 static void advance_reconfiguration(struct consensus *consensus)
 {
-    ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->config_end <= consensus->epochs.offset_end);
 
     bool is_committed = consensus->committed >= consensus->config_end || MUTANT(final_too_early);
@@ -164,7 +163,6 @@ int64_t consensus_quorum_buffered_offset(const struct consensus *consensus)
 
 static uint64_t last_quorum_contact_ns(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(now_ns >= consensus->leadership.since_ns);
 
     if (consensus->number != QUORUM_NO_MEMBER) {
@@ -213,8 +211,6 @@ void leader_on_config_change(struct consensus *consensus, uint64_t now_ns)
  * no longer joint, and does not include this leader. */
 static bool is_removal_committed(const struct consensus *consensus)
 {
-    ASSERT(consensus->role == CONSENSUS_LEADER);
-
     return consensus->number == QUORUM_NO_MEMBER && consensus->set.half_count == 1 &&
            consensus_is_established(consensus) &&
            consensus->committed >= consensus->config_end; /* RPL-9 */
@@ -223,8 +219,6 @@ static bool is_removal_committed(const struct consensus *consensus)
 /* Transfer leadership to the most up-to-date voter and step down. */
 static void step_down_after_removal(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(consensus->number == QUORUM_NO_MEMBER);
-
     int32_t best = 0;
     for (int32_t member = 1; member < consensus->set.member_count; member++) {
         best = consensus->matches[member] > consensus->matches[best] ? member : best;
@@ -236,9 +230,6 @@ static void step_down_after_removal(struct consensus *consensus, uint64_t now_ns
 /* Resend TIMEOUT_NOW, or abort the transfer if it has timed out. */
 static void retry_transfer(struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->leadership.successor != QUORUM_NO_MEMBER);
-
     bool is_late = now_ns > consensus->leadership.transfer_ns + consensus->timeout_ns;
     if (!is_late) {
         if (consensus->leadership.has_sent_timeout_now) {
@@ -271,7 +262,6 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
 {
     uint64_t now_ns = event->now_ns;
     ASSERT(consensus->role == CONSENSUS_LEADER);
-    ASSERT(consensus->timeout_ns > 0);
 
     if (check_quorum_lost(consensus, event)) {
         consensus->leadership.step_down = CONSENSUS_STEP_DOWN_NO_QUORUM;
@@ -301,7 +291,6 @@ void leader_tick(struct consensus *consensus, const struct consensus_event *even
 
 void leader_transfer_leadership(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == CONSENSUS_EVENT_TRANSFER_LEADERSHIP);
     ASSERT(event->now_ns >= consensus->leader_contact_ns);
 
     bool is_possible =

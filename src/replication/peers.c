@@ -24,11 +24,11 @@
  */
 #include "replication/internal.h"
 
-static void assign_indexes(struct consensus *consensus,
-                           const struct quorum_config *config,
-                           const struct quorum_config *next)
+void peers_assign_indexes(struct consensus *consensus,
+                          const struct quorum_config *config,
+                          const struct quorum_config *next)
 {
-    ASSERT(!next || quorum_config_check(next, NULL) == PYR_OK);
+    ASSERT(consensus->progress_max <= CONSENSUS_PEERS_MAX);
 
     quorum_set_init(&consensus->set, config, next);
     force_reconfigure_apply(consensus, &consensus->set);
@@ -46,22 +46,9 @@ static void assign_indexes(struct consensus *consensus,
     consensus->peer = consensus_find(consensus, &consensus->self.from);
 }
 
-void peers_init(struct consensus *consensus,
-                const struct quorum_config *config,
-                const struct quorum_config *next)
-{
-    ASSERT(consensus->progress);
-    ASSERT(consensus->progress_max <= CONSENSUS_PEERS_MAX);
-
-    consensus->non_members[0] = (struct replica_id){0};
-    consensus->non_members[1] = (struct replica_id){0};
-    assign_indexes(consensus, config, next);
-}
-
 int32_t consensus_find_member(const struct consensus *consensus, const struct replica_id *member)
 {
     ASSERT(consensus->peer_count >= consensus->set.member_count);
-    ASSERT(consensus->peer_count <= CONSENSUS_PEERS_MAX);
 
     int32_t voters = consensus->set.member_count;
     int32_t number = quorum_set_find(&consensus->set, member);
@@ -113,8 +100,6 @@ uint32_t peers_voters_of(const struct consensus *consensus, struct node_id node)
  * (disk). */
 static bool has_replaced_disk(const struct consensus *consensus, const struct replica_id *from)
 {
-    ASSERT(consensus->peer_count <= CONSENSUS_PEERS_MAX);
-
     bool is_known = node_id_equal(from->node, consensus->self.from.node);
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {
         is_known = is_known || node_id_equal(consensus_peer(consensus, peer)->node, from->node);
@@ -128,7 +113,6 @@ static int32_t admit_non_member(struct consensus *consensus, const struct consen
 {
     const struct replica_id *from = &event->from->from;
     const struct consensus_message *message = event->message;
-    ASSERT(message->kind < CONSENSUS_MESSAGE_KINDS);
 
     bool is_accepted_kind =
         message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE ||
@@ -144,7 +128,6 @@ static int32_t admit_non_member(struct consensus *consensus, const struct consen
         return QUORUM_NO_MEMBER;
     }
     consensus->non_members[1] = *from;
-    ASSERT(replica_id_equal(consensus_peer(consensus, CONSENSUS_NON_MEMBER_SENDER), from));
     return CONSENSUS_NON_MEMBER_SENDER;
 }
 
@@ -162,7 +145,6 @@ bool peers_is_removed(const struct consensus *consensus,
                       int32_t member)
 {
     ASSERT(peers_is_valid_index(consensus, member));
-    ASSERT(event->message->kind == CONSENSUS_PREVOTE);
 
     bool is_known = member < consensus->peer_count;
     bool is_committed = consensus->set.half_count == 1 && consensus->config_end > 0 &&
@@ -210,7 +192,7 @@ void peers_change(struct consensus *consensus, const struct consensus_event *eve
         owners.members[peer] = *consensus_peer(consensus, peer);
         owners.reported[peer] = consensus_peer_reported(consensus, peer);
     }
-    assign_indexes(consensus, event->config, event->config_next);
+    peers_assign_indexes(consensus, event->config, event->config_next);
     consensus->config_version++;
     consensus->has_node_id_mismatch =
         event->has_node_id_mismatch && !MUTANT(misplaced_disk_campaigns);

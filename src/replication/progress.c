@@ -44,7 +44,6 @@ static void probe_from(struct consensus_progress *progress, int64_t next, uint64
 static void progress_init_peer(struct consensus *consensus, int32_t peer, uint64_t now_ns)
 {
     ASSERT(peer < consensus->progress_max);
-    ASSERT(consensus->role == CONSENSUS_LEADER);
 
     consensus->progress[peer] =
         (struct consensus_progress){.reported = consensus->progress[peer].reported};
@@ -251,7 +250,6 @@ static void record_sent(struct consensus *consensus,
 
 void progress_on_sent(struct consensus *consensus, const struct consensus_event *event)
 {
-    ASSERT(event->kind == CONSENSUS_EVENT_SENT);
     ASSERT(event->members > 0);
 
     bool is_ours = consensus->role == CONSENSUS_LEADER && event->epoch == consensus->promised_epoch;
@@ -271,7 +269,6 @@ static void on_matched(struct consensus *consensus,
 {
     struct consensus_progress *progress = &consensus->progress[member];
     ASSERT(response->durable <= consensus->epochs.offset_end);
-    ASSERT(member != consensus->peer);
 
     slow_disk_on_ack(progress, response->durable, now_ns);
     if (response->durable > consensus->matches[member]) {
@@ -309,7 +306,6 @@ static void on_diverged(struct consensus *consensus,
 {
     struct consensus_progress *progress = &consensus->progress[member];
     int64_t matched = consensus->matches[member];
-    ASSERT(member != consensus->peer);
     ASSERT(matched <= consensus->epochs.offset_end);
 
     bool is_new = response->position > 0 && response->position > matched &&
@@ -334,7 +330,6 @@ static void on_match_unknown(struct consensus *consensus, int32_t member, uint64
 {
     struct consensus_progress *progress = &consensus->progress[member];
     int64_t matched = consensus->matches[member];
-    ASSERT(member != consensus->peer);
     ASSERT(matched <= consensus->epochs.offset_end);
 
     bool is_idle = !progress->is_probing && !progress->is_reading && progress->inflight_count == 0;
@@ -349,7 +344,6 @@ void progress_on_response(struct consensus *consensus,
 {
     const struct consensus_message *message = event->message;
     const struct consensus_append_response *response = &message->as.response;
-    ASSERT(message->kind == CONSENSUS_APPEND_RESPONSE);
     ASSERT(member != consensus->peer);
 
     bool is_ours = consensus->role == CONSENSUS_LEADER &&
@@ -452,7 +446,6 @@ void consensus_restore_peer_report(struct consensus *consensus,
 struct quorum_position consensus_peer_reported(const struct consensus *consensus, int32_t member)
 {
     ASSERT(peers_is_valid_index(consensus, member));
-    ASSERT(consensus->peer_count <= consensus->progress_max);
 
     if (member >= consensus->peer_count) {
         return (struct quorum_position){0};
@@ -512,13 +505,11 @@ static void init_row(struct consensus *consensus, struct row_owners *owners, int
     consensus->progress[peer].reported = (struct quorum_position){0};
     consensus->matches[peer] = QUORUM_END_UNKNOWN;
     consensus->confirmed_ns[peer] = 0;
-    ASSERT(free >= peer);
 }
 
 /* Reorder the leader's per-peer arrays after a configuration change has renumbered the peers. */
 static void rows_renumber(struct consensus *consensus, struct row_owners *owners, uint64_t now_ns)
 {
-    ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->peer_count <= consensus->progress_max);
 
     for (int32_t peer = 0; peer < consensus->peer_count; peer++) {

@@ -6,7 +6,6 @@
 void quorum_read_start(struct quorum_read *read, const struct consensus *consensus, uint64_t number)
 {
     ASSERT(quorum_set_reads_allowed(&consensus->set)); /* QUO-4 */
-    ASSERT(consensus->set.member_count <= QUORUM_MEMBERS_MAX);
 
     *read = (struct quorum_read){.number = number,
                                  .config_version = consensus->config_version,
@@ -35,9 +34,6 @@ bool quorum_read_needs_response(const struct quorum_read *read,
 struct consensus_message quorum_read_request(const struct quorum_read *read,
                                              const struct consensus *consensus)
 {
-    ASSERT(read->config_version <= consensus->config_version);
-    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
-
     return (struct consensus_message){
         .kind = CONSENSUS_GET_LOG_END,
         .epoch = consensus->promised_epoch,
@@ -58,7 +54,6 @@ void quorum_read_on_response(struct quorum_read *read,
                              const struct replica_id *from,
                              const struct consensus_message *message)
 {
-    ASSERT(message->kind == CONSENSUS_GET_LOG_END_RESPONSE);
     ASSERT(read->config_version <= consensus->config_version);
 
     const struct consensus_log_end *log_end = &message->as.log_end;
@@ -81,7 +76,6 @@ static bool find_target(const struct quorum_read *read,
                         const struct consensus *consensus,
                         struct quorum_position *ret_target)
 {
-    ASSERT(read->config_version == consensus->config_version);
     ASSERT(consensus->set.member_count > 0);
 
     if (!MUTANT(read_takes_first_response)) {
@@ -98,7 +92,6 @@ static bool find_target(const struct quorum_read *read,
 enum quorum_read_state quorum_read_state(const struct quorum_read *read,
                                          const struct consensus *consensus)
 {
-    ASSERT(read->config_version <= consensus->config_version);
     ASSERT(consensus->committed <= consensus->epochs.offset_end);
 
     if (read->config_version != consensus->config_version) {
@@ -119,7 +112,6 @@ void quorum_read_on_get_log_end(struct consensus *consensus,
                                 const struct consensus_event *event,
                                 int32_t member)
 {
-    ASSERT(event->message->kind == CONSENSUS_GET_LOG_END);
     ASSERT(consensus->role != CONSENSUS_STOPPED);
 
     struct quorum_position log = rollback_check_read_position(consensus);

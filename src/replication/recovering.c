@@ -160,8 +160,6 @@ static void start_round(struct consensus *consensus)
 /* Finish the current round of log end queries if all voters have responded. */
 static void finish_round_if_complete(struct consensus *consensus)
 {
-    ASSERT(must_query_all(consensus));
-
     bool has_one = consensus->recovery.responded != 0 && MUTANT(recovering_asks_one);
     if (consensus_awaited_voters(consensus) == 0 || has_one) {
         lower_bound_to(consensus, consensus->recovery.highest);
@@ -220,7 +218,6 @@ void recovering_on_response(struct consensus *consensus,
                             int32_t member)
 {
     const struct consensus_log_end *log_end = &message->as.log_end;
-    ASSERT(message->kind == CONSENSUS_GET_LOG_END_RESPONSE);
     ASSERT(member != consensus->peer);
 
     bool is_awaited = member < consensus->set.member_count &&

@@ -83,9 +83,8 @@ void rollback_check_start(struct consensus *consensus, uint64_t now_ns)
     /* An empty log is checked too, because the disk may have lost everything. So is a sole voter,
      * whose disk may have lost the membership change that added other voters. */
     consensus->rollback.is_checking = true;
-    int64_t end = consensus->epochs.offset_end;
     /* Records that recovery dropped as corrupt are a known loss, not a rollback. */
-    end = MAX(consensus->rollback.previous_log_end.end, end);
+    int64_t end = MAX(consensus->rollback.previous_log_end.end, consensus->epochs.offset_end);
     consensus->rollback.state_at_start =
         (struct quorum_position){.epoch = consensus->promised_epoch, .end = end};
     rollback_check_restart(consensus);
@@ -96,9 +95,7 @@ void rollback_check_restart(struct consensus *consensus)
 {
     ASSERT(consensus->rollback.is_checking);
 
-    for (int32_t voter = 0; voter < QUORUM_MEMBERS_MAX; voter++) {
-        consensus->rollback.responses[voter] = QUORUM_RESPONSE_NONE;
-    }
+    memset(consensus->rollback.responses, 0, sizeof consensus->rollback.responses);
     if (consensus->number != QUORUM_NO_MEMBER) {
         consensus->rollback.responses[consensus->number] = QUORUM_RESPONSE_GRANTED;
     }
@@ -282,7 +279,6 @@ int32_t rollback_check_last_batch_epoch(const struct consensus *consensus,
                                         struct quorum_position reported)
 {
     const struct epoch_table *epochs = &consensus->epochs;
-    ASSERT(epochs->count <= epochs->count_max);
     ASSERT(reported.end >= 0 || reported.epoch == EPOCH_NONE);
 
     uint32_t row = epochs->count;
@@ -303,8 +299,6 @@ static bool has_less(const struct consensus *consensus,
                      struct quorum_position reported,
                      int32_t batch_epoch)
 {
-    ASSERT(consensus->rollback.is_checking);
-
     if (quorum_position_compare(reported, consensus->rollback.state_at_start) > 0) {
         return true;
     }

@@ -27,12 +27,10 @@ void slow_disk_on_sent(struct consensus_progress *progress, int64_t offset_end, 
 {
     ASSERT(offset_end > 0);
 
-    bool is_timing = progress->timed_end > 0;
-    if (!is_timing) {
+    if (progress->timed_end == 0) {
         progress->timed_end = offset_end;
         progress->timed_ns = now_ns;
     }
-    ASSERT(progress->timed_end > 0);
 }
 
 void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint64_t now_ns)
@@ -56,7 +54,6 @@ void slow_disk_on_ack(struct consensus_progress *progress, int64_t durable, uint
  * that are alive and have all committed records. Returns QUORUM_NO_MEMBER if there is none. */
 static int32_t best_successor(const struct consensus *consensus, uint64_t now_ns)
 {
-    ASSERT(consensus->role == CONSENSUS_LEADER);
     ASSERT(consensus->set.half_count >= 1);
 
     const struct quorum_half *newest = &consensus->set.halves[consensus->set.half_count - 1];

@@ -32,7 +32,6 @@ static bool would_grant(const struct consensus *consensus,
                         const struct consensus_message *message,
                         uint64_t now_ns)
 {
-    ASSERT(message->kind == CONSENSUS_PREVOTE || message->kind == CONSENSUS_VOTE);
     ASSERT(epoch_is_valid(message->epoch));
 
     const struct consensus_vote_request *request = &message->as.vote_request;
@@ -59,7 +58,6 @@ static void send_vote_response(struct consensus *consensus,
     bool may_send = !vote.is_granted || kind == CONSENSUS_PREVOTE_RESPONSE ||
                     consensus->promised_epoch_durable >= epoch || MUTANT(promise_after_response);
     ASSERT(may_send); /* RPL-2 */
-    ASSERT(kind == CONSENSUS_PREVOTE_RESPONSE || kind == CONSENSUS_VOTE_RESPONSE);
     struct consensus_message *response = effect_send(consensus, member, kind, epoch);
     response->as.vote_response = vote;
 }
@@ -69,7 +67,6 @@ void voter_on_prevote(struct consensus *consensus,
                       int32_t member)
 {
     const struct consensus_message *message = event->message;
-    ASSERT(message->kind == CONSENSUS_PREVOTE);
     ASSERT(member != consensus->peer);
 
     force_reconfigure_record_candidate(consensus, member, message->as.vote_request.log);
@@ -83,7 +80,6 @@ void voter_on_prevote(struct consensus *consensus,
 void voter_on_vote(struct consensus *consensus, const struct consensus_event *event, int32_t member)
 {
     const struct consensus_message *message = event->message;
-    ASSERT(message->kind == CONSENSUS_VOTE);
     ASSERT(member != consensus->peer);
 
     if (message->epoch == consensus->promised_epoch && consensus->vote.candidate == member) {

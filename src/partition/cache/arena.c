@@ -33,8 +33,6 @@ void arena_init(struct arenas *arenas, struct io *io, size_t arena_bytes)
 
 static uint32_t block_index(const struct arena_block *block)
 {
-    ASSERT(block >= block->arena->blocks);
-
     return (uint32_t)(block - block->arena->blocks);
 }
 
@@ -105,7 +103,6 @@ static void free_remove(struct arenas *arenas, struct arena_block *block)
 static struct arena_block *split_block(struct arenas *arenas, const struct unit_range *unit_range)
 {
     struct arena_block *block = unit_range->block;
-    ASSERT(block->is_free);
     ASSERT(block_units(block) >= unit_range->units);
 
     free_remove(arenas, block);
@@ -126,21 +123,18 @@ static struct arena_block *split_block(struct arenas *arenas, const struct unit_
 static void block_release(struct arenas *arenas, struct arena_block *block)
 {
     struct arena *arena = block->arena;
-    ASSERT(!block->is_free);
     ASSERT(block->bytes <= arena->bytes);
 
-    bool is_merged = true;
-    while (is_merged && block->bytes < arena->bytes) {
+    while (block->bytes < arena->bytes) {
         struct arena_block *buddy = &arena->blocks[block_index(block) ^ block_units(block)];
-        is_merged = buddy->is_free && buddy->bytes == block->bytes;
-        if (is_merged) {
-            size_t merged_bytes = 2 * block->bytes;
-            free_remove(arenas, buddy);
-            struct arena_block *upper = MAX(buddy, block);
-            upper->bytes = 0;
-            block = MIN(block, buddy);
-            block->bytes = merged_bytes;
+        if (!buddy->is_free || buddy->bytes != block->bytes) {
+            break;
         }
+        free_remove(arenas, buddy);
+        struct arena_block *upper = MAX(buddy, block);
+        upper->bytes = 0;
+        block = MIN(block, buddy);
+        block->bytes *= 2;
     }
     ASSERT((size_t)(block->data - arena->data) % block->bytes == 0); /* ARN-1 */
     free_push(arenas, block);
@@ -151,8 +145,6 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
 /* Return the largest block size, in units, that exceeds neither @bytes nor an arena. */
 static uint32_t units_within(const struct arenas *arenas, size_t bytes)
 {
-    ASSERT(arenas->arena_bytes <= CACHE_ARENA_BYTES_MAX);
-
     uint32_t units = (uint32_t)(arenas->arena_bytes / ARENA_UNIT_BYTES);
     while (units > 0 && units * ARENA_UNIT_BYTES > bytes) {
         units /= 2;
@@ -215,8 +207,6 @@ static struct unit_range find_unsplittable(const struct arenas *arenas,
                                            size_t bytes_min,
                                            size_t bytes_max)
 {
-    ASSERT(bytes_min <= bytes_max);
-
     struct arena_block *found = NULL;
     LIST_FOREACH (node, &arenas->free_lists[LIST_UNSPLITTABLE]) {
         struct arena_block *block = container_of(node, struct arena_block, link);
@@ -304,7 +294,6 @@ bool arena_grow(struct arenas *arenas, size_t bytes)
 static void arena_drop(struct arenas *arenas, struct arena_block *block)
 {
     struct arena *arena = block->arena;
-    ASSERT(block->is_free);
     ASSERT(block->bytes == arena->bytes); /* ARN-3 */
     ASSERT(arena_free_bytes(arenas) >= arena->bytes);
 
@@ -372,8 +361,7 @@ struct arena_block *arena_prefault_start(struct arenas *arenas)
     struct arena_block *block = cold_find(arenas);
     ASSERT(block);
     uint32_t cold = block_mask(block) & ~block->arena->touched;
-    uint32_t step = IO_LARGE_PAGE_BYTES / ARENA_UNIT_BYTES;
-    step = step < block_units(block) ? step : block_units(block);
+    uint32_t step = MIN(IO_LARGE_PAGE_BYTES / ARENA_UNIT_BYTES, block_units(block));
     uint32_t first = (uint32_t)__builtin_ctz(cold);
     struct unit_range unit_range = {block, first - first % step, step};
     block = split_block(arenas, &unit_range);

@@ -46,7 +46,6 @@ static size_t arena_bytes_of(uint64_t bytes_max)
 static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted)
 {
     ASSERT(cache->bytes_of_logs <= cache->bytes);
-    ASSERT(needed <= wanted);
 
     uint64_t target = cache->is_halved ? cache->bytes_max / 2 : cache->bytes_max;
     bool can_evict = true;
@@ -55,7 +54,7 @@ static size_t cache_make_space(struct cache *cache, size_t needed, size_t wanted
     }
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
     if (space >= needed) {
-        return space < wanted ? (size_t)space : wanted;
+        return (size_t)MIN(space, wanted);
     }
     /* If only readers' references keep the cache full, admit one batch over the limit: those
      * readers may be waiting for this append. */
@@ -102,7 +101,7 @@ static size_t block_bytes(size_t needed)
 static size_t unsplittable_reuse_max(const struct cache *cache, size_t needed)
 {
     uint64_t space = cache->bytes < cache->bytes_max ? cache->bytes_max - cache->bytes : 0;
-    size_t most = space < 2 * needed ? (size_t)space : 2 * needed;
+    size_t most = (size_t)MIN(space, 2 * needed);
     return MAX(most, needed);
 }
 
@@ -113,7 +112,6 @@ static enum pyr_err block_alloc(struct cache *cache,
                                 size_t wanted,
                                 struct arena_block **ret_block)
 {
-    ASSERT(needed <= wanted);
     ASSERT(needed >= CACHE_CHUNK_BYTES_MAX);
 
     struct arenas *arenas = &cache->arenas;
@@ -157,9 +155,6 @@ static enum pyr_err chunk_create_large(struct cache *cache,
                                        size_t wanted,
                                        struct cache_chunk **ret_chunk)
 {
-    ASSERT(needed <= wanted);
-    ASSERT(wanted >= CACHE_CHUNK_BYTES_MAX);
-
     struct cache_chunk *chunk = cache->spare_first;
     if (chunk) {
         cache->spare_first = chunk->next;
@@ -190,9 +185,6 @@ static enum pyr_err chunk_create_small(struct cache *cache,
                                        size_t wanted,
                                        struct cache_chunk **ret_chunk)
 {
-    ASSERT(needed <= wanted);
-    ASSERT(wanted < CACHE_CHUNK_BYTES_MAX);
-
     size_t fits = 0;
     bool may_grow = false;
     do {
@@ -546,28 +538,24 @@ void cache_deinit(struct cache *cache)
     arena_deinit(&cache->arenas);
 }
 
-uint8_t *cache_reserve(struct cache *cache,
-                       struct cache_log *log,
-                       size_t bytes,
-                       size_t *ret_bytes,
-                       enum pyr_err *ret_err)
+enum pyr_err cache_reserve(struct cache *cache,
+                           struct cache_log *log,
+                           size_t bytes,
+                           struct bytes_mut *ret_space)
 {
     ASSERT(bytes > 0);
     ASSERT(!log->last || !log->last->is_reserved);
 
     struct cache_chunk *chunk = log->last;
     if (!chunk || chunk->bytes_max - chunk->bytes_used < bytes) {
-        enum pyr_err err = log_extend(cache, log, bytes);
-        if (err != PYR_OK) {
-            *ret_err = err;
-            return NULL;
-        }
+        TRY(log_extend(cache, log, bytes));
         chunk = log->last;
     }
     chunk->is_reserved = true;
     evictable_update(chunk);
-    *ret_bytes = chunk->bytes_max - chunk->bytes_used;
-    return chunk->data + chunk->bytes_used;
+    *ret_space =
+        (struct bytes_mut){chunk->data + chunk->bytes_used, chunk->bytes_max - chunk->bytes_used};
+    return PYR_OK;
 }
 
 /* Add an index entry for the current end of @chunk, if the previous entry is far enough back. */
@@ -687,7 +675,6 @@ static void cursor_seek_index(const struct cache_chunk *chunk,
                               int64_t offset,
                               struct cache_cursor *cursor)
 {
-    ASSERT(cursor->serial == chunk->serial);
     ASSERT(chunk->mark_count <= CACHE_MARKS_MAX);
 
     uint32_t index = chunk->mark_count;

@@ -145,14 +145,13 @@ void cache_init(struct cache *cache, struct io *io, uint64_t bytes_max);
 /** Free the pooled memory of @cache. All logs must be cleared and all references released. */
 void cache_deinit(struct cache *cache);
 
-/** Reserve at least @bytes for a batch at the tail of @log, and store the available size in
- * *@ret_bytes. The caller must finish with cache_commit() or cache_unreserve(). Returns NULL with
- * *@ret_err set to PYR_ERR_BUSY (the cache is full of unflushed data) or PYR_ERR_NO_MEMORY. */
-uint8_t *cache_reserve(struct cache *cache,
-                       struct cache_log *log,
-                       size_t bytes,
-                       size_t *ret_bytes,
-                       enum pyr_err *ret_err);
+/** Reserve at least @bytes for a batch at the tail of @log. The caller must finish with
+ * cache_commit() or cache_unreserve(). Errors: PYR_ERR_BUSY (the cache is full of unflushed data),
+ * PYR_ERR_NO_MEMORY. */
+MUST_CHECK enum pyr_err cache_reserve(struct cache *cache,
+                                      struct cache_log *log,
+                                      size_t bytes,
+                                      struct bytes_mut *ret_space);
 
 /** Return the size of the smallest chunk that holds a batch of @bytes. */
 size_t cache_chunk_needed(size_t bytes);

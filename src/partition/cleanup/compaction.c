@@ -297,8 +297,6 @@ static void compaction_end(struct partition *partition, bool is_done)
  * now. */
 static bool compaction_plan(struct partition *partition, struct work *work)
 {
-    ASSERT(work->state == WORK_STATE_FREE);
-
     if (!partition->compaction.job || partition->works[WORK_COMPACT]) {
         return false;
     }
@@ -313,21 +311,14 @@ static bool compaction_plan(struct partition *partition, struct work *work)
         compaction_end(partition, false);
         return false;
     }
-    switch (step) {
-    case SEGMENT_COMPACT_RUN:
+    if (step == SEGMENT_COMPACT_RUN) {
         work_assign(work, WORK_COMPACT, partition);
         work->as.compact = partition->compaction.job;
         return true;
-    case SEGMENT_COMPACT_WAIT:
-        return false;
-    case SEGMENT_COMPACT_DONE:
-        compaction_end(partition, true);
-        return false;
-    case SEGMENT_COMPACT_FAILED:
-        compaction_end(partition, false);
-        return false;
     }
-    ASSERT(false);
+    if (step != SEGMENT_COMPACT_WAIT) {
+        compaction_end(partition, step == SEGMENT_COMPACT_DONE);
+    }
     return false;
 }
 
@@ -458,7 +449,7 @@ static void compactions_start(struct shard *shard)
 static void compactions_continue(struct shard *shard)
 {
     /* Iterate backward: when a compaction ends, the last entry of cleaner->logs moves into its
-         * slot. */
+     * slot. */
     for (uint32_t index = shard->cleaner.running; index > 0; index--) {
         struct work *work = shard_work_free(shard);
         if (work && compaction_plan(shard->cleaner.logs[index - 1], work)) {

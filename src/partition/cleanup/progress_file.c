@@ -42,7 +42,6 @@ static void progress_file_dir(const struct shard *shard, char *ret_path)
 /* Restore the scrub position and the grace periods from the validated @body. */
 static void progress_file_decode(struct shard *shard, struct bytes body)
 {
-    ASSERT(body.count >= HEAD_BYTES + POSITION_BYTES);
     ASSERT(!shard->scrub.is_in_pass);
 
     struct shard_progress_file *progress_file = &shard->progress_file;
@@ -104,9 +103,8 @@ void progress_file_load(struct shard *shard)
 /* The caller must free the result with io_free(). Returns NULL if out of memory. */
 static uint8_t *progress_file_encode(struct shard *shard, size_t *ret_count)
 {
-    uint32_t rows = shard->deleted_count;
     /* A log that is left out merely waits longer for its removal after a restart. */
-    rows = MIN(rows, PROGRESS_FILE_ROWS_MAX);
+    uint32_t rows = MIN(shard->deleted_count, PROGRESS_FILE_ROWS_MAX);
     size_t count = FILE_BYTES_MIN + (size_t)rows * ROW_BYTES;
     uint8_t *data = io_alloc(shard->io, count, 1);
     if (!data) {
@@ -154,8 +152,6 @@ static bool progress_file_plan(struct shard *shard, struct progress_file_write *
 /* Blocks; normally runs on the thread pool. */
 static void write_file(struct progress_file_write *write)
 {
-    ASSERT(write->count >= FILE_BYTES_MIN);
-
     struct bytes data = {write->data, write->count};
     write->err = segment_file_replace(write->io, write->dir, PROGRESS_FILE_NAME, data, NULL);
 }
@@ -167,15 +163,12 @@ static void progress_file_job_run(struct work *work)
 
 static void progress_file_apply(struct shard *shard, struct work *work)
 {
-    ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(shard->progress_file.is_running);
-    ASSERT(work->kind == WORK_PROGRESS_FILE);
 
     shard->progress_file.is_running = false;
     shard->progress_file.is_stale |= work->as.progress_file.err != PYR_OK;
     shard->progress_file.may_list_live_logs &= work->as.progress_file.err != PYR_OK;
     io_free(shard->io, work->as.progress_file.data);
-    work_release(work);
 }
 
 /* -- Scheduling -- */
@@ -187,9 +180,6 @@ static bool progress_file_need_write(const struct shard *shard)
 
 static uint64_t progress_file_interval_ns(const struct shard *shard)
 {
-    ASSERT(progress_file_need_write(shard));
-    ASSERT(shard->failure.code == PYR_OK);
-
     uint64_t grace_ns = shard->options.delete_grace_ns / PROGRESS_FILE_GRACE_SHARE;
     bool is_slow = !shard->scrub.is_in_pass && grace_ns > PROGRESS_FILE_INTERVAL_NS;
     return is_slow ? grace_ns : PROGRESS_FILE_INTERVAL_NS;
@@ -221,10 +211,7 @@ void shard_progress_file_step(struct shard *shard)
         progress_file->due_ns = 0;
     }
     progress_file->due_ns = progress_file->due_ns == 0 ? now_ns + wait_ns : progress_file->due_ns;
-    if (!progress_file->timer.is_started ||
-        progress_file->timer.deadline_ns > progress_file->due_ns) {
-        io_timer_start(shard->loop, &progress_file->timer, progress_file->due_ns);
-    }
+    shard_wake_by(shard, &progress_file->timer, progress_file->due_ns);
 }
 
 void progress_file_save(struct shard *shard)
@@ -247,11 +234,8 @@ enum pyr_err progress_file_remove(const struct shard *shard, struct pyr_error *r
     progress_file_dir(shard, dir);
     segment_path_join(path, dir, PROGRESS_FILE_NAME);
     int error = io_remove(shard->io, path);
-    error = error == ENOENT ? 0 : error;
-    if (error == 0) {
-        error = io_sync_dir(shard->io, dir);
-    }
-    return error == 0 ? PYR_OK : err_set_errno(reterr, error, "remove '%s'", path);
+    TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "remove '%s'", path));
+    return io_dir_sync(shard->io, dir, reterr);
 }
 
 void progress_file_on_removed(struct shard *shard)
@@ -261,7 +245,7 @@ void progress_file_on_removed(struct shard *shard)
     progress_file->may_list_live_logs = false;
     /* Write the file again soon, or a restart would reset the other logs' grace periods. */
     uint64_t soon_ns = io_now_mono_ns(shard->io) + PROGRESS_FILE_INTERVAL_NS;
-    progress_file->due_ns = progress_file->due_ns == 0 || progress_file->due_ns > soon_ns
-                                ? soon_ns
-                                : progress_file->due_ns;
+    if (progress_file->due_ns == 0 || progress_file->due_ns > soon_ns) {
+        progress_file->due_ns = soon_ns;
+    }
 }

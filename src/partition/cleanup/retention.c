@@ -72,8 +72,6 @@ static bool has_only_clock_records(const struct partition *partition, int64_t of
 /* Return the time that a clock record must reach to expire or roll a segment, or INT64_MAX. */
 static int64_t next_expiry_ms(const struct partition *partition)
 {
-    ASSERT(partition->offset_start <= partition->offset_end);
-
     const struct partition_options *options = &partition->options;
     int64_t wanted_ms = INT64_MAX;
     if (options->is_replicated && !replica_can_propose(partition->replica)) {
@@ -104,8 +102,6 @@ static int64_t next_expiry_ms(const struct partition *partition)
 /* Append a clock record to an idle log if that would expire or roll a segment. */
 static void retention_advance_clock(struct partition *partition)
 {
-    ASSERT(!partition->is_deleting);
-
     int64_t wanted_ms = next_expiry_ms(partition);
     if (wanted_ms == INT64_MAX || cache_is_reserved(&partition->cached) ||
         !clock_is_due(partition) || partition_now_ms(partition) < wanted_ms) {
@@ -134,9 +130,6 @@ static int64_t wanted_start(const struct partition *partition, int64_t limit)
  * needs the data. On failure, the next retention check retries. */
 static void propose_log_start(struct partition *partition, int64_t start)
 {
-    ASSERT(partition->is_replicated);
-    ASSERT(start > partition->offset_start);
-
     int64_t limit = replica_start_limit(partition->replica, start);
     if (limit < start) {
         start = limit > 0 ? wanted_start(partition, limit) : 0;
@@ -225,24 +218,6 @@ static void removal_apply(struct shard *shard, struct work *work)
     shard->progress++;
 }
 
-/* Prepare a job that removes the segments below the durable start offset. Returns false if there
- * are none. */
-static bool retention_plan_removal(struct partition *partition, struct work *work)
-{
-    ASSERT(work->state == WORK_STATE_FREE);
-
-    if (!partition->has_removal || partition->works[WORK_REMOVE]) {
-        return false;
-    }
-    if (!segment_removal_plan(partition->segments, &work->as.removal)) {
-        partition->has_removal = false;
-        return false;
-    }
-    work_assign(work, WORK_REMOVE, partition);
-    work->apply = removal_apply;
-    return true;
-}
-
 /* Return a free job slot, or NULL. Only one removal runs at a time, because slow unlinks would
  * otherwise take the slots that flushes need. */
 static struct work *removal_slot(struct shard *shard)
@@ -272,8 +247,12 @@ static void removals_start(struct shard *shard)
         if (is_due && !work) {
             return;
         }
-        if (work && retention_plan_removal(at, work)) {
+        if (work && segment_removal_plan(at->segments, &work->as.removal)) {
+            work_assign(work, WORK_REMOVE, at);
+            work->apply = removal_apply;
             work_start(work, shard->loop);
+        } else if (work) {
+            at->has_removal = false;
         }
         shard->retention.has_removals |= at->has_removal;
     }

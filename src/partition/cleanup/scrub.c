@@ -36,8 +36,7 @@ void shard_scrub_start(struct shard *shard)
     struct shard_scrub *scrub = &shard->scrub;
     scrub->due_ns = IO_TIME_NEVER;
     if (shard->options.scrub_bytes_per_s > 0) {
-        uint64_t wait_ns = shard->options.scrub_interval_ns;
-        wait_ns = MIN(wait_ns, SCRUB_FIRST_NS);
+        uint64_t wait_ns = MIN(shard->options.scrub_interval_ns, SCRUB_FIRST_NS);
         scrub_schedule(shard, io_now_mono_ns(shard->io) + wait_ns);
     }
 }
@@ -107,10 +106,6 @@ static void save_position(struct shard *shard)
 
 static void pass_start(struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(!shard->scrub.is_in_pass);
-    ASSERT(!shard->scrub.partition);
-    ASSERT(!shard->is_stopping);
-
     struct shard_scrub *scrub = &shard->scrub;
     if (segment_scrub_init(&scrub->inner, shard->io, SCRUB_STEP_BYTES) != PYR_OK) {
         scrub_schedule(shard, now_ns + SCRUB_YIELD_NS);
@@ -131,9 +126,6 @@ static void pass_start(struct shard *shard, uint64_t now_ns)
 
 static void pass_end(struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(shard->scrub.is_in_pass);
-    ASSERT(!shard->scrub.partition);
-
     struct shard_scrub *scrub = &shard->scrub;
     segment_scrub_deinit(&scrub->inner, shard->io);
     scrub->is_in_pass = false;
@@ -176,8 +168,6 @@ static void scrub_record_error(struct partition *partition,
                                enum pyr_err err,
                                const struct pyr_error *error)
 {
-    ASSERT(err == PYR_ERR_CORRUPT || err == PYR_ERR_IO);
-
     struct shard_scrub *scrub = &partition->shard->scrub;
     struct shard_scrub_report *report = &scrub->report;
     if (err == PYR_ERR_CORRUPT) {

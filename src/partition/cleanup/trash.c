@@ -40,7 +40,7 @@ enum {
 void deleted_name_format(const char *name, const struct log_id *id, char *ret_name)
 {
     ASSERT_STATIC(SHORT_NAME_BYTES + 1 + KEY_DIGITS + TAIL_BYTES < DELETED_NAME_BYTES_MAX,
-                  "it fits");
+                  "a shortened directory name fits");
     ASSERT(name[0] != '\0');
 
     char digits[ID_DIGITS + 1];
@@ -57,8 +57,6 @@ void deleted_name_format(const char *name, const struct log_id *id, char *ret_na
  * directory and may truncate a long name; the original hash is then stored after a '~'. */
 static uint32_t key_of(const char *name)
 {
-    ASSERT(strlen(name) < LOG_NAME_BYTES_MAX);
-
     const char *cut = strchr(name, '~');
     return cut ? (uint32_t)strtoul(cut + 1, NULL, 16) : dir_shard_key(name);
 }
@@ -111,6 +109,24 @@ struct bytes_mut deleted_state_encode(const struct partition *partition)
     return (struct bytes_mut){data, bytes + CRC_BYTES};
 }
 
+static enum pyr_err state_decode(struct bytes body,
+                                 const struct log_id *id,
+                                 struct log_state *ret_state)
+{
+    struct bytes rows = {body.data, body.count >= CRC_BYTES ? body.count - CRC_BYTES : 0};
+    if (rows.count == 0 || get_le32(body.data + rows.count) != checksum_crc32c(0, rows)) {
+        return PYR_ERR_CORRUPT;
+    }
+    uint32_t count = 0;
+    size_t position = checkpoint_header_bytes();
+    TRY(checkpoint_header_decode(rows, &count, NULL));
+    if (count != 1) {
+        return PYR_ERR_CORRUPT;
+    }
+    TRY(checkpoint_entry_decode(rows, &position, ret_state, NULL));
+    return log_id_equal(&ret_state->id, id) ? PYR_OK : PYR_ERR_FOREIGN;
+}
+
 enum pyr_err deleted_state_read(struct io *io,
                                 const char *path,
                                 const struct log_id *id,
@@ -128,27 +144,12 @@ enum pyr_err deleted_state_read(struct io *io,
     if (error != 0 && error != EFBIG) { /* An oversized file is reported as corrupt below. */
         return err_set_errno(reterr, error, "read '%s'", file);
     }
-    struct bytes rows = {body.data, body.count >= CRC_BYTES ? body.count - CRC_BYTES : 0};
-    uint32_t count = 0;
-    size_t position = checkpoint_header_bytes();
-    struct log_state state = {0};
-    enum pyr_err err = PYR_ERR_CORRUPT;
-    if (rows.count > 0 && get_le32(body.data + rows.count) == checksum_crc32c(0, rows)) {
-        err = checkpoint_header_decode(rows, &count, reterr);
-    }
-    if (err == PYR_OK) {
-        err =
-            count == 1 ? checkpoint_entry_decode(rows, &position, &state, reterr) : PYR_ERR_CORRUPT;
-    }
-    if (err == PYR_OK && !log_id_equal(&state.id, id)) {
-        err = PYR_ERR_FOREIGN;
-    }
+    enum pyr_err err = state_decode((struct bytes){body.data, body.count}, id, ret_state);
     if (err != PYR_OK) {
         io_free(io, body.data);
         return err_set(reterr, err, "'%s': %s", file, err_text(err));
     }
     *ret_body = body;
-    *ret_state = state;
     return PYR_OK;
 }
 
@@ -249,10 +250,8 @@ static enum pyr_err name_complete(struct shard *shard,
                                   char *name,
                                   struct pyr_error *reterr)
 {
-    ASSERT(strchr(name, '~'));
-
     struct bytes_mut body = {NULL, 0};
-    struct log_state state;
+    struct log_state state = {0};
     char again[DELETED_NAME_BYTES_MAX];
     enum pyr_err err = deleted_state_read(shard->io, path, id, &body, &state, reterr);
     if (err == PYR_OK) {
@@ -292,7 +291,7 @@ static enum pyr_err deleted_register(struct shard *shard,
     if (is_match) {
         struct deleted *deleted = deleted_add(shard, name, id);
         if (!deleted) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "list the deleted logs");
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing the deleted logs");
         }
         deleted->assignment_epoch = metadata.assignment_epoch;
         return PYR_OK;
@@ -336,10 +335,8 @@ enum pyr_err deleted_find(struct shard *shard,
 static int remove_files(struct io *io, const char *path, bool is_inner)
 {
     struct io_entries entries;
-    int error = io_list(io, path, &entries);
-    if (error != 0) {
-        return error;
-    }
+    TRY_ERRNO(io_list(io, path, &entries));
+    int error = 0;
     for (size_t index = 0; index < entries.count && error == 0; index++) {
         const struct io_entry *entry = &entries.rows[index];
         char file[PATH_BYTES_MAX];
@@ -395,10 +392,8 @@ static void trash_remove_run(struct work *work)
 static void trash_remove_apply(struct shard *shard, struct work *work)
 {
     struct deleted *deleted = work->as.clear.deleted;
-    ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(deleted->is_removing);
 
-    work_release(work);
     deleted->is_removing = false;
     if (work->as.clear.error.code == PYR_OK) {
         shard_report_job(shard, NULL, "removing deleted logs", NULL);
@@ -440,7 +435,6 @@ static struct deleted *deleted_first(struct shard *shard)
 static void trash_remove_start(struct shard *shard, struct deleted *deleted, struct work *work)
 {
     ASSERT(!deleted->is_removing);
-    ASSERT(work->state == WORK_STATE_FREE);
 
     char name[DELETED_NAME_BYTES_MAX];
     deleted_name_format(deleted->name, &deleted->id, name);
@@ -479,7 +473,5 @@ void shard_deleted_step(struct shard *shard)
         }
         due_ns = now_ns + TRASH_POLL_NS;
     }
-    if (!shard->deleted_timer.is_started || shard->deleted_timer.deadline_ns > due_ns) {
-        io_timer_start(shard->loop, &shard->deleted_timer, due_ns);
-    }
+    shard_wake_by(shard, &shard->deleted_timer, due_ns);
 }

@@ -76,15 +76,12 @@ struct log_state {
     int64_t purged_to;
     int64_t retaining_to; /* See struct partition. */
     int64_t retaining_since_ms;
-    const struct segment_epoch
-        /* The log's leader epochs, borrowed for encoding. NULL after decoding; use
-         * checkpoint_entry_epoch(). */
-        *epochs;
+    const struct segment_epoch *epochs; /* Borrowed for encoding; NULL after decoding. */
     uint32_t epoch_count;
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */
     struct bytes tail;
     /* The replica may have acknowledged writes before fsync, so a crash can lose acknowledged
-         * data. */
+     * data. */
     bool has_relaxed_acks;
     bool is_replicated;
     bool is_inline;           /* The log has no directory; see partition/shard/inline_log.h. */
@@ -131,8 +128,5 @@ MUST_CHECK enum pyr_err checkpoint_entry_decode(struct bytes body,
                                                 size_t *position,
                                                 struct log_state *ret_state,
                                                 struct pyr_error *reterr);
-
-/** Return entry @index of the epoch table of a decoded @state. */
-struct segment_epoch checkpoint_entry_epoch(const struct log_state *state, uint32_t index);
 
 #endif /* DATADIR_CHECKPOINT_FORMAT_H */

@@ -58,9 +58,7 @@ uint32_t dir_shard_key(const char *name)
     }
     struct bytes topic = {(const uint8_t *)name, (size_t)(dash - name)};
     /* The metadata log is always on shard 0, because a node reads it before any other log. */
-    static const char metadata[] = "__meta";
-    bool is_metadata =
-        bytes_equal(topic, (struct bytes){(const uint8_t *)metadata, strlen(metadata)});
+    bool is_metadata = bytes_equal(topic, bytes_of_text("__meta"));
     return (is_metadata ? 0 : checksum_crc32c(0, topic)) + partition;
 }
 
@@ -149,8 +147,7 @@ static enum pyr_err lock_acquire(struct dir *dir, struct io_loop *loop, struct p
         return err_set(reterr, PYR_ERR_LOCKED, "directory '%s' is open in process %" PRId64,
                        dir->path, holder);
     }
-    TRY(err_check_errno(reterr, error, "lock '%s'", path));
-    return PYR_OK;
+    return err_check_errno(reterr, error, "lock '%s'", path);
 }
 
 static int marker_print(const struct dir *dir, char *text)
@@ -209,13 +206,9 @@ static bool number_parse(const char *text, uint32_t *ret_number)
         return false;
     }
     char *end = NULL;
-    errno = 0;
     unsigned long long number = strtoull(text, &end, 10);
-    if (errno != 0 || *end != '\0' || number > UINT32_MAX) {
-        return false;
-    }
     *ret_number = (uint32_t)number;
-    return true;
+    return *end == '\0' && number <= UINT32_MAX;
 }
 
 bool dir_id_parse(const char *text, uint8_t *ret_id)
@@ -315,7 +308,7 @@ static enum pyr_err marker_read(struct dir *dir, struct pyr_error *reterr)
                              &bytes);
     TRY(err_check_errno(reterr, error, "read '%s'", path));
     /* The process that wrote the file just read may have been killed before it synced the
- * directory, so sync the directory now (FLD-4). */
+     * directory, so sync the directory now (FLD-4). */
     TRY(io_dir_sync(dir->io, dir->path, reterr));
     return marker_parse(dir, text, bytes, reterr);
 }
@@ -335,14 +328,10 @@ enum pyr_err dir_init_store(struct dir *dir, uint32_t shards, struct pyr_error *
  * written first. */
 static enum pyr_err create_wal_dir(struct dir *dir, struct pyr_error *reterr)
 {
-    ASSERT(dir->is_new);
-
     char path[PATH_BYTES_MAX];
     dir_path(dir, "wal", path);
     int error = io_create_dir(dir->io, path);
-    if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "create directory '%s'", path);
-    }
+    TRY(err_check_errno(reterr, error == EEXIST ? 0 : error, "create directory '%s'", path));
     return io_dir_sync(dir->io, dir->path, reterr);
 }
 
@@ -459,9 +448,7 @@ static enum pyr_err find_quarantine_path(struct dir *dir,
     char to[PATH_BYTES_MAX];
     dir_path(dir, DIR_QUARANTINE_NAME, to);
     int error = io_create_dir(dir->io, to);
-    if (error != 0 && error != EEXIST) {
-        return err_set_errno(reterr, error, "create directory '%s'", to);
-    }
+    TRY(err_check_errno(reterr, error == EEXIST ? 0 : error, "create directory '%s'", to));
     struct io_stat stat;
     for (int number = 0; number < QUARANTINE_TRIES; number++) {
         (void)snprintf(ret_path, PATH_BYTES_MAX, "%s/%s.%d", to, name, number);

@@ -46,17 +46,14 @@ enum pyr_err partition_reserve(struct partition *partition,
         }
     }
     TRY(uncommitted_check(partition, bytes, 1, reterr));
-    enum pyr_err err = PYR_OK;
-    size_t space_bytes = 0;
-    uint8_t *space = cache_reserve(&shard->cache, &partition->cached, bytes, &space_bytes, &err);
-    if (!space) {
+    enum pyr_err err = cache_reserve(&shard->cache, &partition->cached, bytes, ret_space);
+    if (err != PYR_OK) {
         partition->appends_waited++;
         shard_flush_request(shard);
         return err_set(reterr, err, "log '%s': %s", partition->name,
                        err == PYR_ERR_BUSY ? "the write cache is full of unflushed appends"
                                            : err_text(err));
     }
-    *ret_space = (struct bytes_mut){space, space_bytes};
     return PYR_OK;
 }
 
@@ -82,23 +79,17 @@ struct wal_need append_durability(const struct partition *partition,
         return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
     }
     const struct partition_options *options = &partition->options;
-    uint64_t from_ns = since_ns;
-    if (from_ns == 0 && options->policy != PARTITION_POLICY_ALWAYS) {
-        from_ns = io_now_mono_ns(partition->shard->io);
-    }
-    switch (options->policy) {
-    case PARTITION_POLICY_ALWAYS:
+    if (options->policy == PARTITION_POLICY_ALWAYS) {
         return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
-    case PARTITION_POLICY_BATCH:
-        return (struct wal_need){WAL_NEED_DURABLE_BY, from_ns + options->interval_ns};
-    case PARTITION_POLICY_OS:
-        if (options->write_through) {
-            return (struct wal_need){.kind = WAL_NEED_WRITTEN_NOW};
-        }
-        return (struct wal_need){WAL_NEED_WRITTEN_BY, from_ns + options->interval_ns};
     }
-    ASSERT(false);
-    return (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
+    uint64_t from_ns = since_ns > 0 ? since_ns : io_now_mono_ns(partition->shard->io);
+    if (options->policy == PARTITION_POLICY_BATCH) {
+        return (struct wal_need){WAL_NEED_DURABLE_BY, from_ns + options->interval_ns};
+    }
+    if (options->write_through) {
+        return (struct wal_need){.kind = WAL_NEED_WRITTEN_NOW};
+    }
+    return (struct wal_need){WAL_NEED_WRITTEN_BY, from_ns + options->interval_ns};
 }
 
 enum pyr_err append_to_wal(struct partition *partition,

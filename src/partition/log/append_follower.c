@@ -111,15 +111,12 @@ static size_t run_bytes(const struct partition *partition,
 static size_t commit_batch(struct partition *partition, struct bytes space)
 {
     struct cache *cache = &partition->shard->cache;
-    struct batch_header header;
-    size_t space_bytes = 0;
+    const struct batch_header header = batch_header_of(space);
     int64_t clock_ms = 0;
-    enum pyr_err err = batch_header_read(space, &header, NULL);
-    ASSERT(err == PYR_OK);
     if (!cache_is_reserved(&partition->cached)) {
-        const uint8_t *next =
-            cache_reserve(cache, &partition->cached, header.bytes, &space_bytes, &err);
-        ASSERT(next == space.data); /* The space was reserved for the whole run. */
+        struct bytes_mut next;
+        enum pyr_err err = cache_reserve(cache, &partition->cached, header.bytes, &next);
+        ASSERT(err == PYR_OK && next.data == space.data); /* The whole run was reserved. */
     }
     const struct bytes batch = {space.data, header.bytes};
     if (clock_read(batch, &header, &clock_ms)) {
@@ -141,12 +138,10 @@ static enum pyr_err append_batches(struct partition *partition,
     ASSERT(first->epoch <= partition->epoch); /* PAR-8 */
 
     struct shard *shard = partition->shard;
-    size_t space_bytes = 0;
+    struct bytes_mut space;
     TRY(uncommitted_check(partition, batches.count, UNCOMMITTED_FOLLOWER_SLACK, reterr));
-    enum pyr_err err = PYR_OK;
-    uint8_t *space =
-        cache_reserve(&shard->cache, &partition->cached, batches.count, &space_bytes, &err);
-    if (!space) {
+    enum pyr_err err = cache_reserve(&shard->cache, &partition->cached, batches.count, &space);
+    if (err != PYR_OK) {
         partition->appends_waited++;
         shard_flush_request(shard);
         return err_set(reterr, err, "log '%s': the write cache is full", partition->name);
@@ -156,9 +151,9 @@ static enum pyr_err append_batches(struct partition *partition,
         partition_unreserve(partition);
         return err;
     }
-    memcpy(space, batches.data, batches.count);
+    memcpy(space.data, batches.data, batches.count);
     for (size_t done = 0; done < batches.count;) {
-        done += commit_batch(partition, (struct bytes){space + done, batches.count - done});
+        done += commit_batch(partition, (struct bytes){space.data + done, batches.count - done});
     }
     if (first->epoch == partition->epoch) {
         uncommitted_release_turn(partition);
@@ -198,7 +193,7 @@ enum pyr_err partition_append_follower(struct partition *partition,
     TRY(partition_check(partition, reterr));
     bool tries_run = true;
     while (*ret_bytes < batches.count) {
-        struct bytes rest = {batches.data + *ret_bytes, batches.count - *ret_bytes};
+        struct bytes rest = bytes_after(batches, *ret_bytes);
         struct batch_header header;
         if (pending_check(shard, reterr) != PYR_OK) {
             partition->appends_waited++;

@@ -114,8 +114,7 @@ static enum pyr_err assemble(struct io *io,
     segment_log_path(path, dir, ref->segment_base);
     int errnum = io_path_read(io, path, (struct bytes_mut){data + head, blocks},
                               ref->position + (int64_t)head, &count);
-    return errnum == 0 || errnum == ENOENT ? PYR_OK
-                                           : err_set_errno(reterr, errnum, "read '%s'", path);
+    return err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "read '%s'", path);
 }
 
 static bool is_well_formed(const struct wal_entry *entry)

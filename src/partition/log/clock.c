@@ -129,18 +129,17 @@ enum pyr_err clock_append_record(struct partition *partition, struct pyr_error *
         return append_wal_record(partition, reterr);
     }
     struct shard *shard = partition->shard;
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
-    uint8_t *space = cache_reserve(&shard->cache, &partition->cached, CONTROL_BATCH_BYTES_MAX,
-                                   &space_bytes, &err);
-    if (!space) {
+    struct bytes_mut space;
+    enum pyr_err err =
+        cache_reserve(&shard->cache, &partition->cached, CONTROL_BATCH_BYTES_MAX, &space);
+    if (err != PYR_OK) {
         return err_set(reterr, err, "log '%s': no cache space to record the time for retention",
                        partition->name);
     }
 
     int64_t now_ms = partition_now_ms(partition);
     const struct control control = {.type = CONTROL_CLOCK, .as.clock_ms = now_ms};
-    size_t bytes = control_build((struct bytes_mut){space, space_bytes}, &control, now_ms).count;
+    size_t bytes = control_build(space, &control, now_ms).count;
     int64_t offset = 0;
     err = partition_append(partition, bytes, 0, &offset, reterr);
     if (err != PYR_OK) {

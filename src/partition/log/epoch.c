@@ -68,7 +68,7 @@ enum pyr_err promise_write_initial(struct partition *partition, struct pyr_error
     if (partition->is_inline) {
         put_le32(assignment, partition->assignment_epoch);
         entry.parts[0] = (struct bytes){assignment, sizeof assignment};
-        entry.parts[1] = (struct bytes){(const uint8_t *)partition->name, strlen(partition->name)};
+        entry.parts[1] = bytes_of_text(partition->name);
     }
     enum pyr_err err = append_state_entry(partition, &entry, partition->offset_end, reterr);
     shard_kick(partition->shard);

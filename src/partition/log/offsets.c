@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "partition/log/offsets.h"
 
-#include "base/assert.h"
 #include "record/batch.h"
 
 /* The offset to search the write cache for. */

@@ -87,15 +87,10 @@ enum pyr_err partition_view_acquire(struct partition *partition,
 
 void partition_view_release(struct partition *partition, struct partition_view *view)
 {
-    switch (view->kind) {
-    case PARTITION_VIEW_NONE:
-        break;
-    case PARTITION_VIEW_CACHE:
+    if (view->kind == PARTITION_VIEW_CACHE) {
         cache_chunk_release(view->chunk);
-        break;
-    case PARTITION_VIEW_SEGMENT:
+    } else if (view->kind == PARTITION_VIEW_SEGMENT) {
         segment_log_view_release(partition->segments, &view->segment);
-        break;
     }
     *view = (struct partition_view){.kind = PARTITION_VIEW_NONE};
 }

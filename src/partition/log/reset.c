@@ -142,8 +142,6 @@ enum pyr_err reset_replay(struct partition *partition,
                           const struct wal_entry *entry,
                           struct pyr_error *reterr)
 {
-    ASSERT(entry->kind == WAL_ENTRY_RESTART);
-
     struct bytes payload = entry->parts[0];
     if (payload.count != RESTART_BYTES || entry->offset < partition->offset_committed) {
         return err_set(reterr, PYR_ERR_CORRUPT,

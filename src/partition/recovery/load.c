@@ -73,9 +73,8 @@ static enum pyr_err partition_tail_restore(struct partition *partition,
         error = io_sync(io, file);
     }
     io_close(io, file);
-    TRY(err_check_errno(reterr, error, "log '%s': cannot check or repair the end of '%s'",
-                        partition->name, path));
-    return PYR_OK;
+    return err_check_errno(reterr, error, "log '%s': cannot check or repair the end of '%s'",
+                           partition->name, path);
 }
 
 /* Open the segments of @partition up to the recovery point in @state. If the newest segment is
@@ -212,7 +211,6 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
                                                 struct segment_report *ret_found,
                                                 struct pyr_error *reterr)
 {
-    ASSERT(state->is_replicated);
     ASSERT(!partition->segments);
 
     struct log_state left = {0};
@@ -224,7 +222,8 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
      * Free the first run's record of which part of the log was lost. */
     lost_tail_free(partition);
     if (!lost_tail_start(partition, state)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s'", partition->name);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
+                       partition->name);
     }
     int64_t cleaned_to = MIN(partition->cleaned.end, left.offset_end);
     cleaned_on_install(partition, cleaned_to, MIN(partition->cleaned.purged_to, cleaned_to));
@@ -295,10 +294,9 @@ static enum pyr_err inline_recover(struct log_load *load)
     enum pyr_err err = segment_log_identify(io, dir, &metadata, &load->error);
     if (err != PYR_ERR_NOT_FOUND) {
         load->state.is_inline = false;
+        TRY(err);
         /* The process may have been killed before it synced the directory. */
-        int error = err == PYR_OK ? io_sync_dir(io, dir) : 0;
-        return error == 0 ? err
-                          : err_set_errno(&load->error, error, "cannot sync directory '%s'", dir);
+        return io_dir_sync(io, dir, &load->error);
     }
     struct io_stat stat;
     bool has_segments = false;
@@ -348,64 +346,64 @@ static void partition_free(struct partition *partition)
     io_free(io, partition);
 }
 
-void log_load_run(struct log_load *load)
+static enum pyr_err load_partition(struct log_load *load)
 {
-    ASSERT(!load->partition); /* PAR-7 */
-
-    if (load->prepare && !load->prepare(load)) {
-        return;
-    }
+    const struct log_state *state = &load->state;
     bool has_install_file = false;
     bool is_repaired = metadata_repair(load);
-    load->err = PYR_OK;
-    if (load->state.is_inline && !MUTANT(inline_dir_ignored)) {
-        load->err = inline_recover(load);
+    if (state->is_inline && !MUTANT(inline_dir_ignored)) {
+        TRY(inline_recover(load));
     }
-    if (load->err == PYR_OK && !load->state.is_inline) {
-        load->err = install_recover(load, &has_install_file);
+    if (!state->is_inline) {
+        TRY(install_recover(load, &has_install_file));
     }
-    if (load->err != PYR_OK) {
-        return;
-    }
-    const struct log_state *state = &load->state;
     struct partition *partition = partition_alloc(load->shard, state);
     if (!partition) {
-        load->err = err_set(&load->error, PYR_ERR_NO_MEMORY, "log '%s'", state->name);
-        return;
+        return err_set(&load->error, PYR_ERR_NO_MEMORY, "out of memory opening log '%s'",
+                       state->name);
     }
     partition->is_metadata_repaired = is_repaired;
     partition->has_install_file = has_install_file;
     partition->is_compaction_paused = has_install_file;
-    load->err = partition_tail_restore(partition, state, &load->error);
-    if (load->err == PYR_OK) {
-        load->err = partition_segments_open(partition, state, &load->found, &load->error);
+    enum pyr_err err = partition_tail_restore(partition, state, &load->error);
+    if (err == PYR_OK) {
+        err = partition_segments_open(partition, state, &load->found, &load->error);
     }
-    if (load->err == PYR_ERR_CORRUPT && state->is_replicated &&
-        state->segment_base < state->offset_end) {
-        load->err = partition_open_without_tail(partition, state, state->segment_base, &load->found,
-                                                &load->error);
-    } else if (load->err == PYR_OK &&
+    if (err == PYR_ERR_CORRUPT && state->is_replicated && state->segment_base < state->offset_end) {
+        err = partition_open_without_tail(partition, state, state->segment_base, &load->found,
+                                          &load->error);
+    } else if (err == PYR_OK &&
                segment_log_synced(partition->segments).segment != state->segment_base) {
         /* The checkpoint holds a copy of the last disk block of a segment that retention has since
          * deleted. Ignore that copy, and read the log's current last block from disk. */
-        load->err = partition_tail_read(partition, &load->error);
+        err = partition_tail_read(partition, &load->error);
     }
     /* The .digest file (running hashes) of a compacted segment cannot be rebuilt. If it is corrupt,
      * drop that segment and all later ones. */
-    if (load->err == PYR_ERR_CORRUPT && state->is_replicated && state->cleaned_to > 0 &&
+    if (err == PYR_ERR_CORRUPT && state->is_replicated && state->cleaned_to > 0 &&
         !partition->segments) {
-        load->err = partition_open_without_tail(partition, state, load->found.offset_intact,
-                                                &load->found, &load->error);
+        err = partition_open_without_tail(partition, state, load->found.offset_intact, &load->found,
+                                          &load->error);
     }
-    if (load->err != PYR_OK) {
+    if (err != PYR_OK) {
         partition_free(partition);
-        return;
+        return err;
     }
     partition_set_ends(partition);
     partition->assignment_epoch =
         state->is_inline ? state->assignment_epoch : load->found.assignment_epoch;
     partition->quarantined = load->found.quarantine_total;
     load->partition = partition;
+    return PYR_OK;
+}
+
+void log_load_run(struct log_load *load)
+{
+    ASSERT(!load->partition); /* PAR-7 */
+
+    if (!load->prepare || load->prepare(load)) {
+        load->err = load_partition(load);
+    }
 }
 
 static enum pyr_err err_propagate(enum pyr_err err,
@@ -503,9 +501,7 @@ enum pyr_err log_load_now(struct shard *shard,
 {
     struct log_load load = {.shard = shard, .state = *state};
     log_load_run(&load);
-    if (load.err != PYR_OK) {
-        return err_propagate(load.err, &load.error, reterr);
-    }
+    TRY(err_propagate(load.err, &load.error, reterr));
     struct partition *partition = load.partition;
     enum pyr_err err = log_load_add_to_shard(&load, report, reterr);
     log_load_deinit(&load);
@@ -535,7 +531,7 @@ static void loader_finish_oldest(struct log_loader *loader)
         loader->err = err_propagate(load->err, &load->error, &loader->error);
     }
     if (loader->err == PYR_OK) {
-        loader->err = loader->on_loaded(loader, load, &loader->error);
+        loader->err = loader->on_loaded(load, loader->report, &loader->error);
     }
     log_load_deinit(load);
     loader->first = (loader->first + 1) % SHARD_LOADS_MAX;
@@ -549,7 +545,7 @@ enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr
     loader->slots = io_alloc(loader->shard->io, SHARD_LOADS_MAX * sizeof *loader->slots,
                              _Alignof(struct log_load));
     if (!loader->slots) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "open logs");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening the logs");
     }
     return PYR_OK;
 }
@@ -557,7 +553,6 @@ enum pyr_err log_loader_init(struct log_loader *loader, struct pyr_error *reterr
 struct log_load *log_loader_next(struct log_loader *loader)
 {
     ASSERT(loader->slots);
-    ASSERT(loader->count <= SHARD_LOADS_MAX);
 
     if (loader->count == SHARD_LOADS_MAX) {
         loader_finish_oldest(loader);

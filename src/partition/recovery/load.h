@@ -52,8 +52,8 @@ struct log_loader {
     struct shard_report *report;
     /* Called on the shard's thread for each log that opened successfully, in the order requested.
      * To keep the log, call log_load_add_to_shard(); otherwise the loader closes it. */
-    enum pyr_err (*on_loaded)(struct log_loader *loader,
-                              struct log_load *load,
+    enum pyr_err (*on_loaded)(struct log_load *load,
+                              struct shard_report *report,
                               struct pyr_error *reterr);
     struct log_load *slots; /* A ring of SHARD_LOADS_MAX. */
     uint32_t first;

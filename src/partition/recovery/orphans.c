@@ -23,10 +23,9 @@ static bool name_is_reserved(const char *name)
     return strcmp(name, "wal") == 0 || strcmp(name, DIR_QUARANTINE_NAME) == 0;
 }
 
-/* Return whether the directory entry @name maps to this shard. */
-static bool name_is_ours(const struct shard *shard, const char *name)
+static bool is_missing_or_invalid(enum pyr_err err)
 {
-    return dir_shard_of(name, shard->dir->shards) == shard->options.index;
+    return err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT || err == PYR_ERR_FOREIGN;
 }
 
 enum pyr_err dir_has_segments(struct io *io,
@@ -59,12 +58,8 @@ static enum pyr_err dir_has_state(struct io *io,
     struct log_state state;
     enum pyr_err err = deleted_state_read(io, path, id, &body, &state, reterr);
     io_free(io, body.data);
-    bool has_none = err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT || err == PYR_ERR_FOREIGN;
-    if (err != PYR_OK && !has_none) {
-        return err;
-    }
-    *ret_has = !has_none;
-    return PYR_OK;
+    *ret_has = err == PYR_OK;
+    return is_missing_or_invalid(err) ? PYR_OK : err;
 }
 
 /* Inspect a log directory that the checkpoint does not list, and return whether to open it now.
@@ -81,7 +76,7 @@ static bool orphan_inspect(struct log_load *load)
     dir_path(load->shard->dir, orphan->name, path);
     struct segment_metadata metadata;
     enum pyr_err err = segment_log_identify(io, path, &metadata, error);
-    if (err == PYR_ERR_NOT_FOUND || err == PYR_ERR_CORRUPT || err == PYR_ERR_FOREIGN) {
+    if (is_missing_or_invalid(err)) {
         orphan->is_invalid = true;
         return false;
     }
@@ -99,22 +94,24 @@ static bool orphan_inspect(struct log_load *load)
 }
 
 /* Quarantine an invalid or duplicate orphan, and add an empty one. The others come later. */
-static enum pyr_err orphan_on_loaded(struct log_loader *loader,
-                                     struct log_load *load,
+static enum pyr_err orphan_on_loaded(struct log_load *load,
+                                     struct shard_report *report,
                                      struct pyr_error *reterr)
 {
     struct shard_orphan *orphan = load->ctx;
     struct shard *shard = load->shard;
     ASSERT(!orphan->is_known);
-    ASSERT(load->err == PYR_OK);
     struct partition *partition = load->partition;
     bool is_copy = partition && logs_find(shard, &orphan->id); /* PAR-6 */
     orphan->is_known = orphan->is_invalid || partition;
     if (orphan->is_invalid || is_copy) {
-        loader->report->quarantined++;
+        report->quarantined++;
         return dir_quarantine(shard->dir, orphan->name, reterr);
     }
-    return partition ? log_load_add_to_shard(load, loader->report, reterr) : PYR_OK;
+    if (partition) {
+        TRY(log_load_add_to_shard(load, report, reterr));
+    }
+    return PYR_OK;
 }
 
 /* Open @orphan from its deleted.state file, or quarantine it if another log has its id. */
@@ -123,9 +120,6 @@ static enum pyr_err orphan_restore(struct shard *shard,
                                    struct shard_report *report,
                                    struct pyr_error *reterr)
 {
-    ASSERT(orphan->has_state);
-    ASSERT(!orphan->is_known);
-
     orphan->is_known = true;
     if (logs_find(shard, &orphan->id)) { /* PAR-6 */
         report->quarantined++;
@@ -165,23 +159,32 @@ static bool orphan_start(struct log_loader *loader, const char *name)
     return true;
 }
 
-/* Start inspecting those @entries that may be log directories missing from the checkpoint. */
-static void orphans_start(struct log_loader *loader, const struct io_entries *entries)
+/* Inspect those @entries that may be log directories missing from the checkpoint. */
+static enum pyr_err orphans_inspect(struct shard *shard,
+                                    const struct io_entries *entries,
+                                    struct shard_report *report,
+                                    struct pyr_error *reterr)
 {
-    struct shard *shard = loader->shard;
-    bool is_ok = true;
-    for (size_t index = 0; is_ok && index < entries->count; index++) {
+    size_t bytes = (entries->count + 1) * sizeof *shard->orphans.rows;
+    shard->orphans.rows = io_alloc(shard->io, bytes, _Alignof(struct shard_orphan));
+    if (!shard->orphans.rows) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory listing '%s'", shard->dir->path);
+    }
+    struct log_loader loader = {.shard = shard, .report = report, .on_loaded = orphan_on_loaded};
+    TRY(log_loader_init(&loader, reterr));
+    for (size_t index = 0; index < entries->count; index++) {
         const struct io_entry *entry = &entries->rows[index];
         char name[LOG_NAME_BYTES_MAX];
         struct log_id id;
         bool is_candidate = entry->kind == IO_KIND_DIR && !name_is_reserved(entry->name) &&
                             !deleted_name_parse(entry->name, name, &id) &&
-                            name_is_ours(shard, entry->name) &&
+                            dir_shard_of(entry->name, shard->dir->shards) == shard->options.index &&
                             !logs_find_by_name(shard, entry->name);
-        if (is_candidate) {
-            is_ok = orphan_start(loader, entry->name);
+        if (is_candidate && !orphan_start(&loader, entry->name)) {
+            break;
         }
     }
+    return log_loader_finish(&loader, reterr);
 }
 
 enum pyr_err orphans_find(struct shard *shard,
@@ -192,28 +195,16 @@ enum pyr_err orphans_find(struct shard *shard,
 
     struct io_entries entries;
     TRY(io_dir_list(shard->io, shard->dir->path, &entries, reterr));
-    enum pyr_err err = PYR_OK;
-    size_t bytes = (entries.count + 1) * sizeof *shard->orphans.rows;
-    shard->orphans.rows = io_alloc(shard->io, bytes, _Alignof(struct shard_orphan));
-    if (!shard->orphans.rows) {
-        err = err_set(reterr, PYR_ERR_NO_MEMORY, "list directory '%s'", shard->dir->path);
-    }
-    struct log_loader loader = {.shard = shard, .report = report, .on_loaded = orphan_on_loaded};
-    if (err == PYR_OK) {
-        err = log_loader_init(&loader, reterr);
-    }
-    if (err == PYR_OK) {
-        orphans_start(&loader, &entries);
-        err = log_loader_finish(&loader, reterr);
-    }
-    for (size_t index = 0; err == PYR_OK && index < shard->orphans.count; index++) {
+    enum pyr_err err = orphans_inspect(shard, &entries, report, reterr);
+    io_entries_free(shard->io, &entries);
+    TRY(err);
+    for (size_t index = 0; index < shard->orphans.count; index++) {
         struct shard_orphan *orphan = &shard->orphans.rows[index];
         if (orphan->has_state && !orphan->is_known) {
-            err = orphan_restore(shard, orphan, report, reterr);
+            TRY(orphan_restore(shard, orphan, report, reterr));
         }
     }
-    io_entries_free(shard->io, &entries);
-    return err;
+    return PYR_OK;
 }
 
 enum pyr_err orphans_add(struct shard *shard,

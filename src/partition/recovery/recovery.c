@@ -22,7 +22,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -42,18 +41,17 @@
  * in the cache rather than move to segment files (PAR-9). During WAL replay they may exceed the
  * limit, if the cache was larger before the restart or if their commit is recorded much later in
  * the WAL. */
-static uint8_t *cache_reserve_forced(struct partition *partition,
-                                     size_t bytes,
-                                     enum pyr_err *ret_err)
+static enum pyr_err cache_reserve_forced(struct partition *partition,
+                                         size_t bytes,
+                                         struct bytes_mut *ret_space)
 {
     struct cache *cache = &partition->shard->cache;
-    size_t space_bytes = 0;
-    uint8_t *space = cache_reserve(cache, &partition->cached, bytes, &space_bytes, ret_err);
-    while (!space && *ret_err == PYR_ERR_BUSY && cache->bytes_max < UINT64_MAX / 2) {
+    enum pyr_err err = cache_reserve(cache, &partition->cached, bytes, ret_space);
+    while (err == PYR_ERR_BUSY && cache->bytes_max < UINT64_MAX / 2) {
         cache->bytes_max += bytes + CACHE_CHUNK_BYTES_MIN;
-        space = cache_reserve(cache, &partition->cached, bytes, &space_bytes, ret_err);
+        err = cache_reserve(cache, &partition->cached, bytes, ret_space);
     }
-    return space;
+    return err;
 }
 
 /* Copy the next @batch of @partition into the reserved @space. */
@@ -62,7 +60,6 @@ static void recover_batch(struct partition *partition, struct bytes batch, uint8
     struct shard *shard = partition->shard;
     struct batch_header header = batch_header_of(batch);
     ASSERT(cache_is_reserved(&partition->cached));
-
     ASSERT(header.bytes == batch.count);
 
     memcpy(space, batch.data, batch.count);
@@ -87,26 +84,24 @@ static enum pyr_err recover_cache(struct partition *partition,
                                   struct pyr_error *reterr)
 {
     struct shard *shard = partition->shard;
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
-    uint8_t *space =
-        cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
-    while (!space && err == PYR_ERR_BUSY && dirty_first(shard)) {
+    struct bytes_mut space;
+    enum pyr_err err = cache_reserve(&shard->cache, &partition->cached, batch.count, &space);
+    while (err == PYR_ERR_BUSY && dirty_first(shard)) {
         enum pyr_err flush_err = flush_now(shard, dirty_first(shard), reterr);
         if (flush_err == PYR_ERR_DISK_FULL) {
             break;
         }
         TRY(flush_err);
-        space = cache_reserve(&shard->cache, &partition->cached, batch.count, &space_bytes, &err);
+        err = cache_reserve(&shard->cache, &partition->cached, batch.count, &space);
     }
-    if (!space && err == PYR_ERR_BUSY) {
-        space = cache_reserve_forced(partition, batch.count, &err);
+    if (err == PYR_ERR_BUSY) {
+        err = cache_reserve_forced(partition, batch.count, &space);
     }
-    if (!space) {
+    if (err != PYR_OK) {
         return err_set(reterr, err, "log '%s': out of memory while replaying the WAL",
                        partition->name);
     }
-    recover_batch(partition, batch, space);
+    recover_batch(partition, batch, space.data);
     return PYR_OK;
 }
 
@@ -134,12 +129,13 @@ enum pyr_err recovery_load_uncommitted(struct partition *partition,
                            "%" PRId64,
                            partition->name, partition->offset_end);
         }
-        uint8_t *space = cache_reserve_forced(partition, header.bytes, &err);
-        if (!space) {
+        struct bytes_mut space;
+        err = cache_reserve_forced(partition, header.bytes, &space);
+        if (err != PYR_OK) {
             return err_set(reterr, err, "log '%s': out of memory for uncommitted batches",
                            partition->name);
         }
-        recover_batch(partition, (struct bytes){batches.data, header.bytes}, space);
+        recover_batch(partition, (struct bytes){batches.data, header.bytes}, space.data);
         batches = bytes_after(batches, header.bytes);
     }
     return PYR_OK;
@@ -161,15 +157,6 @@ static enum pyr_err entry_check_shard(const struct shard *shard,
                        shard->options.index, state->name, owner); /* RSH-3 */
     }
     return PYR_OK;
-}
-
-static enum pyr_err entry_on_loaded(struct log_loader *loader,
-                                    struct log_load *load,
-                                    struct pyr_error *reterr)
-{
-    ASSERT(load->shard == loader->shard);
-
-    return log_load_add_to_shard(load, loader->report, reterr);
 }
 
 /* Open the @count logs that are listed in the checkpoint body @body. */
@@ -208,7 +195,9 @@ static enum pyr_err recover_checkpoint(struct shard *shard,
         return PYR_OK;
     }
     uint32_t count = 0;
-    struct log_loader loader = {.shard = shard, .report = report, .on_loaded = entry_on_loaded};
+    struct log_loader loader = {.shard = shard,
+                                .report = report,
+                                .on_loaded = log_load_add_to_shard};
     TRY(checkpoint_header_decode(body, &count, reterr));
     TRY(log_loader_init(&loader, reterr));
     enum pyr_err err = open_checkpoint_logs(&loader, body, count, reterr);

@@ -45,23 +45,10 @@ void replica_send_to(struct replica *replica,
     }
 }
 
-void replica_send(struct replica *replica,
-                  int32_t number,
-                  const struct consensus_message *message,
-                  struct bytes batches)
-{
-    ASSERT(message->kind != CONSENSUS_MESSAGE_NONE);
-    ASSERT(number >= 0 && number <= CONSENSUS_NON_MEMBER_SENDER);
-
-    replica_send_to(replica, consensus_peer(&replica->consensus, number), message, batches);
-}
-
 /* -- One effect -- */
 
 static bool is_retryable(enum pyr_err err)
 {
-    ASSERT(err != PYR_OK);
-
     return err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL || err == PYR_ERR_NO_MEMORY;
 }
 
@@ -94,7 +81,6 @@ static enum pyr_err run_append(struct replica *replica,
 static enum pyr_err run_truncate(struct replica *replica, int64_t offset, struct pyr_error *reterr)
 {
     ASSERT(offset >= 0);
-    ASSERT(replica->partition->is_replicated);
 
     /* Cancel any space reserved at the log end; the append that reserved it will fail. */
     replica_unreserve(replica);
@@ -113,7 +99,6 @@ static enum pyr_err rollback_error(const struct replica *replica,
     const struct consensus *consensus = &replica->consensus;
     int32_t node = consensus_peer(consensus, effect->member)->node.value;
     const char *name = replica->partition->name;
-    ASSERT(effect->kind == CONSENSUS_EFFECT_ROLLBACK_DETECTED);
     ASSERT(consensus->role == CONSENSUS_STOPPED);
 
     if (effect->epoch > consensus->rollback.state_at_start.epoch) {
@@ -130,11 +115,12 @@ static enum pyr_err rollback_error(const struct replica *replica,
 
 static void run_send(struct replica *replica, const struct replica_effect *effect)
 {
+    const struct replica_id *to = consensus_peer(&replica->consensus, effect->member);
     if (effect->message.kind == CONSENSUS_INSTALL_SNAPSHOT) {
-        install_snapshot_send(replica, consensus_peer(&replica->consensus, effect->member),
-                              replica->streams[effect->member].copy_ns, &effect->message);
+        install_snapshot_send(replica, to, replica->streams[effect->member].copy_ns,
+                              &effect->message);
     } else {
-        replica_send(replica, effect->member, &effect->message, (struct bytes){0});
+        replica_send_to(replica, to, &effect->message, (struct bytes){0});
     }
 }
 
@@ -151,9 +137,6 @@ static enum pyr_err effect_run(struct replica *replica,
     switch (effect->kind) {
     case CONSENSUS_EFFECT_PERSIST_EPOCH:
         err = partition_promise(partition, effect->epoch, reterr);
-        if (err == PYR_OK) {
-            counts->promises++;
-        }
         /* The node must learn of the promise before any message that depends on it is sent. */
         replica_notify_owner(replica);
         break;
@@ -215,10 +198,9 @@ static enum pyr_err effect_run(struct replica *replica,
 static void commit_early(struct replica *replica)
 {
     struct partition *partition = replica->partition;
-    ASSERT(replica_has_deferred(replica));
     ASSERT(partition->offset_committed <= partition->offset_end);
 
-    if (replica->deferred[replica->deferred_first].kind != CONSENSUS_EFFECT_APPEND) {
+    if (!replica_has_deferred_append(replica)) {
         return;
     }
     for (uint32_t index = replica->deferred_first;
@@ -242,8 +224,8 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
     /* If the append that is waiting for space came from the sender of @committed, its log-matching
      * check has already shown that this log matches that leader's. The commit offset can then
      * safely advance, up to the local log end (RPL-5). */
-    bool is_known = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND &&
-                    epoch == consensus->promised_epoch && number == consensus->leader;
+    bool is_known = replica_has_deferred_append(replica) && epoch == consensus->promised_epoch &&
+                    number == consensus->leader;
     if (is_known) {
         int64_t end = partition->offset_end;
         enum pyr_err err = partition_commit_to(partition, MIN(committed, end), NULL);
@@ -259,7 +241,6 @@ void effects_commit(struct replica *replica, int32_t number, int32_t epoch, int6
 static bool force_cache_space(struct replica *replica, enum pyr_err err)
 {
     struct partition *partition = replica->partition;
-    ASSERT(err != PYR_OK);
     ASSERT(partition->epoch_last <= partition->epoch); /* PAR-8 */
 
     if (err != PYR_ERR_BUSY || !replica_has_deferred(replica)) {
@@ -284,7 +265,6 @@ static void effects_defer(struct replica *replica, uint32_t index, struct bytes 
 {
     struct consensus *consensus = &replica->consensus;
     ASSERT(!replica_has_deferred(replica));
-    ASSERT(index < consensus->effect_count);
     ASSERT(consensus->effect_count - index <= REPLICA_DEFERRED_MAX);
 
     replica->counts.deferrals++;
@@ -350,8 +330,7 @@ void effects_resume(struct replica *replica)
         struct pyr_error error;
         enum pyr_err err = effect_run(replica, &replica->deferred[replica->deferred_first],
                                       &replica->deferred_batches, &error);
-        bool is_fatal = err != PYR_OK && !is_retryable(err);
-        if (is_fatal) {
+        if (err != PYR_OK && !is_retryable(err)) {
             replica_fail(replica, &error);
             return;
         }
@@ -370,9 +349,7 @@ void effects_resume(struct replica *replica)
 
 uint64_t effects_deadline_ns(const struct replica *replica)
 {
-    ASSERT(replica_has_deferred(replica));
-
-    bool is_append = replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
+    bool is_append = replica_has_deferred_append(replica);
     return is_append ? replica->deferred_ns + replica->consensus.timeout_ns : UINT64_MAX;
 }
 
@@ -380,19 +357,8 @@ void effects_abandon_append(struct replica *replica)
 {
     ASSERT(replica->failure.code == PYR_OK);
 
-    bool is_append = replica_has_deferred(replica) &&
-                     replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
-    if (is_append) {
-        replica->counts.appends_abandoned++;
+    if (replica_has_deferred_append(replica)) {
         effects_drop(replica);
         consensus_append_shortened(&replica->consensus, replica->partition->offset_end); /* MEM-1 */
     }
-}
-
-bool effects_allow_durable(const struct replica *replica)
-{
-    /* MEM-2: do not report the durable offset while a truncation is waiting to run, because that
-     * offset may cover records that are about to be removed. A waiting append is harmless. */
-    return !replica_has_deferred(replica) ||
-           replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }

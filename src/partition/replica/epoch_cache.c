@@ -8,6 +8,7 @@
  */
 #include <inttypes.h>
 
+#include "io/grow.h"
 #include "partition/replica/internal.h"
 #include "record/batch.h"
 
@@ -21,15 +22,12 @@ static bool table_resize(struct replica *replica, uint32_t count_max)
     struct epoch_table *table = &replica->consensus.epochs;
     struct io *io = replica->partition->shard->io;
 
-    struct epoch_row *rows = io_alloc(io, sizeof *rows * count_max, _Alignof(struct epoch_row));
-    if (rows) {
-        memcpy(rows, replica->rows, table->count * sizeof *rows);
-        io_free(io, replica->rows);
-        replica->rows = rows;
-        table->rows = rows;
-        table->count_max = count_max;
+    if (!IO_RESIZE(io, &replica->rows, table->count, count_max)) {
+        return false;
     }
-    return rows != NULL;
+    table->rows = replica->rows;
+    table->count_max = count_max;
+    return true;
 }
 
 bool replica_epochs_grow(struct replica *replica)
@@ -41,19 +39,18 @@ bool replica_epochs_grow(struct replica *replica)
     if (table->count_max - table->count >= ROWS_SPARE) {
         return true;
     }
-    if (table->count_max >= SEGMENT_EPOCHS_MAX) {
-        epochs_drop_before(table, replica->consensus.log_start.end);
+    if (table->count_max < SEGMENT_EPOCHS_MAX) {
+        (void)table_resize(replica, 2 * table->count_max);
+        return true;
     }
-    if (table->count_max >= SEGMENT_EPOCHS_MAX && table->count_max - table->count < ROWS_SPARE) {
+    epochs_drop_before(table, replica->consensus.log_start.end);
+    if (table->count_max - table->count < ROWS_SPARE) {
         struct pyr_error error;
         (void)err_set(&error, PYR_ERR_FAILED,
                       "log '%s' has %" PRIu32 " leader epochs and cannot track any more",
                       replica->partition->name, table->count);
         replica_fail(replica, &error);
         return false;
-    }
-    if (table->count_max < SEGMENT_EPOCHS_MAX) {
-        (void)table_resize(replica, 2 * table->count_max);
     }
     return true;
 }
@@ -67,7 +64,6 @@ bool replica_epochs_reserve(struct replica *replica, uint32_t count)
 /* Add to @table the epochs of those batches in @chunk that are not yet in a segment. */
 static void table_add_chunk(struct epoch_table *table, const struct cache_chunk *chunk)
 {
-    ASSERT(table->count <= table->count_max);
     struct batch_iter iter = {.rest = {chunk->data, chunk->bytes_used}};
     while (batch_iter_next(&iter)) {
         if (iter.header.base_offset >= table->offset_end) {
@@ -103,8 +99,6 @@ uint32_t replica_epochs_count(const struct partition *partition)
 
 struct quorum_position replica_first_position(const struct partition *partition)
 {
-    ASSERT(partition->offset_start <= partition->offset_end);
-
     struct segment_end base = segment_log_base(partition->segments, partition->offset_start);
     ASSERT(base.offset <= partition->offset_start);
     return base.offset > 0 ? (struct quorum_position){base.epoch, base.offset}

@@ -73,32 +73,34 @@ struct replica_install {
 
 /* -- Jobs -- */
 
+static enum pyr_err run_state(struct replica_install *install)
+{
+    const struct bytes input = {install->input.data, install->input.count};
+
+    if (install->state == INSTALL_WRITING) {
+        return segment_install_write(&install->files, input, install->internal_count,
+                                     install->offset);
+    }
+    if (install->state == INSTALL_DISCARDING) {
+        segment_install_discard(&install->files);
+        return PYR_OK;
+    }
+    if (install->state == INSTALL_COMMITTING) {
+        if (!install->is_repair) { /* CMP-4 */
+            TRY(segment_file_replace(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL));
+        }
+        return segment_install_commit(&install->files);
+    }
+    struct segment_manifest manifest;
+    enum pyr_err err = segment_install_finish(install->io, install->dir, &manifest, NULL);
+    TRY(err == PYR_ERR_NOT_FOUND ? PYR_OK : err);
+    return segment_install_forget(install->io, install->dir, NULL);
+}
+
 static void job_run(struct io_job *job)
 {
     struct replica_install *install = job->ctx;
-    const struct bytes input = {install->input.data, install->input.count};
-    struct segment_manifest manifest;
-    enum pyr_err err = PYR_OK;
-
-    if (install->state == INSTALL_WRITING) {
-        err =
-            segment_install_write(&install->files, input, install->internal_count, install->offset);
-    } else if (install->state == INSTALL_DISCARDING) {
-        segment_install_discard(&install->files);
-    } else if (install->state == INSTALL_COMMITTING) {
-        if (!install->is_repair) { /* CMP-4 */
-            err = segment_file_replace(install->io, install->dir, SNAPSHOT_FILE_NAME, input, NULL);
-        }
-        if (err == PYR_OK) {
-            err = segment_install_commit(&install->files);
-        }
-    } else {
-        err = segment_install_finish(install->io, install->dir, &manifest, NULL);
-        if (err == PYR_OK || err == PYR_ERR_NOT_FOUND) {
-            err = segment_install_forget(install->io, install->dir, NULL);
-        }
-    }
-    install->err = err;
+    install->err = run_state(install);
 }
 
 static void task_start(struct replica_install *install, struct io_task task)

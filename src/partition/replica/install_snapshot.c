@@ -33,7 +33,6 @@ void install_snapshot_send(struct replica *replica,
     struct io *io = partition->shard->io;
     struct consensus_message head = *message;
     int64_t position = head.as.install_snapshot.position.end;
-    ASSERT(head.kind == CONSENSUS_INSTALL_SNAPSHOT);
 
     /* A follower that is copying segments does not need INSTALL_SNAPSHOT again until the copy has
      * finished. */
@@ -59,7 +58,6 @@ void install_snapshot_send(struct replica *replica,
     if (payload.data) {
         head.as.install_snapshot.digest = has_segments ? 0 : base.digest;
         head.as.install_snapshot.internal_count = has_segments ? 0 : base.internal_count;
-        replica->counts.snapshots_sent++;
         replica_send_to(replica, to, &head, (struct bytes){payload.data, payload.count});
         io_free(io, payload.data);
     }
@@ -71,8 +69,7 @@ static bool manifest_take(struct bytes *payload, struct segment_manifest *ret_ma
     if (!segment_manifest_decode(*payload, ret_manifest)) {
         return false;
     }
-    size_t bytes = ret_manifest->data.count;
-    *payload = bytes_after(*payload, bytes);
+    *payload = bytes_after(*payload, ret_manifest->data.count);
     return true;
 }
 
@@ -81,16 +78,15 @@ enum pyr_err install_snapshot_check(const struct replica *replica,
                                     struct pyr_error *reterr)
 {
     const struct consensus_install_snapshot *head = &msg->message.as.install_snapshot;
-    struct snapshot_info position = {0};
+    struct snapshot_info info = {0};
     struct segment_manifest manifest;
     struct bytes payload = msg->batches;
-    ASSERT(msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT);
 
     bool is_matching =
         !manifest_take(&payload, &manifest) ||
         (manifest.end.offset == head->position.end && manifest.end.epoch == head->position.epoch);
-    enum pyr_err err = partition_state_inspect(payload, &replica->partition->id, &position);
-    if (err == PYR_OK && is_matching && position.position.end >= head->position.end &&
+    enum pyr_err err = partition_state_inspect(payload, &replica->partition->id, &info);
+    if (err == PYR_OK && is_matching && info.position.end >= head->position.end &&
         head->internal_count >= 0 && head->internal_count <= head->position.end) {
         return PYR_OK;
     }
@@ -158,7 +154,9 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     uint64_t records = 0;
     if (!has_segments || !install_is_committing(replica)) {
         TRY(reset_check(replica, has_segments, reterr));
-        TRY(config_reset_check(replica, &info, reterr));
+        if (info.has_members) {
+            TRY(config_reserve(replica, &info.members, reterr));
+        }
         TRY(quarantine_tail(replica, partition->offset_committed, &records, reterr));
         if (has_segments && install_commit(replica, payload)) {
             replica_snapshot_await(replica, info.position);
@@ -173,6 +171,9 @@ enum pyr_err install_snapshot_apply(struct replica *replica,
     }
     replica->counts.records_quarantined += records;
     replica->quarantined_end = 0;
-    config_reset(replica, &info);
+    ASSERT(replica->membership.is_known);
+    ASSERT(info.position.end >= partition->offset_end);
+    membership_reset(&replica->membership, info.has_members ? &info.members : NULL,
+                     info.position.end);
     return PYR_OK;
 }

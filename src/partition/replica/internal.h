@@ -168,9 +168,11 @@ struct replica {
 
 /* -- replica.c -- */
 
-/** Pass @event to the core and carry out the actions that it requests. @batches are the payload of
- * the event's message. */
-void replica_dispatch(struct replica *replica, struct consensus_event event, struct bytes batches);
+/** Pass @event to the core and carry out the actions that it requests. */
+void replica_dispatch(struct replica *replica, struct consensus_event event);
+
+/** Like replica_dispatch(), for the message @msg and its batches. */
+void replica_dispatch_message(struct replica *replica, const struct peer_msg *msg);
 
 /** Report the leader's log end and the newest configuration to the core. */
 void replica_sync_core(struct replica *replica);
@@ -202,6 +204,13 @@ static inline uint64_t replica_now_ns(const struct replica *replica)
 static inline bool replica_has_deferred(const struct replica *replica)
 {
     return replica->deferred_count > 0;
+}
+
+/** Return whether the first deferred effect is an append. */
+static inline bool replica_has_deferred_append(const struct replica *replica)
+{
+    return replica_has_deferred(replica) &&
+           replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
 }
 
 /** Return whether the core can accept an event now. If not, callers drop events that are safe to
@@ -283,15 +292,10 @@ struct consensus_event config_event(struct replica *replica);
  * core asks again. */
 void config_finish_change(struct replica *replica);
 
-/** Allocate memory for the configuration of the snapshot @cursor. Call this before emptying the log
- * to install that snapshot. Returns PYR_ERR_BUSY if out of memory. */
-MUST_CHECK enum pyr_err config_reset_check(struct replica *replica,
-                                           const struct snapshot_info *cursor,
-                                           struct pyr_error *reterr);
-
-/** After the log was emptied to install a snapshot, adopt the configuration of that snapshot,
- * @cursor. */
-void config_reset(struct replica *replica, const struct snapshot_info *cursor);
+/** Allocate what adopting the configuration @row needs. Returns PYR_ERR_BUSY if out of memory. */
+MUST_CHECK enum pyr_err config_reserve(struct replica *replica,
+                                       const struct membership_row *row,
+                                       struct pyr_error *reterr);
 
 /* -- effects.c -- */
 
@@ -314,21 +318,11 @@ void effects_abandon_append(struct replica *replica);
 /** Discard the deferred effects. */
 void effects_drop(struct replica *replica);
 
-/** Return whether the durable offset may be reported to the core now. It must not cover records
- * that are about to be truncated (MEM-2). */
-bool effects_allow_durable(const struct replica *replica);
-
 /** Send @message with @batches to @to, which need not be a known peer. */
 void replica_send_to(struct replica *replica,
                      const struct replica_id *to,
                      const struct consensus_message *message,
                      struct bytes batches);
-
-/** Send @message to peer number @number, with @batches. */
-void replica_send(struct replica *replica,
-                  int32_t number,
-                  const struct consensus_message *message,
-                  struct bytes batches);
 
 /* -- replicator.c -- */
 
@@ -540,9 +534,9 @@ int64_t replica_replay_start(const struct replica *replica);
 /** Return whether a durable snapshot covers @offset. If not, start writing one if possible. */
 bool replica_snapshot_covers(struct replica *replica, int64_t offset);
 
-/** Record that the snapshot on disk is at position @cursor, beyond the end of the local log. The
- * replica cannot load the snapshot until its log has caught up to @cursor. */
-void replica_snapshot_await(struct replica *replica, struct quorum_position cursor);
+/** Record that the snapshot on disk is at @position, beyond the end of the local log. The
+ * replica cannot load the snapshot until its log has caught up to @position. */
+void replica_snapshot_await(struct replica *replica, struct quorum_position position);
 
 /** Rebuild the state derived from the log (such as producer sequences), from the snapshot or the
  * log start. Returns false while a read is in progress; call again then. On failure the state is

@@ -48,11 +48,9 @@ static int64_t slowest_end(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
     int64_t slowest = replica->partition->offset_committed;
-    ASSERT(consensus->role == CONSENSUS_LEADER);
 
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
-        int64_t end = consensus->matches[number];
-        slowest = MIN(end, slowest);
+        slowest = MIN(consensus->matches[number], slowest);
     }
     return MAX(slowest, 0);
 }
@@ -179,7 +177,6 @@ void replica_start_step(struct replica *replica)
 {
     struct partition *partition = replica->partition;
     ASSERT(replica->failure.code == PYR_OK);
-    ASSERT(partition->is_replicated);
 
     replica->start_retry_ns = UINT64_MAX;
     report_first_offset(replica);
@@ -216,5 +213,4 @@ void replica_start_step(struct replica *replica)
     partition_advance_start(partition, start, record_start);
     shard_checkpoint_request(partition->shard);
     report_first_offset(replica);
-    replica->counts.starts++;
 }

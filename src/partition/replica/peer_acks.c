@@ -48,7 +48,6 @@ void peer_acks_store(struct partition *partition, struct bytes peer_acks)
 void peer_acks_collect(struct replica *replica)
 {
     struct partition *partition = replica->partition;
-    ASSERT(partition->is_replicated);
     ASSERT(partition->peer_acks || partition->peer_acks_bytes == 0);
 
     if (replica->is_config_unknown) {

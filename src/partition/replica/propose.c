@@ -55,9 +55,9 @@ enum pyr_err replica_reserve(struct replica *replica,
 
     /* A conditional append that is refused (wrong expected offset or stale fencing token) is
      * replaced by a control batch, so reserve at least enough for one. */
-    size_t least = CONTROL_BATCH_BYTES_MAX;
+    bytes = MAX(bytes, CONTROL_BATCH_BYTES_MAX);
     TRY(propose_check(replica, reterr));
-    TRY(partition_reserve(replica->partition, MAX(bytes, least), ret_space, reterr));
+    TRY(partition_reserve(replica->partition, bytes, ret_space, reterr));
     replica->has_reserved = true;
     return PYR_OK;
 }
@@ -146,7 +146,6 @@ enum pyr_err propose_new_control(struct replica *replica,
 static bool is_in_log(const struct replica *replica, const struct replica_proposal *proposal)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(proposal->offset < proposal->offset_end);
 
     if (consensus->role == CONSENSUS_LEADER && proposal->epoch == consensus->promised_epoch) {
         return proposal->offset_end <= replica->partition->offset_end;

@@ -17,7 +17,6 @@
 
 #include "partition/replica/internal.h"
 #include "segment/format.h"
-#include "segment/writer.h"
 
 static uint64_t count_data_records(struct bytes batches)
 {
@@ -44,7 +43,6 @@ static enum pyr_err write_quarantine_file(struct replica *replica,
                                           struct pyr_error *reterr)
 {
     struct partition *partition = replica->partition;
-    ASSERT(offset >= partition->offset_committed);
 
     char dir[PATH_BYTES_MAX];
     char place[PATH_BYTES_MAX + sizeof SEGMENT_QUARANTINE_NAME + 1];

@@ -70,7 +70,8 @@ static void read_send_requests(struct replica *replica, struct replica_read *rea
         replica_now_ns(replica) + (skipped != 0 ? ASK_ALL_AFTER_NS : consensus->timeout_ns / 4);
     for (int32_t number = 0; number < consensus->set.member_count; number++) {
         if ((voters >> number & 1) != 0) {
-            replica_send(replica, number, &request, (struct bytes){0});
+            replica_send_to(replica, consensus_peer(consensus, number), &request,
+                            (struct bytes){0});
         }
     }
 }

@@ -41,7 +41,6 @@ static void note_catch_up_target(struct partition *partition,
                                  const struct consensus_message *message)
 {
     const struct consensus_batches *declared = &message->as.batches;
-    ASSERT(partition->is_replicated);
 
     if (message->kind == CONSENSUS_APPEND && declared->offset_end > declared->before.end) {
         partition->offset_awaited =
@@ -81,18 +80,13 @@ static enum pyr_err msg_dispatch(struct replica *replica,
      * log. */
     bool has_own = msg->message.kind == CONSENSUS_INSTALL_SNAPSHOT ||
                    msg->message.kind == CONSENSUS_REPAIR_RESPONSE;
-    if (!has_own && config_admit(replica, msg->batches, reterr) != PYR_OK) {
-        replica->counts.msgs_busy++;
-        return PYR_ERR_BUSY;
+    if (!has_own) {
+        TRY(config_admit(replica, msg->batches, reterr));
     }
     note_catch_up_target(replica->partition, &msg->message);
     note_follower_is_up(replica, msg);
     replica_read_on_response(replica, msg);
-    replica_dispatch(replica,
-                     (struct consensus_event){.kind = CONSENSUS_EVENT_MESSAGE,
-                                              .from = &msg->envelope,
-                                              .message = &msg->message},
-                     msg->batches);
+    replica_dispatch_message(replica, msg);
     replica_after_event(replica);
     return PYR_OK;
 }
@@ -149,8 +143,7 @@ enum pyr_err replica_receive(struct replica *replica,
         replica_poll_heartbeats(replica);
     }
     TRY(replica_health(replica, reterr));
-    if ((replica_has_deferred(replica) || replica->is_stopping)) {
-        replica->counts.msgs_busy++;
+    if (replica_has_deferred(replica) || replica->is_stopping) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for cache or WAL space",
                        replica->partition->name);
     }

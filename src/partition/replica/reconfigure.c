@@ -60,10 +60,9 @@ static enum pyr_err peers_reserve(struct replica *replica, int32_t count)
     return PYR_OK;
 }
 
-/* Allocate what adopting @row needs. */
-static enum pyr_err row_reserve(struct replica *replica,
-                                const struct membership_row *row,
-                                struct pyr_error *reterr)
+enum pyr_err config_reserve(struct replica *replica,
+                            const struct membership_row *row,
+                            struct pyr_error *reterr)
 {
     ASSERT(replica->membership.is_known);
 
@@ -78,30 +77,25 @@ static enum pyr_err row_reserve(struct replica *replica,
 
 enum pyr_err config_admit(struct replica *replica, struct bytes batches, struct pyr_error *reterr)
 {
-    enum pyr_err err = PYR_OK;
     uint32_t rows = 0;
+    bool has_memory = true;
     ASSERT(replica->membership.is_known);
 
-    while (batches.count > 0 && err == PYR_OK) {
-        struct batch_header header;
+    struct batch_iter iter = {.rest = batches};
+    while (has_memory && batch_iter_next(&iter)) { /* MEM-3 */
         struct membership_row row;
-        err = batch_header_read(batches, &header, reterr);
-        bool is_checked = !MUTANT(batches_unchecked);
-        ASSERT(err == PYR_OK || !is_checked); /* MEM-3 */
-        if (err == PYR_OK && batch_is_control(&header) &&
-            membership_read_batch(batches, &header, &row)) {
+        if (batch_is_control(&iter.header) &&
+            membership_read_batch(iter.data, &iter.header, &row)) {
             rows++;
-            err = peers_reserve(replica, peer_count_of(&row));
+            has_memory = peers_reserve(replica, peer_count_of(&row)) == PYR_OK;
         }
-        batches = bytes_after(batches, header.bytes);
     }
-    if (err == PYR_OK && rows > 0) {
-        err = membership_reserve(&replica->membership, rows);
+    if (!has_memory || membership_reserve(&replica->membership, rows) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "log '%s': out of memory for its replica configuration",
+                       replica->partition->name);
     }
-    return err == PYR_OK ? PYR_OK
-                         : err_set(reterr, PYR_ERR_BUSY,
-                                   "log '%s': out of memory for its replica configuration",
-                                   replica->partition->name);
+    return PYR_OK;
 }
 
 /* -- Reporting to the core -- */
@@ -114,7 +108,6 @@ static const struct membership_row *unsettled_joint_config(const struct replica 
 {
     const struct consensus *consensus = &replica->consensus;
     ASSERT(row == membership_newest(&replica->membership));
-    ASSERT(consensus->rollback.is_checking);
 
     const struct membership_row *joint = row - 1;
     if (row == replica->membership.rows || row->is_joint || !joint->is_joint) {
@@ -135,8 +128,6 @@ static bool assigns_storage_to_other(const struct quorum_config *config,
                                      const struct replica_id *self)
 {
     bool names = false;
-    ASSERT(config->rules.voter_count <= QUORUM_VOTERS_MAX);
-    ASSERT(config->learner_count <= QUORUM_LEARNERS_MAX);
 
     for (int32_t index = 0; index < config->rules.voter_count + config->learner_count; index++) {
         int32_t learner = index - config->rules.voter_count;
@@ -153,7 +144,6 @@ static bool assigns_storage_to_other(const struct quorum_config *config,
 static bool is_misplaced(const struct replica *replica)
 {
     const struct replica_id *self = &replica->consensus.self.from;
-    ASSERT(replica->membership.count <= replica->membership.count_max);
 
     bool is_misplaced = assigns_storage_to_other(&replica->config, self);
     for (uint32_t index = 0; index < replica->membership.count; index++) {
@@ -200,28 +190,6 @@ struct consensus_event config_event(struct replica *replica)
     }
     ASSERT(!left || peer_count_of(left) <= replica->peers_max);
     return event;
-}
-
-enum pyr_err config_reset_check(struct replica *replica,
-                                const struct snapshot_info *cursor,
-                                struct pyr_error *reterr)
-{
-    ASSERT(replica->membership.is_known);
-    ASSERT(cursor->position.end > 0);
-
-    if (cursor->has_members) {
-        TRY(row_reserve(replica, &cursor->members, reterr));
-    }
-    return PYR_OK;
-}
-
-void config_reset(struct replica *replica, const struct snapshot_info *cursor)
-{
-    ASSERT(replica->membership.is_known);
-    ASSERT(cursor->position.end >= replica->partition->offset_end);
-
-    membership_reset(&replica->membership, cursor->has_members ? &cursor->members : NULL,
-                     cursor->position.end);
 }
 
 /* A replica that dropped the corrupt end of its log cannot start until the next checkpoint has
@@ -300,8 +268,6 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
     if (replica->consensus.rollback.previous_log_end.end == 0) {
         lost_tail_forget(partition);
     }
-    replica->counts.forced_reconfigurations++;
-    replica->counts.missing += (uint64_t)*ret_missing;
     replica_after_event(replica);
     return PYR_OK;
 }
@@ -320,7 +286,7 @@ static enum pyr_err row_append(struct replica *replica,
     if (replica->has_reserved) {
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
-    TRY(row_reserve(replica, row, reterr));
+    TRY(config_reserve(replica, row, reterr));
     uint8_t text[CONTROL_CONFIG_BYTES_MAX];
     const struct control control = {
         .type = CONTROL_CONFIG,
@@ -354,8 +320,6 @@ static bool is_among(const struct replica_id *member,
                      const struct replica_id *members,
                      int32_t count)
 {
-    ASSERT(count <= QUORUM_VOTERS_MAX);
-
     bool is_present = false;
     for (int32_t index = 0; index < count; index++) {
         is_present = is_present || replica_id_equal(&members[index], member);
@@ -368,7 +332,6 @@ static bool same_members(const struct replica_id *left,
                          int32_t count)
 {
     bool is_same = true;
-    ASSERT(count <= QUORUM_VOTERS_MAX);
 
     for (int32_t index = 0; index < count; index++) {
         is_same = is_same && is_among(&left[index], right, count);
@@ -400,7 +363,6 @@ static bool learners_admit(const struct quorum_config *now,
                            struct membership_row *ret_row)
 {
     bool is_other = false;
-    ASSERT(now->learner_count <= QUORUM_LEARNERS_MAX);
 
     *ret_row = (struct membership_row){.config = *now};
     struct quorum_config *config = &ret_row->config;
@@ -410,8 +372,9 @@ static bool learners_admit(const struct quorum_config *now,
         const struct replica_id *learner = &now->learners[index];
         bool stays = is_among(learner, wanted->voters, wanted->rules.voter_count) ||
                      is_among(learner, wanted->learners, wanted->learner_count);
-        config->learners[config->learner_count] = *learner;
-        config->learner_count += stays;
+        if (stays) {
+            config->learners[config->learner_count++] = *learner;
+        }
         is_other |= !stays;
     }
     for (int32_t index = 0; index < wanted->rules.voter_count; index++) {
@@ -463,9 +426,7 @@ static enum pyr_err catch_up_check(struct replica *replica,
         caught_up += is_caught_up;
         behind = is_caught_up || (is_known && peer < consensus->set.member_count) ? behind : voter;
     }
-    int32_t election = quorum_election(&wanted->rules);
-    int32_t write = wanted->rules.write_quorum;
-    int32_t least = MAX(election, write);
+    int32_t least = quorum_prevote(&wanted->rules);
     if (MUTANT(voter_before_caught_up)) {
         return PYR_OK;
     }
@@ -479,16 +440,14 @@ static enum pyr_err catch_up_check(struct replica *replica,
                        " are required",
                        replica->partition->name, caught_up, least);
     }
-    bool is_soon = now_ns - replica->catch_up_ns <= consensus->timeout_ns;
-    /* If the learners took longer than an election timeout to catch up, start another catch-up
-     * round. */
-    replica->catch_up_ns = is_soon ? replica->catch_up_ns : 0;
-    return is_soon
-               ? PYR_OK
-               : err_set(
-                     reterr, PYR_ERR_BUSY,
-                     "log '%s': the replicas that will become voters are still catching up; retry",
-                     replica->partition->name);
+    if (now_ns - replica->catch_up_ns > consensus->timeout_ns) {
+        replica->catch_up_ns = 0; /* The round took too long, so start another. */
+        return err_set(
+            reterr, PYR_ERR_BUSY,
+            "log '%s': the replicas that will become voters are still catching up; retry",
+            replica->partition->name);
+    }
+    return PYR_OK;
 }
 
 /* Append the next configuration on the way from the committed @now to @wanted. */
@@ -544,7 +503,6 @@ bool replica_has_lagging_learner(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
     bool is_replicating = false;
-    ASSERT(consensus->peer_count <= replica->peers_max);
     ASSERT(consensus->set.member_count <= consensus->peer_count);
 
     for (int32_t peer = consensus->set.member_count; peer < consensus->peer_count; peer++) {

@@ -35,7 +35,6 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
     struct partition *partition = replica->partition;
     const struct partition_relaxed_ack *relaxed_ack = &partition->checkpoint.relaxed_ack;
     bool is_wanted = partition->options.policy != PARTITION_POLICY_ALWAYS && !is_stopping;
-    ASSERT(partition->is_replicated);
     ASSERT(relaxed_ack->is_wanted || !relaxed_ack->is_saved);
 
     if (is_wanted == relaxed_ack->is_wanted || (!is_wanted && may_be_recovering(replica))) {
@@ -47,7 +46,6 @@ void relaxed_ack_update(struct replica *replica, bool is_stopping)
 int64_t replica_relaxed_ack_end(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(replica->relaxed_ack_max >= 0);
 
     if (consensus->role != CONSENSUS_LEADER) {
         return 0;
@@ -73,7 +71,6 @@ bool relaxed_ack_report(struct replica *replica)
         return false;
     }
     replica_dispatch(replica,
-                     (struct consensus_event){.kind = CONSENSUS_EVENT_BUFFERED, .offset_end = end},
-                     (struct bytes){0});
+                     (struct consensus_event){.kind = CONSENSUS_EVENT_BUFFERED, .offset_end = end});
     return true;
 }

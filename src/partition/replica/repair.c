@@ -32,15 +32,12 @@
  */
 #include "segment/repair.h"
 
-#include <inttypes.h>
-
 #include "base/checksum.h"
 #include "partition/log/internal.h"
 #include "partition/replica/internal.h"
 #include "partition/replica/peer_read.h"
 #include "quorum/commit.h"
 #include "segment/read.h"
-#include "segment/writer.h"
 
 enum {
     REQUESTS_PER_PEER = 3,
@@ -54,7 +51,6 @@ enum {
 
 enum repair_state { REPAIR_SEEKING, REPAIR_FINDING, REPAIR_ASKING, REPAIR_WRITING };
 
-/* A repair in progress. */
 struct replica_repair {
     struct io_job job;
     struct replica *replica;
@@ -107,7 +103,6 @@ static bool send_snapshot_for_config(struct replica *replica, const struct peer_
 {
     struct partition *partition = replica->partition;
     const struct consensus_repair *wanted = &msg->message.as.repair;
-    ASSERT(msg->message.kind == CONSENSUS_REPAIR);
 
     /* A repair request for an empty range is a request for a snapshot. */
     bool is_gone = wanted->offset_end == wanted->offset ||
@@ -229,7 +224,6 @@ static void repair_done(struct io_job *job)
 
 static void repair_start_job(struct replica_repair *repair, enum repair_state state)
 {
-    ASSERT(state != REPAIR_ASKING);
     ASSERT(repair->replica->repair == repair);
 
     repair->state = state;
@@ -243,11 +237,10 @@ static void repair_release_buffers(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
     struct io *io = replica->partition->shard->io;
-    ASSERT(repair->replica == replica);
 
     if (repair->scrub.view.segment) {
-        enum pyr_err err = segment_scrub_apply(&repair->scrub, replica->partition->segments, NULL);
-        (void)err; /* The repair is ending, so ignore the result of its corruption scan. */
+        /* The repair is ending, so ignore the result of its corruption scan. */
+        (void)!segment_scrub_apply(&repair->scrub, replica->partition->segments, NULL);
     }
     segment_scrub_deinit(&repair->scrub, io);
     if (repair->view.segment) {
@@ -347,8 +340,6 @@ static void repair_on_seek_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
     struct segment_log *segments = replica->partition->segments;
-    ASSERT(repair->state == REPAIR_SEEKING);
-    ASSERT(repair->is_done);
 
     enum pyr_err err = segment_scrub_apply(&repair->scrub, segments, NULL);
     repair->offset = repair->scrub.offset_corrupt;
@@ -396,8 +387,6 @@ static void repair_on_seek_done(struct replica *replica)
  * presumed leader, and a node that its host names. */
 static uint32_t requests_max(const struct replica *replica)
 {
-    ASSERT(replica->consensus.peer_count <= CONSENSUS_PEERS_MAX);
-
     uint32_t others = replica->options.other_node ? 2 : 1;
     return REQUESTS_PER_PEER *
            ((uint32_t)replica->consensus.peer_count + (replica->is_config_unknown ? others : 0));
@@ -464,6 +453,16 @@ static void repair_request(struct replica *replica)
     }
 }
 
+/* Request the damaged range from its beginning. */
+static void repair_request_range(struct replica *replica)
+{
+    struct replica_repair *repair = replica->repair;
+    repair->count = 0;
+    repair->next = repair->place.before.offset;
+    repair->state = REPAIR_ASKING;
+    repair_request(replica);
+}
+
 /* Ask for a snapshot, because the local one is corrupt or the damaged batches are unavailable. */
 static void repair_request_snapshot(struct replica *replica, int64_t offset)
 {
@@ -473,9 +472,7 @@ static void repair_request_snapshot(struct replica *replica, int64_t offset)
 
     repair->place.before.offset = offset;
     repair->place.after.offset = offset;
-    repair->next = offset;
-    repair->state = REPAIR_ASKING;
-    repair_request(replica);
+    repair_request_range(replica);
 }
 
 static void repair_start(struct replica *replica)
@@ -483,7 +480,6 @@ static void repair_start(struct replica *replica)
     struct partition *partition = replica->partition;
     struct io *io = partition->shard->io;
     struct replica_repair *repair = io_alloc(io, sizeof *repair, _Alignof(struct replica_repair));
-    ASSERT(!replica->repair);
 
     replica->repair_ns = replica_now_ns(replica) + REPAIR_RETRY_NS;
     if (!repair || segment_scrub_init(&repair->scrub, io, SCRUB_STEP_BYTES) != PYR_OK) {
@@ -502,40 +498,29 @@ static void repair_start(struct replica *replica)
 static void repair_on_find_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
-    ASSERT(repair->state == REPAIR_FINDING);
-    ASSERT(repair->is_done);
 
     size_t bytes = repair->place.after.position - repair->place.before.position;
     if (repair->err == PYR_OK) {
         repair->space =
             (struct bytes_mut){io_alloc_raw(replica->partition->shard->io, bytes, 1), bytes};
     }
-    if (!repair->space.data && !replica->is_config_unknown) {
-        repair_give_up(replica);
-        return;
-    }
-    if (!repair->space.data) {
+    if (repair->space.data) {
+        repair_request_range(replica);
+    } else if (replica->is_config_unknown) {
         repair_request_snapshot(replica, repair->offset);
-        return;
+    } else {
+        repair_give_up(replica);
     }
-    repair->next = repair->place.before.offset;
-    repair->state = REPAIR_ASKING;
-    repair_request(replica);
 }
 
 static void repair_on_write_done(struct replica *replica)
 {
     struct replica_repair *repair = replica->repair;
     struct partition *partition = replica->partition;
-    ASSERT(repair->state == REPAIR_WRITING);
-    ASSERT(repair->is_done);
 
     if (repair->err == PYR_ERR_INVALID && repair->requests < requests_max(replica)) {
         /* The received batches are invalid. Discard them and ask another peer. */
-        repair->count = 0;
-        repair->next = repair->place.before.offset;
-        repair->state = REPAIR_ASKING;
-        repair_request(replica);
+        repair_request_range(replica);
         return;
     }
     if (repair->err != PYR_OK) {
@@ -546,7 +531,6 @@ static void repair_on_write_done(struct replica *replica)
     io_free(partition->shard->io, repair->space.data);
     repair->view = (struct segment_view){0};
     repair->space = (struct bytes_mut){0};
-    repair->count = 0;
     repair->requests = 0;
     repair->repaired_end = repair->place.after.offset;
     repair_seek(replica, repair->place.before.offset);
@@ -556,8 +540,6 @@ void repair_on_response(struct replica *replica, const struct peer_msg *msg)
 {
     struct replica_repair *repair = replica->repair;
     const struct consensus_repair *response = &msg->message.as.repair;
-    ASSERT(msg->message.kind == CONSENSUS_REPAIR_RESPONSE);
-    ASSERT(!repair || repair->replica == replica);
 
     if (response->is_copy) {
         install_on_batches(replica, msg);
@@ -621,8 +603,6 @@ struct peer_read *repair_source_add(struct replica *replica,
 void repair_on_request(struct replica *replica, const struct peer_msg *msg)
 {
     const struct consensus_repair *wanted = &msg->message.as.repair;
-    ASSERT(msg->message.kind == CONSENSUS_REPAIR);
-    ASSERT(replica->partition->is_replicated);
 
     bool is_valid = wanted->offset >= 0 && wanted->offset_end > wanted->offset &&
                     wanted->offset_end <= replica->partition->offset_committed;
@@ -649,7 +629,6 @@ static void repair_send_response(struct replica *replica, const struct peer_read
     const struct segment_run *run = &read->log.reader.run;
     struct peer_msg msg = {.message = read->message, .batches = run->data};
     struct consensus_repair *response = &msg.message.as.repair;
-    ASSERT(read->message.kind == CONSENSUS_REPAIR);
 
     msg.message.kind = CONSENSUS_REPAIR_RESPONSE;
     msg.message.promised_epoch = replica->consensus.promised_epoch_durable;

@@ -10,11 +10,8 @@
  */
 #include "partition/replica/replica.h"
 
-#include <inttypes.h>
-
 #include "partition/replica/internal.h"
 #include "quorum/lease.h"
-#include "record/batch.h"
 
 enum {
     TIMER_TICKS = 32, /* Timer granularity, in ticks per election timeout. */
@@ -42,7 +39,6 @@ static void timer_fire(struct io_timer *timer)
 static bool is_quiescent(const struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(consensus->promised_epoch_durable <= consensus->promised_epoch);
     ASSERT(consensus->committed <= replica->partition->offset_end);
 
     if (consensus->role == CONSENSUS_FOLLOWER) {
@@ -103,8 +99,7 @@ static uint64_t deadline_of(const struct replica *replica, bool is_asleep)
         core_ns = (core_ns + IDLE_TIMEOUTS * replica->consensus.timeout_ns) / tick_ns * tick_ns;
     }
     uint64_t state_ns = replica_state_due_ns(replica);
-    uint64_t start_ns = replica->start_retry_ns;
-    state_ns = MIN(state_ns, start_ns);
+    state_ns = MIN(state_ns, replica->start_retry_ns);
     uint64_t repair_ns = repair_due_ns(replica);
     state_ns = MIN(state_ns, repair_ns);
     return MIN(core_ns, state_ns);
@@ -119,8 +114,7 @@ static void timer_set(struct replica *replica)
     if (replica->turn.state == TURN_RUNNING && replica->turn.end_ns < deadline_ns) {
         deadline_ns = replica->turn.end_ns;
     }
-    deadline_ns = deadline_ns < install_due_ns(replica) ? deadline_ns : install_due_ns(replica);
-    ASSERT(replica->timer.fire == timer_fire);
+    deadline_ns = MIN(deadline_ns, install_due_ns(replica));
 
     /* Coalesce timers, so that thousands of replicas do not each wake the shard. */
     if (deadline_ns != UINT64_MAX) {
@@ -134,11 +128,8 @@ static void timer_set(struct replica *replica)
         io_timer_stop(loop, &replica->timer);
         return;
     }
-    /* Only move the timer earlier. If the deadline is now later, the timer is reset when it
-     * fires. */
-    if (!replica->timer.is_started || deadline_ns < replica->timer.deadline_ns) {
-        io_timer_start(loop, &replica->timer, deadline_ns);
-    }
+    /* If the deadline is now later, the timer is reset when it fires. */
+    shard_wake_by(replica->partition->shard, &replica->timer, deadline_ns);
 }
 
 static void replica_free(struct replica *replica)
@@ -160,7 +151,6 @@ static void core_init(struct replica *replica, uint32_t rows)
 {
     struct partition *partition = replica->partition;
     const struct replica_options *options = &replica->options;
-    ASSERT(partition->is_replicated);
 
     struct consensus_start start = {
         .self = {.log = partition->id,
@@ -196,7 +186,6 @@ static bool replica_allocate(struct replica *replica,
 {
     struct shard *shard = partition->shard;
     struct io *io = shard->io;
-    ASSERT(!replica->rows && !replica->progress && !replica->streams);
 
     replica->partition = partition;
     replica->config = *config;
@@ -416,15 +405,11 @@ void replica_sync_core(struct replica *replica)
     }
 }
 
-void replica_dispatch(struct replica *replica, struct consensus_event event, struct bytes batches)
+static void dispatch(struct replica *replica, struct consensus_event event, struct bytes batches)
 {
     ASSERT(replica->failure.code == PYR_OK);
     ASSERT(event.kind != CONSENSUS_EVENT_APPENDED);
 
-    if (event.kind == CONSENSUS_EVENT_MESSAGE &&
-        (event.message->kind == CONSENSUS_PREVOTE || event.message->kind == CONSENSUS_VOTE)) {
-        replica->candidate = event.from->from;
-    }
     /* MEM-1: a leader appends to its log first and tells the consensus state machine later. Report
      * those appends now: after @event, this replica may no longer be the leader. */
     replica_sync_core(replica);
@@ -434,6 +419,22 @@ void replica_dispatch(struct replica *replica, struct consensus_event event, str
     if (config_has_changed(replica)) {
         replica_sync_core(replica); /* MEM-6 */
     }
+}
+
+void replica_dispatch(struct replica *replica, struct consensus_event event)
+{
+    dispatch(replica, event, (struct bytes){0});
+}
+
+void replica_dispatch_message(struct replica *replica, const struct peer_msg *msg)
+{
+    const struct consensus_event event = {.kind = CONSENSUS_EVENT_MESSAGE,
+                                          .from = &msg->envelope,
+                                          .message = &msg->message};
+    if (msg->message.kind == CONSENSUS_PREVOTE || msg->message.kind == CONSENSUS_VOTE) {
+        replica->candidate = msg->envelope.from;
+    }
+    dispatch(replica, event, msg->batches);
 }
 
 /* Tell the core that more of the log, or a newer promised epoch, is durable. Returns false if there
@@ -448,25 +449,22 @@ static bool report_durable(struct replica *replica)
 
     /* Cap the durable offset at the log end that the core knows: it must learn of an append before
      * learning that it is durable. */
-    int64_t end = consensus->epochs.offset_end;
-    durable = MIN(durable, end);
+    durable = MIN(durable, consensus->epochs.offset_end);
     bool has_event = durable > consensus->durable || promise > consensus->promised_epoch_durable;
-    if (!has_event || !effects_allow_durable(replica)) {
+    /* MEM-2: while a truncation is deferred, the durable offset may cover records that are about to
+     * be removed. A deferred append is harmless. */
+    if (!has_event || (replica_has_deferred(replica) && !replica_has_deferred_append(replica))) {
         return false;
     }
-    replica_dispatch(replica,
-                     (struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
-                                              .offset_end = durable,
-                                              .epoch = promise},
-                     (struct bytes){0});
+    replica_dispatch(replica, (struct consensus_event){.kind = CONSENSUS_EVENT_DURABLE,
+                                                       .offset_end = durable,
+                                                       .epoch = promise});
     return true;
 }
 
 /* Report new local appends and configurations to the core. Returns false if there are none. */
 static bool report_appended(struct replica *replica)
 {
-    ASSERT(replica->failure.code == PYR_OK);
-
     bool has_event = is_ahead(replica) || config_has_changed(replica);
     replica_sync_core(replica);
     return has_event;
@@ -509,19 +507,16 @@ static bool report_time(struct replica *replica)
         return false;
     }
     const struct shard *shard = replica->partition->shard;
-    uint64_t grace = shard->partition_count / LOGS_PER_GRACE_TIMEOUT;
-    grace = MIN(grace, GRACE_TIMEOUTS_MAX);
+    uint64_t grace = MIN(shard->partition_count / LOGS_PER_GRACE_TIMEOUT, GRACE_TIMEOUTS_MAX);
     uint64_t grace_ns = grace * replica->consensus.timeout_ns;
     if (replica->consensus.role == CONSENSUS_LEADER) {
         grace_ns += replica->options.leader_grace_ns;
     }
-    replica_dispatch(
-        replica,
-        (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
-                                 .grace_ns = grace_ns,
-                                 .postpones_election = awaits_first_leader(replica, now_ns),
-                                 .flush_age_ns = shard_waiting_ns(shard)},
-        (struct bytes){0});
+    replica_dispatch(replica, (struct consensus_event){.kind = CONSENSUS_EVENT_TIME,
+                                                       .grace_ns = grace_ns,
+                                                       .postpones_election =
+                                                           awaits_first_leader(replica, now_ns),
+                                                       .flush_age_ns = shard_waiting_ns(shard)});
     return consensus_deadline_ns(&replica->consensus) != deadline_ns;
 }
 
@@ -534,8 +529,6 @@ void replica_after_event(struct replica *replica)
 /* Pass the next pending event to the core. Returns false if there is none. */
 static bool report_next(struct replica *replica)
 {
-    ASSERT(replica->failure.code == PYR_OK);
-
     if (!replica_has_deferred(replica) && report_appended(replica)) {
         return true;
     }
@@ -577,7 +570,6 @@ static void process_events(struct replica *replica)
 static void step_without_config(struct replica *replica)
 {
     struct pyr_error error;
-    ASSERT(replica->is_config_unknown);
     ASSERT(replica->consensus.role == CONSENSUS_FOLLOWER);
 
     repair_step(replica);

@@ -118,29 +118,20 @@ struct replica_options {
 /* Counters since the replica was opened. */
 struct replica_counts {
     uint64_t steps;
-    uint64_t promises;
     uint64_t truncations;
     /* Records that an unclean election truncated, and that were saved to a separate file. */
     uint64_t records_quarantined;
-    uint64_t starts;         /* Times that the log start offset advanced. */
-    uint64_t snapshots_sent; /* Snapshots sent to followers. */
-    uint64_t resets;         /* Resets of this log from a leader's snapshot. */
-    uint64_t installs;       /* Times that segments copied from peers replaced the local ones. */
+    uint64_t resets;   /* Resets of this log from a leader's snapshot. */
+    uint64_t installs; /* Times that segments copied from peers replaced the local ones. */
     uint64_t installs_abandoned;
     uint64_t appends; /* Messages whose batches were appended. */
     uint64_t epoch_starts;
     uint64_t batch_msgs_sent; /* Messages sent with batches. */
     uint64_t throttles;       /* Times that a lagging follower was throttled. */
     uint64_t msgs_bad;        /* Messages rejected as invalid. */
-    uint64_t msgs_busy;
     uint64_t deferrals; /* Consensus steps whose actions had to wait for cache or WAL space. */
-    /* Appends that were abandoned while waiting for cache or WAL space. */
-    uint64_t appends_abandoned;
     uint64_t segment_reads;
     uint64_t segment_read_errors;
-    uint64_t forced_reconfigurations; /* Forced reconfigurations. */
-    /* Records known to have been lost when an operator forcibly removed failed voters. */
-    uint64_t missing;
     uint64_t repairs;           /* Damaged ranges repaired. */
     uint64_t configs_recovered; /* Configurations recovered from a peer's snapshot. */
     uint64_t repairs_failed;    /* Repair attempts that failed. */

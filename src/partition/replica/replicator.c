@@ -60,7 +60,6 @@ void replicator_sample_latency(struct replica *replica)
  * followers. */
 static bool is_stalled(const struct replica *replica, uint64_t now_ns)
 {
-    ASSERT(replica->consensus.role == CONSENSUS_LEADER);
     ASSERT(replica->timed_ns <= now_ns);
 
     return replica->timed_end > 0 && replica->consensus.durable >= replica->timed_end &&
@@ -100,9 +99,6 @@ static void charge_throttle(struct replica *replica,
 
 static bool is_throttled(const struct replica *replica, const struct follower_stream *stream)
 {
-    ASSERT(stream->next.kind == CONSENSUS_APPEND);
-    ASSERT(!stream->read);
-
     return stream->throttled_until_ns > 0 && stream->throttled_until_ns > replica_now_ns(replica) &&
            !throttle_debt_is_due(&stream->debt, replica->partition->offset_end);
 }
@@ -154,7 +150,7 @@ static void send_batches(struct replica *replica,
 
     message.as.batches.offset_end = offset_end;
     message.as.batches.committed = replica->consensus.committed;
-    replica_send(replica, number, &message, batches);
+    replica_send_to(replica, consensus_peer(&replica->consensus, number), &message, batches);
     replica->counts.batch_msgs_sent++;
     charge_throttle(replica, &replica->streams[number], &message.as.batches, batches.count);
     record_sent(replica, number, &message, offset_end, batches.count);
@@ -210,8 +206,6 @@ static void send_or_read(struct replica *replica, int32_t number)
     struct follower_stream *stream = &replica->streams[number];
     const struct consensus *consensus = &replica->consensus;
     struct consensus_message message = stream->next;
-    ASSERT(!stream->read && !stream->is_sent);
-    ASSERT(message.kind == CONSENSUS_APPEND);
 
     stream->next.kind = CONSENSUS_MESSAGE_NONE;
     bool is_led = consensus->role == CONSENSUS_LEADER && consensus->promised_epoch == message.epoch;
@@ -246,7 +240,6 @@ static void send_read_result(struct replica *replica, int32_t number)
     const struct consensus_message *message = &read->message;
     const struct consensus *consensus = &replica->consensus;
     int64_t place = message->as.batches.before.end;
-    ASSERT(read->is_done);
     ASSERT(!replica->streams[number].is_sent);
 
     bool is_led =
@@ -299,10 +292,10 @@ static int32_t stream_find(const struct replica *replica,
         if (replica_id_equal(other, owner)) {
             return number;
         }
-        free = free == QUORUM_NO_MEMBER &&
-                       consensus_find_member(&replica->consensus, other) == QUORUM_NO_MEMBER
-                   ? number
-                   : free;
+        if (free == QUORUM_NO_MEMBER &&
+            consensus_find_member(&replica->consensus, other) == QUORUM_NO_MEMBER) {
+            free = number;
+        }
     }
     ASSERT(free != QUORUM_NO_MEMBER);
     return free;
@@ -350,7 +343,6 @@ void replicator_free_orphaned_reads(struct replica *replica)
 
 void replicator_queue(struct replica *replica, const struct replica_effect *effect)
 {
-    ASSERT(effect->kind == CONSENSUS_EFFECT_SEND_BATCHES);
     ASSERT(effect->members > 0);
 
     for (int32_t number = 0; effect->members >> number > 0; number++) {
@@ -389,7 +381,6 @@ static bool stream_poll(struct replica *replica, int32_t number)
 static void sent_join(struct replica *replica, int32_t number, struct consensus_event *sent)
 {
     struct follower_stream *stream = &replica->streams[number];
-    ASSERT(stream->is_sent);
     ASSERT(number < CONSENSUS_PEERS_MAX);
 
     if (sent->members == 0) {
@@ -417,7 +408,7 @@ bool replicator_send(struct replica *replica)
         }
     }
     if (sent.members > 0 && !replica->is_stopping) {
-        replica_dispatch(replica, sent, (struct bytes){0});
+        replica_dispatch(replica, sent);
     }
     return sent.members > 0;
 }

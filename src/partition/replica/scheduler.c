@@ -29,7 +29,6 @@ enum {
 void replica_schedule(struct replica *replica)
 {
     struct shard *shard = replica->partition->shard;
-    ASSERT(replica->partition->is_replicated);
 
     if (replica->is_blocked) {
         replica->is_blocked = false;
@@ -90,8 +89,7 @@ void shard_replicas_step(struct shard *shard)
 static bool catches_up_on_heartbeats(const struct replica *replica)
 {
     return replica->options.last_heartbeat_ns && replica->failure.code == PYR_OK &&
-           !replica->is_stopping && replica_has_deferred(replica) &&
-           replica->deferred[replica->deferred_first].kind == CONSENSUS_EFFECT_APPEND;
+           !replica->is_stopping && replica_has_deferred_append(replica);
 }
 
 static bool is_following(const struct replica *replica)
@@ -154,26 +152,21 @@ void replica_notify_owner(struct replica *replica)
 static void poll_leader_heartbeat(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(consensus->role == CONSENSUS_FOLLOWER);
-    ASSERT(consensus->leader != QUORUM_NO_MEMBER);
 
     uint64_t heard_ns = replica->options.last_heartbeat_ns(
         replica->options.ctx, consensus_peer(consensus, consensus->leader),
         consensus->promised_epoch);
     if (heard_ns > consensus->leader_contact_ns) {
-        replica_dispatch(replica,
-                         (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
-                                                  .member = consensus->leader,
-                                                  .epoch = consensus->promised_epoch,
-                                                  .received_ns = heard_ns},
-                         (struct bytes){0});
+        replica_dispatch(replica, (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
+                                                           .member = consensus->leader,
+                                                           .epoch = consensus->promised_epoch,
+                                                           .received_ns = heard_ns});
     }
 }
 
 static void poll_voter_confirmations(struct replica *replica)
 {
     const struct consensus *consensus = &replica->consensus;
-    ASSERT(consensus->role == CONSENSUS_LEADER);
 
     for (int32_t voter = 0; voter < consensus->set.member_count; voter++) {
         if (voter == consensus->number) {
@@ -182,12 +175,10 @@ static void poll_voter_confirmations(struct replica *replica)
         uint64_t sent_ns = replica->options.confirmed_ns(
             replica->options.ctx, consensus_peer(consensus, voter), consensus->promised_epoch);
         if (sent_ns > consensus->confirmed_ns[voter]) {
-            replica_dispatch(replica,
-                             (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIRMED,
-                                                      .member = voter,
-                                                      .epoch = consensus->promised_epoch,
-                                                      .sent_ns = sent_ns},
-                             (struct bytes){0});
+            replica_dispatch(replica, (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIRMED,
+                                                               .member = voter,
+                                                               .epoch = consensus->promised_epoch,
+                                                               .sent_ns = sent_ns});
         }
     }
 }
@@ -213,7 +204,6 @@ bool replica_on_heartbeat(struct replica *replica,
                           int64_t committed)
 {
     int32_t number = consensus_find(&replica->consensus, from);
-    ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
 
     if (replica->failure.code == PYR_OK && epoch > replica->consensus.promised_epoch) {
         /* Any deferred append comes from a deposed leader. */
@@ -226,14 +216,24 @@ bool replica_on_heartbeat(struct replica *replica,
     if (number == QUORUM_NO_MEMBER || !replica_accepts_events(replica)) {
         return number != QUORUM_NO_MEMBER && replica_follows(replica, from, epoch);
     }
-    replica_dispatch(replica,
-                     (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
-                                              .member = number,
-                                              .epoch = epoch,
-                                              .committed = committed},
-                     (struct bytes){0});
+    replica_dispatch(replica, (struct consensus_event){.kind = CONSENSUS_EVENT_HEARTBEAT,
+                                                       .member = number,
+                                                       .epoch = epoch,
+                                                       .committed = committed});
     replica_after_event(replica);
     return replica_follows(replica, from, epoch);
+}
+
+/* Pass @event, which is about @peer and safe to lose, to the core if it can take it now. */
+static void dispatch_for_peer(struct replica *replica,
+                              const struct replica_id *peer,
+                              struct consensus_event event)
+{
+    event.member = consensus_find(&replica->consensus, peer);
+    if (event.member != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
+        replica_dispatch(replica, event);
+        replica_after_event(replica);
+    }
 }
 
 void replica_on_heartbeat_confirmed(struct replica *replica,
@@ -241,18 +241,10 @@ void replica_on_heartbeat_confirmed(struct replica *replica,
                                     int32_t epoch,
                                     uint64_t sent_ns)
 {
-    int32_t number = consensus_find(&replica->consensus, by);
-    ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
-
-    if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
-        replica_dispatch(replica,
-                         (struct consensus_event){.kind = CONSENSUS_EVENT_CONFIRMED,
-                                                  .member = number,
-                                                  .epoch = epoch,
-                                                  .sent_ns = sent_ns},
-                         (struct bytes){0});
-        replica_after_event(replica);
-    }
+    const struct consensus_event event = {.kind = CONSENSUS_EVENT_CONFIRMED,
+                                          .epoch = epoch,
+                                          .sent_ns = sent_ns};
+    dispatch_for_peer(replica, by, event);
 }
 
 void replica_on_heartbeat_rejected(struct replica *replica,
@@ -271,29 +263,17 @@ void replica_on_heartbeat_rejected(struct replica *replica,
     }
 }
 
-static void transfer(struct replica *replica, const struct replica_id *to, bool is_disk_full)
-{
-    int32_t number = consensus_find(&replica->consensus, to);
-    ASSERT(number <= CONSENSUS_NON_MEMBER_SENDER);
-
-    if (number != QUORUM_NO_MEMBER && replica_accepts_events(replica)) {
-        replica_dispatch(replica,
-                         (struct consensus_event){.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
-                                                  .member = number,
-                                                  .is_disk_full = is_disk_full},
-                         (struct bytes){0});
-        replica_after_event(replica);
-    }
-}
-
 void replica_transfer_leadership(struct replica *replica, const struct replica_id *to)
 {
-    transfer(replica, to, false);
+    const struct consensus_event event = {.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP};
+    dispatch_for_peer(replica, to, event);
 }
 
 void replica_transfer_from_full_disk(struct replica *replica, const struct replica_id *to)
 {
-    transfer(replica, to, true);
+    const struct consensus_event event = {.kind = CONSENSUS_EVENT_TRANSFER_LEADERSHIP,
+                                          .is_disk_full = true};
+    dispatch_for_peer(replica, to, event);
 }
 
 /* Return when a system suspend was last detected, or 0. The local monotonic clock stops during a

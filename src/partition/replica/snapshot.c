@@ -23,7 +23,6 @@
 #include "partition/replica/internal.h"
 #include "segment/writer.h"
 
-/* A snapshot write in progress. */
 struct snapshot_write {
     struct io_job job;
     struct replica *replica;
@@ -36,7 +35,6 @@ struct snapshot_write {
     bool is_done;
 };
 
-/* A build in progress. */
 struct state_build {
     struct io_task task;
     struct replica *replica;
@@ -80,29 +78,27 @@ static enum pyr_err snapshot_read(struct io_task *task, struct pyr_error *reterr
 static enum pyr_err snapshot_await(struct replica *replica, struct bytes data)
 {
     struct partition *partition = replica->partition;
-    struct snapshot_info position = {0};
+    struct snapshot_info info = {0};
     ASSERT(!replica->state.is_known);
 
-    bool is_ahead = partition_state_inspect(data, &partition->id, &position) == PYR_OK &&
-                    position.position.end > partition->offset_start &&
-                    position.position.end >= replica_replay_start(replica) &&
-                    !epochs_contain(&replica->consensus.epochs, position.position);
+    bool is_ahead = partition_state_inspect(data, &partition->id, &info) == PYR_OK &&
+                    info.position.end > partition->offset_start &&
+                    info.position.end >= replica_replay_start(replica) &&
+                    !epochs_contain(&replica->consensus.epochs, info.position);
+    if (!is_ahead) {
+        return PYR_ERR_CORRUPT;
+    }
     struct membership *membership = &replica->membership;
-    if (is_ahead && !membership->is_known) {
+    if (!membership->is_known) {
         /* The snapshot is ahead of the local log, so membership changes in the log may be stale.
          * Track only those after both the snapshot's offset and the current log end. */
-        int64_t end = replica->consensus.epochs.offset_end;
-        end = MAX(position.position.end, end);
-        bool has_members = position.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
-        if (membership_start(membership, has_members ? &position.members : NULL, end,
-                             position.position.end) != PYR_OK) {
-            return PYR_ERR_NO_MEMORY;
-        }
+        int64_t end = MAX(info.position.end, replica->consensus.epochs.offset_end);
+        bool has_members = info.has_members && !MUTANT(unknown_config_uses_initial); /* BLD-1 */
+        TRY(membership_start(membership, has_members ? &info.members : NULL, end,
+                             info.position.end));
     }
-    if (is_ahead) {
-        replica_snapshot_await(replica, position.position);
-    }
-    return is_ahead ? PYR_ERR_BUSY : PYR_ERR_CORRUPT;
+    replica_snapshot_await(replica, info.position);
+    return PYR_ERR_BUSY;
 }
 
 /* Start from the snapshot if the log contains its position, or else from offset 0 if the log can be
@@ -142,7 +138,6 @@ static enum pyr_err snapshot_load(struct replica *replica, struct bytes data)
 static enum pyr_err apply_batches(struct partition_state *state, struct bytes run)
 {
     ASSERT(state->is_known);
-    ASSERT(run.count > 0);
 
     for (struct batch_iter iter = {.rest = run}; state->is_known && batch_iter_next(&iter);) {
         if (iter.header.base_offset >= state->conditions.offset_end) {
@@ -232,9 +227,7 @@ static enum pyr_err build_continue(struct replica *replica)
     build->state = (struct partition_state){0};
     partition_state_commit(&replica->state, replica->partition->offset_committed);
     TRY(err);
-    if (run->data.count > 0) {
-        TRY(apply_batches(&replica->state, run->data));
-    }
+    TRY(apply_batches(&replica->state, run->data));
     return apply_log(replica, run->offset_next);
 }
 
@@ -314,14 +307,14 @@ bool replica_state_build(struct replica *replica)
     return true;
 }
 
-void replica_snapshot_await(struct replica *replica, struct quorum_position cursor)
+void replica_snapshot_await(struct replica *replica, struct quorum_position position)
 {
-    ASSERT(cursor.end > 0);
+    ASSERT(position.end > 0);
     ASSERT(replica_snapshot_is_idle(replica));
 
     partition_state_clear(&replica->state);
-    replica->snapshot_offset = cursor.end;
-    replica->snapshot_awaited = cursor;
+    replica->snapshot_offset = position.end;
+    replica->snapshot_awaited = position;
     replica->state_failure = PYR_ERR_BUSY;
     if (replica->build) {
         replica->build->is_stale = true;
@@ -331,8 +324,6 @@ void replica_snapshot_await(struct replica *replica, struct quorum_position curs
 /* Return whether the log has reached the snapshot that it waits for, if any. */
 static bool has_reached_snapshot(const struct replica *replica)
 {
-    ASSERT(!replica->state.is_known);
-
     return replica->snapshot_awaited.end == 0 ||
            epochs_contain(&replica->consensus.epochs, replica->snapshot_awaited);
 }

@@ -60,44 +60,22 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
                                      .offset_end = offset_end};
 }
 
-static enum replica_append_result append_result_of(enum producer_result verdict,
-                                                   enum condition_reason reason)
-{
-    ASSERT(reason <= CONDITION_END);
-
-    if (reason != CONDITION_HOLDS) {
-        return REPLICA_REFUSED;
-    }
-    switch (verdict) {
-    case PRODUCER_ACCEPTED:
-        return REPLICA_APPENDED;
-    case PRODUCER_DUPLICATE:
-        return REPLICA_REPEATED;
-    case PRODUCER_OLD:
-        return REPLICA_OLD;
-    case PRODUCER_GAP:
-        return REPLICA_GAP;
-    case PRODUCER_FENCED:
-        return REPLICA_FENCED;
-    case PRODUCER_UNKNOWN:
-        return REPLICA_UNKNOWN;
-    case PRODUCER_FULL:
-        return REPLICA_FULL;
-    }
-    ASSERT(false);
-    return REPLICA_FULL;
-}
+static const enum replica_append_result append_results[] = {
+    [PRODUCER_ACCEPTED] = REPLICA_APPENDED, [PRODUCER_DUPLICATE] = REPLICA_REPEATED,
+    [PRODUCER_OLD] = REPLICA_OLD,           [PRODUCER_GAP] = REPLICA_GAP,
+    [PRODUCER_FENCED] = REPLICA_FENCED,     [PRODUCER_UNKNOWN] = REPLICA_UNKNOWN,
+    [PRODUCER_FULL] = REPLICA_FULL,
+};
 
 /* Build the response to an append that is not written to the log. @result is the outcome of its
  * validation. */
 static struct replica_response response_of(const struct replica *replica,
                                            const struct condition_response *result)
 {
-    ASSERT(result->action == CONDITION_RESPONSE);
-
     const struct producer_response *producer = &result->producer;
-    struct replica_response response = {.result =
-                                            append_result_of(producer->result, result->reason),
+    struct replica_response response = {.result = result->reason == CONDITION_HOLDS
+                                                      ? append_results[producer->result]
+                                                      : REPLICA_REFUSED,
                                         .reason = result->reason,
                                         .proposal = {.offset = -1},
                                         .record_offset = {-1},
@@ -129,8 +107,6 @@ static struct replica_response response_appended(const struct replica *replica,
                                                  const struct replica_proposal *proposal,
                                                  enum condition_reason reason)
 {
-    ASSERT(reason <= CONDITION_END);
-
     return (struct replica_response){
         .result = reason == CONDITION_HOLDS ? REPLICA_APPENDED : REPLICA_REFUSED,
         .reason = reason,

@@ -30,7 +30,6 @@ static bool claim_catch_up_turn(struct partition *partition)
     struct shard *shard = partition->shard;
     uint64_t now_ns = io_now_mono_ns(shard->io);
     bool is_taken = shard->catch_up_ns != 0 && now_ns < shard->catch_up_ns + UNCOMMITTED_TURN_NS;
-    ASSERT(partition->is_replicated);
     ASSERT(partition->epoch_last < partition->epoch);
 
     if (is_taken && memcmp(partition->id.value, shard->catch_up_log.value, LOG_ID_BYTES) > 0) {

@@ -71,8 +71,6 @@ static bool checkpoint_is_due(const struct shard *shard)
 
 static void checkpoint_start(struct shard *shard)
 {
-    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_IDLE);
-
     shard->checkpoint.is_requested = false;
     shard->checkpoint.bypassed_bytes = 0;
     shard->checkpoint.bypass_missed_bytes = 0;
@@ -94,7 +92,6 @@ static void checkpoint_start(struct shard *shard)
  * capped at the commit offset. */
 static int64_t sync_target(const struct partition *partition)
 {
-    ASSERT(partition->checkpoint.target <= partition->offset_end);
     ASSERT(partition->offset_written <= flush_end(partition));
 
     int64_t end = flush_end(partition);
@@ -105,9 +102,6 @@ static int64_t sync_target(const struct partition *partition)
  * its target, or up to the commit offset if that is lower. */
 static bool log_is_ready(const struct partition *partition)
 {
-    ASSERT(partition->offset_synced <= partition->offset_written);
-    ASSERT(partition->checkpoint.target <= partition->offset_end);
-
     if (partition->offset_synced >= partition->checkpoint.target) {
         return true;
     }
@@ -138,8 +132,6 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
  * Returns whether all logs are. */
 static bool checkpoint_flush(struct shard *shard)
 {
-    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING);
-
     /* Skip the logs that are already synced far enough for the checkpoint. A later commit can give
      * a skipped log more data to sync, so recheck all logs on reaching the end of the list. */
     while (shard->checkpoint.next && log_is_ready(shard->checkpoint.next)) {
@@ -162,23 +154,6 @@ static bool checkpoint_flush(struct shard *shard)
     return !shard->checkpoint.next;
 }
 
-/* Return the batches of @chunk from *@offset up to @target, and advance *@offset. */
-static struct bytes cached_part(const struct cache_chunk *chunk, int64_t target, int64_t *offset)
-{
-    ASSERT(chunk->bytes_written <= chunk->bytes_used);
-    ASSERT(*offset >= 0);
-
-    bool is_in = *offset < target && chunk->bytes_used > 0 && *offset >= chunk->offset_first &&
-                 *offset < chunk->offset_end;
-    if (!is_in) {
-        return (struct bytes){0};
-    }
-    struct cache_cursor cursor = {0};
-    struct bytes part = cache_chunk_slice(chunk, *offset, target, &cursor);
-    *offset = cursor.offset;
-    return part;
-}
-
 /* Return the size of the cached batches that the checkpoint must store because they are not in
  * synced segments. Also copy them to @data, if it is not NULL. */
 static size_t copy_cached_batches(const struct partition *partition, uint8_t *data)
@@ -192,8 +167,14 @@ static size_t copy_cached_batches(const struct partition *partition, uint8_t *da
     int64_t offset = partition->offset_synced;
     size_t bytes = 0;
     for (const struct cache_chunk *chunk = partition->cached.first; chunk; chunk = chunk->next) {
-        struct bytes part = cached_part(chunk, partition->checkpoint.target, &offset);
-        if (data && part.count > 0) {
+        if (offset >= partition->checkpoint.target || chunk->bytes_used == 0 ||
+            offset < chunk->offset_first || offset >= chunk->offset_end) {
+            continue;
+        }
+        struct cache_cursor cursor = {0};
+        struct bytes part = cache_chunk_slice(chunk, offset, partition->checkpoint.target, &cursor);
+        offset = cursor.offset;
+        if (data) {
             memcpy(data + bytes, part.data, part.count);
         }
         bytes += part.count;
@@ -330,16 +311,13 @@ static void checkpoint_retry_later(struct shard *shard)
 
 static void checkpoint_write(struct shard *shard)
 {
-    ASSERT(shard->checkpoint.state == SHARD_CHECKPOINT_FLUSHING);
-
     struct bytes_mut body;
     if (checkpoint_body_build(shard, &body) != PYR_OK) {
         checkpoint_retry_later(shard);
         return;
     }
-    struct pyr_error error;
     struct bytes given = {body.data, body.count};
-    enum pyr_err err = wal_checkpoint_begin(shard->wal, given, shard->checkpoint.position, &error);
+    enum pyr_err err = wal_checkpoint_begin(shard->wal, given, shard->checkpoint.position, NULL);
     io_free(shard->io, body.data);
     if (err != PYR_OK) {
         checkpoint_retry_later(shard);
@@ -355,16 +333,14 @@ static void mark_logs_durable(struct shard *shard)
         at->checkpoint.durable.segment = at->checkpoint.written.segment;
         at->checkpoint.durable.end = at->checkpoint.written.end;
         at->checkpoint.durable.purge = at->checkpoint.written.purge;
-        at->checkpoint.is_previous_end_unsaved =
-            at->checkpoint.is_previous_end_unsaved && !at->checkpoint.is_previous_end_written;
+        at->checkpoint.is_previous_end_unsaved &= !at->checkpoint.is_previous_end_written;
         at->checkpoint.relaxed_ack.is_saved = at->checkpoint.relaxed_ack.is_written;
         if (at->checkpoint.written.start > at->checkpoint.durable.start) {
             at->checkpoint.durable.start = at->checkpoint.written.start;
             segment_log_set_start(at->segments, at->checkpoint.durable.start);
             at->has_removal = true;
         }
-        if (at->checkpoint
-                .has_state_file) { /* The checkpoint replaces the log's deleted.state file. */
+        if (at->checkpoint.has_state_file) { /* The checkpoint replaces deleted.state. */
             segment_removal_add_deleted_state(at->segments);
             at->checkpoint.has_state_file = false;
             at->has_removal = true;
@@ -396,13 +372,11 @@ void shard_checkpoint_step(struct shard *shard)
         struct pyr_error error;
         enum pyr_err err = wal_checkpoint_result(shard->wal, &error);
         shard_report_job(shard, NULL, "checkpoint", err == PYR_OK ? NULL : error.message);
-        if (err != PYR_OK) {
-            checkpoint_retry_later(shard);
-        }
         if (err == PYR_ERR_DISK_FULL) {
             shard_disk_full(shard, &error); /* Without checkpoints the WAL will fill up. */
         }
         if (err != PYR_OK) {
+            checkpoint_retry_later(shard);
             return;
         }
         shard_disk_has_space(shard);

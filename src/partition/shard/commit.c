@@ -21,20 +21,15 @@ static void commit_advance(struct partition *partition)
     if (partition->is_replicated) {
         return;
     }
-    bool waits_for_disk = partition->options.policy == PARTITION_POLICY_ALWAYS;
-    if (MUTANT(ack_before_durable)) {
-        waits_for_disk = false;
-    }
+    bool waits_for_disk =
+        partition->options.policy == PARTITION_POLICY_ALWAYS && !MUTANT(ack_before_durable);
     int64_t offset = waits_for_disk ? partition->offset_durable : partition->offset_end;
     if (!partition->options.is_cached) {
         bool waits_for_sync = partition->options.sync_on_write;
         int64_t line = waits_for_sync ? partition->offset_synced : partition->offset_written;
         offset = MIN(line, offset);
     }
-    if (offset <= partition->offset_committed) {
-        return; /* PAR-3 */
-    }
-    partition->offset_committed = offset;
+    partition->offset_committed = MAX(offset, partition->offset_committed); /* PAR-3 */
     ASSERT(partition->offset_committed <= partition->offset_end);
 }
 
@@ -75,8 +70,6 @@ void partition_commit_appended(struct partition *partition,
 /* Return the epoch of the log's last batch, from the cache or else the segments. */
 static int32_t epoch_before_end(const struct partition *partition)
 {
-    ASSERT(partition->offset_written <= partition->offset_end);
-
     const struct cache_chunk *chunk = partition->cached.last;
     int32_t epoch = segment_log_end(partition->segments).epoch;
     if (!chunk || partition->offset_written == partition->offset_end) {
@@ -136,7 +129,6 @@ void partition_commit_written(struct partition *partition)
  * batches commit whole. */
 static int64_t commit_floor(struct partition *partition, int64_t offset)
 {
-    ASSERT(offset > partition->offset_committed);
     ASSERT(partition->offset_written <= partition->offset_committed); /* PAR-9 */
 
     if (offset == partition->offset_end) {

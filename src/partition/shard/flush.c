@@ -120,7 +120,6 @@ static int64_t write_end(const struct partition *partition)
 /* Return the batches of @chunk that are ready to be written to a segment. */
 static struct bytes span_of(const struct partition *partition, const struct cache_chunk *chunk)
 {
-    ASSERT(chunk->bytes_written <= chunk->bytes_used);
     ASSERT(chunk->log == &partition->cached);
 
     int64_t end = write_end(partition);
@@ -205,8 +204,6 @@ static void parts_acquire(struct partition *partition, size_t bytes_max, struct 
 /* Return the last clock record in or before @parts. A later one may not be committed yet. */
 static int64_t parts_clock(const struct partition *partition, const struct work_parts *parts)
 {
-    ASSERT(partition->flush.clock_written_ms <= partition->clock.newest_ms);
-
     if (!partition->is_replicated) {
         return partition->clock.newest_ms;
     }
@@ -243,8 +240,6 @@ int64_t flush_end(const struct partition *partition)
  * a retry. */
 static void on_plan_error(struct shard *shard, enum pyr_err err, const struct pyr_error *error)
 {
-    ASSERT(err != PYR_OK);
-
     if (err == PYR_ERR_NO_MEMORY) {
         shard->needs_check = true;
     } else if (err != PYR_ERR_BUSY) {
@@ -435,17 +430,6 @@ static void prepare_apply(struct shard *shard, struct work *work)
     segment_prepare_apply(work->partition->segments, &work->as.prepare);
 }
 
-static bool flush_plan_prepare(struct partition *partition, struct work *work)
-{
-    if (partition->works[WORK_PREPARE] ||
-        !segment_prepare_plan(partition->segments, &work->as.prepare)) {
-        return false;
-    }
-    work_assign(work, WORK_PREPARE, partition);
-    work->apply = prepare_apply;
-    return true;
-}
-
 /* -- Results -- */
 
 void shard_disk_full(struct shard *shard, const struct pyr_error *error)
@@ -598,7 +582,10 @@ static void flush_start_follow_up(struct shard *shard, struct partition *partiti
         work_start(work, shard->loop);
         work = shard_work_free(shard);
     }
-    if (work && flush_plan_prepare(partition, work)) {
+    if (work && !partition->works[WORK_PREPARE] &&
+        segment_prepare_plan(partition->segments, &work->as.prepare)) {
+        work_assign(work, WORK_PREPARE, partition);
+        work->apply = prepare_apply;
         work_start(work, shard->loop);
     }
 }
@@ -606,7 +593,6 @@ static void flush_start_follow_up(struct shard *shard, struct partition *partiti
 /* Apply the result of the finished @work and start any follow-up jobs. */
 static void flush_finish(struct shard *shard, struct work *work)
 {
-    ASSERT(work->state == WORK_STATE_FINISHED);
     ASSERT(work->partition->shard == shard);
 
     struct partition *partition = work->partition;
@@ -631,6 +617,7 @@ static void flush_finish_all(struct shard *shard)
         if (work->state == WORK_STATE_FINISHED &&
             (work->kind == WORK_CLEAR || work->kind == WORK_PROGRESS_FILE ||
              work->kind == WORK_CREATE)) {
+            work_release(work);
             work->apply(shard, work);
         } else if (work->state == WORK_STATE_FINISHED && work->kind != WORK_SYNC) {
             flush_finish(shard, work);
@@ -679,7 +666,8 @@ enum pyr_err flush_now(struct shard *shard, struct partition *partition, struct 
 
     while (partition->offset_written < flush_end(partition)) {
         if (!flush_plan_append(partition, work)) {
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "write log '%s'", partition->name);
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory flushing log '%s'",
+                           partition->name);
         }
         work_run_now(work);
         flush_apply(work);

@@ -26,17 +26,20 @@ void shard_idle_start(struct shard *shard)
     shard_check_soon(shard);
 }
 
-/* Wake the shard at @due_ns at the latest. */
+void shard_wake_by(struct shard *shard, struct io_timer *timer, uint64_t due_ns)
+{
+    if (!timer->is_started || due_ns < timer->deadline_ns) {
+        io_timer_start(shard->loop, timer, due_ns);
+    }
+}
+
 static void idle_wake(struct shard *shard, uint64_t due_ns)
 {
     ASSERT(due_ns >= shard->check_due_ns);
 
-    struct io_timer *timer = &shard->idle_timer;
-    bool is_over = shard->is_stopping || shard->failure.code != PYR_OK;
-    if (is_over || (timer->is_started && timer->deadline_ns <= due_ns)) {
-        return;
+    if (!shard->is_stopping && shard->failure.code == PYR_OK) {
+        shard_wake_by(shard, &shard->idle_timer, due_ns);
     }
-    io_timer_start(shard->loop, timer, due_ns);
 }
 
 void shard_check_soon(struct shard *shard)

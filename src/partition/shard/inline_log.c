@@ -35,14 +35,6 @@ bool inline_entry_decode(const struct wal_entry *entry, struct log_state *ret_st
     return true;
 }
 
-static void inline_wake(struct shard *shard, uint64_t due_ns)
-{
-    struct io_timer *timer = &shard->inline_logs.timer;
-    if (!timer->is_started || due_ns < timer->deadline_ns) {
-        io_timer_start(shard->loop, timer, due_ns);
-    }
-}
-
 /* -- Creating the directory -- */
 
 enum pyr_err log_create_dir(const struct shard *shard,
@@ -69,9 +61,8 @@ enum pyr_err log_create_dir(const struct shard *shard,
     if (error == 0 && !(may_exist && MUTANT(inline_dir_unsynced))) {
         error = io_sync_dir(shard->io, shard->dir->path);
     }
-    TRY(err_check_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
-                        state->name, shard->dir->path));
-    return PYR_OK;
+    return err_check_errno(reterr, error, "cannot create log '%s': cannot sync directory '%s'",
+                           state->name, shard->dir->path);
 }
 
 enum pyr_err inline_create_dir(const struct partition *partition, struct pyr_error *reterr)
@@ -92,7 +83,6 @@ static void create_apply(struct shard *shard, struct work *work)
 {
     struct partition *partition = work->partition;
     const struct pyr_error *error = &work->as.create;
-    work_release(work);
     if (error->code != PYR_OK || !flush_allocate(partition)) {
         list_push_back(&shard->inline_logs.creations, &partition->inline_link);
         shard->inline_logs.retry_ns = io_now_mono_ns(shard->io) + DISK_FULL_RETRY_NS;
@@ -125,16 +115,17 @@ void inline_request_dir(struct partition *partition)
         list_remove(&partition->inline_link);
     }
     list_push_back(&partition->shard->inline_logs.creations, &partition->inline_link);
-    inline_wake(partition->shard, 0);
+    shard_wake_by(partition->shard, &partition->shard->inline_logs.timer, 0);
 }
 
 enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error *reterr)
 {
     inline_request_dir(partition);
-    return partition->is_inline
-               ? err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for its directory; retry",
-                         partition->name)
-               : PYR_OK;
+    if (partition->is_inline) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for its directory; retry",
+                       partition->name);
+    }
+    return PYR_OK;
 }
 
 /* -- Scheduling -- */
@@ -161,7 +152,8 @@ void inline_on_commit(struct partition *partition)
         !list_is_linked(&partition->inline_link)) {
         partition->inline_commit_ns = io_now_mono_ns(shard->io);
         list_push_back(&shard->inline_logs.commits, &partition->inline_link);
-        inline_wake(shard, partition->inline_commit_ns + shard->options.buffer_time_ns);
+        shard_wake_by(shard, &shard->inline_logs.timer,
+                      partition->inline_commit_ns + shard->options.buffer_time_ns);
     }
 }
 
@@ -219,7 +211,7 @@ void shard_inline_step(struct shard *shard)
             break;
         }
         if (now_ns < shard->inline_logs.retry_ns) {
-            inline_wake(shard, shard->inline_logs.retry_ns);
+            shard_wake_by(shard, &shard->inline_logs.timer, shard->inline_logs.retry_ns);
             break;
         }
         list_remove(node);
@@ -236,7 +228,7 @@ void shard_inline_step(struct shard *shard)
         struct partition *partition = container_of(node, struct partition, inline_link);
         uint64_t due_ns = partition->inline_commit_ns + shard->options.buffer_time_ns;
         if (now_ns < due_ns) {
-            inline_wake(shard, due_ns);
+            shard_wake_by(shard, &shard->inline_logs.timer, due_ns);
             break;
         }
         list_remove(node);

@@ -298,6 +298,9 @@ void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err);
 /** Return an unused job slot, or NULL if all are busy. */
 struct work *shard_work_free(struct shard *shard);
 
+/** Start @timer for @due_ns, unless it is set to fire sooner. */
+void shard_wake_by(struct shard *shard, struct io_timer *timer, uint64_t due_ns);
+
 /** Schedule the shard's first retention and compaction check. */
 void shard_idle_start(struct shard *shard);
 

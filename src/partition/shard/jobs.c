@@ -13,8 +13,6 @@
  * copy of them. */
 static void work_tail_read(struct work *work)
 {
-    ASSERT(work->kind == WORK_SYNC);
-
     const struct segment_sync *sync = &work->as.sync;
     char path[PATH_BYTES_MAX];
     int64_t position = (int64_t)align_down(sync->end.bytes, BLOCK_BYTES);

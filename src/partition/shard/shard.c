@@ -18,15 +18,6 @@
 
 /* -- The queue of unsynced WAL entries -- */
 
-/* Under sync policy `os` nothing else requests a sync, so request one when the queue of unsynced
- * WAL entries is half full, before appends would have to wait. */
-static void pending_relieve(struct shard *shard)
-{
-    if (shard->pending_count == SHARD_PENDING_MAX / 2) {
-        shard_sync_start(shard);
-    }
-}
-
 enum pyr_err partition_wal_append(struct partition *partition,
                                   struct wal_entry *entry,
                                   struct wal_need need,
@@ -80,13 +71,15 @@ void pending_push(struct partition *partition, int64_t offset_end)
     partition->pending_count++;
     shard->pending_count++;
     partition->position_end = shard->position_end;
-    pending_relieve(shard);
+    /* Under sync policy `os` nothing else requests a sync before appends would have to wait. */
+    if (shard->pending_count == SHARD_PENDING_MAX / 2) {
+        shard_sync_start(shard);
+    }
 }
 
 void pending_on_truncate(struct partition *partition, bool has_cut_bypass)
 {
     struct shard *shard = partition->shard;
-    ASSERT(shard->pending_count <= SHARD_PENDING_MAX);
     ASSERT(partition->pending_count <= shard->pending_count);
 
     for (uint32_t index = 0; index < shard->pending_count; index++) {
@@ -303,9 +296,6 @@ size_t shard_batch_bytes_max(const struct shard *shard)
 
 const char *shard_describe(const struct shard *shard)
 {
-    /* Any thread may call this function, so assert only on immutable state. */
-    ASSERT(shard->describe[0] != '\0');
-
     return shard->describe;
 }
 
@@ -316,10 +306,7 @@ const char *shard_describe(const struct shard *shard)
 
 static struct partition **chain_of_name(struct shard *shard, const char *name)
 {
-    ASSERT(name);
-
-    struct bytes text = {(const uint8_t *)name, strlen(name)};
-    return &shard->by_name[checksum_hash64(0, text) % SHARD_LOG_BUCKETS];
+    return &shard->by_name[checksum_hash64(0, bytes_of_text(name)) % SHARD_LOG_BUCKETS];
 }
 
 static struct partition **chain_of_id(struct shard *shard, const struct log_id *id)

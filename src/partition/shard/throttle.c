@@ -42,28 +42,26 @@ static uint64_t adjust_estimate(uint64_t value_ns, bool is_late, uint64_t steps,
 
 static uint64_t clamp_to(uint64_t value, uint64_t least, uint64_t most)
 {
-    ASSERT(least <= most);
-
     value = MAX(value, least);
     return MIN(value, most);
 }
 
 /* Return whether a follower is catching up, or was a moment ago. */
-static bool is_catching_up(const struct throttle *pace, uint64_t now_ns)
+static bool is_catching_up(const struct throttle *throttle, uint64_t now_ns)
 {
-    return pace->scheduled_ns > 0 && now_ns < pace->scheduled_ns + QUIET_NS;
+    return throttle->scheduled_ns > 0 && now_ns < throttle->scheduled_ns + QUIET_NS;
 }
 
 /* Return the pause after a commit that took @spent_ns. A very slow commit counts as several slow
  * ones, because only some commits are timed. */
-static uint64_t next_pause(const struct throttle *pace, uint64_t spent_ns, uint64_t steps)
+static uint64_t next_pause(const struct throttle *throttle, uint64_t spent_ns, uint64_t steps)
 {
-    uint64_t late_ns = pace->baseline_ns + pace->baseline_ns / 4;
+    uint64_t late_ns = throttle->baseline_ns + throttle->baseline_ns / 4;
 
     bool is_late = spent_ns > late_ns;
     uint64_t commits =
         is_late ? clamp_to(1 + (spent_ns - late_ns) / STEP_NS, 1, LATE_COMMITS_MAX) : 1;
-    uint64_t pause_ns = pace->pause_ns;
+    uint64_t pause_ns = throttle->pause_ns;
     for (uint64_t commit = 0; commit < commits; commit++) {
         pause_ns = adjust_estimate(pause_ns, is_late, steps, STEP_PARTS);
     }

@@ -83,6 +83,13 @@ struct condition_response conditions_validate(const struct conditions *condition
     return response;
 }
 
+static void undo_drop_oldest(struct conditions *conditions)
+{
+    conditions->undo_start = conditions->undos[conditions->undo_first].offset_end;
+    conditions->undo_first = (conditions->undo_first + 1) % conditions->undo_count_max;
+    conditions->undo_count--;
+}
+
 void conditions_append(struct conditions *conditions, const struct condition_batch *batch)
 {
     int64_t offset_end = batch->offset_end;
@@ -95,9 +102,7 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
     } else {
         ASSERT(conditions->undo_count_max > 0);
         if (conditions->undo_count == conditions->undo_count_max) {
-            conditions->undo_start = conditions->undos[conditions->undo_first].offset_end;
-            conditions->undo_first = (conditions->undo_first + 1) % conditions->undo_count_max;
-            conditions->undo_count--;
+            undo_drop_oldest(conditions);
         }
         uint32_t place =
             (conditions->undo_first + conditions->undo_count) % conditions->undo_count_max;
@@ -121,7 +126,6 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 
 int64_t conditions_start(const struct conditions *conditions)
 {
-    ASSERT(conditions->undo_count <= conditions->undo_count_max);
     ASSERT(conditions->committed >= 0);
 
     if (conditions->undo_start > conditions->committed) {
@@ -149,9 +153,7 @@ void conditions_commit(struct conditions *conditions, int64_t offset_end)
     conditions->committed = offset_end;
     while (conditions->undo_count > 0 && !MUTANT(undo_kept) &&
            conditions->undos[conditions->undo_first].offset_end <= offset_end) {
-        conditions->undo_start = conditions->undos[conditions->undo_first].offset_end;
-        conditions->undo_first = (conditions->undo_first + 1) % conditions->undo_count_max;
-        conditions->undo_count--;
+        undo_drop_oldest(conditions);
     }
 }
 

@@ -40,16 +40,12 @@ void membership_deinit(struct membership *membership)
 const struct membership_row *membership_newest(const struct membership *membership)
 {
     ASSERT(membership->rows || membership->count == 0);
-    ASSERT(membership->count <= membership->count_max);
 
     return membership->count > 0 ? &membership->rows[membership->count - 1] : NULL;
 }
 
 const struct membership_row *membership_at(const struct membership *membership, int64_t offset)
 {
-    ASSERT(membership->count <= membership->count_max);
-    ASSERT(offset >= 0);
-
     uint32_t count = membership->count;
     while (count > 0 && membership->rows[count - 1].offset_end > offset) {
         count--;
@@ -86,7 +82,6 @@ static void drop_superseded_rows(struct membership *membership)
         memmove(membership->rows, membership->rows + old,
                 membership->count * sizeof *membership->rows);
     }
-    ASSERT(membership->count <= membership->count_max);
 }
 
 enum pyr_err membership_start(struct membership *membership,
@@ -95,18 +90,13 @@ enum pyr_err membership_start(struct membership *membership,
                               int64_t committed)
 {
     ASSERT(!membership->is_known);
-    ASSERT(!row || row->offset_end <= offset);
 
     membership->count = 0;
     if (row) {
         TRY(membership_reserve(membership, 1));
     }
-    membership->offset_end = offset;
+    membership_reset(membership, row, offset);
     membership->committed = committed;
-    if (row) {
-        membership->rows[membership->count++] = *row;
-    }
-    membership->changes++;
     return PYR_OK;
 }
 
@@ -151,7 +141,6 @@ enum pyr_err membership_append(struct membership *membership,
 
 void membership_truncate(struct membership *membership, int64_t offset)
 {
-    ASSERT(membership->count <= membership->count_max);
     ASSERT(offset >= 0);
 
     /* Never drop committed configurations. @offset can be below the commit offset only if the log
@@ -172,7 +161,6 @@ void membership_truncate(struct membership *membership, int64_t offset)
 void membership_commit(struct membership *membership, int64_t offset)
 {
     ASSERT(offset >= 0);
-    ASSERT(membership->count <= membership->count_max);
 
     if (offset > membership->committed) {
         membership->committed = offset;

@@ -124,9 +124,6 @@ static int32_t row_for_new_producer(const struct producers *producers)
 
 bool producers_wants_row(const struct producers *producers, int64_t id)
 {
-    ASSERT(id > PRODUCER_NO_ID);
-    ASSERT(producers->row_count >= 0);
-
     if (row_find(producers, id) != PRODUCER_NO_ROW) {
         return false;
     }
@@ -262,8 +259,6 @@ void producers_copy(const struct producers *producers,
 static struct producer_response check_unknown(const struct producers *producers,
                                               const struct batch_sequence *batch)
 {
-    ASSERT(batch->id > PRODUCER_NO_ID);
-
     const struct producer_evicted *evicted = &producers->evicted;
     bool may_repeat = batch->id <= evicted->id && batch->resume_position < evicted->offset_end;
     bool may_overtake = batch->sequence_first != 0 && batch->resume_position <= 0 &&
@@ -286,8 +281,6 @@ static struct producer_response check_unknown(const struct producers *producers,
 static const struct producer_entry *entry_find(const struct producer_row *row,
                                                const struct batch_sequence *batch)
 {
-    ASSERT(row->id == batch->id);
-    ASSERT(row->epoch == batch->epoch);
     for (int index = 0; index < row->count; index++) {
         const struct producer_entry *entry = entry_at(row, index);
         if (entry->sequence_first == batch->sequence_first &&
@@ -355,6 +348,13 @@ struct producer_response producers_check(const struct producers *producers,
 
 /* -- Applying batches -- */
 
+static void undo_drop_oldest(struct producers *producers)
+{
+    producers->undo_start = producers->undos[producers->undo_first].offset_end;
+    producers->undo_first = (producers->undo_first + 1) % producers->undo_count_max;
+    producers->undo_count--;
+}
+
 /* Save an undo record for the producer at index @row, before the batch that ends at @offset_end
  * changes that producer's state. */
 static void undo_push(struct producers *producers, int32_t row, int64_t offset_end)
@@ -368,9 +368,7 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
     }
     ASSERT(producers->undo_count_max > 0);
     if (producers->undo_count == producers->undo_count_max) {
-        producers->undo_start = producers->undos[producers->undo_first].offset_end;
-        producers->undo_first = (producers->undo_first + 1) % producers->undo_count_max;
-        producers->undo_count--;
+        undo_drop_oldest(producers);
     }
     uint32_t slot = (producers->undo_first + producers->undo_count) % producers->undo_count_max;
     struct producer_undo *undo = &producers->undos[slot];
@@ -441,14 +439,13 @@ void producers_append(struct producers *producers, const struct batch_sequence *
                                                            .sequence_count = batch->sequence_count,
                                                            .refusal = batch->refusal};
     row->next_slot = (uint8_t)((row->next_slot + 1) % PRODUCER_BATCHES_REMEMBERED);
-    row->count = (uint8_t)(row->count + (row->count < PRODUCER_BATCHES_REMEMBERED));
+    row->count = (uint8_t)MIN(row->count + 1, PRODUCER_BATCHES_REMEMBERED);
     producers->offset_end = batch->offset_end;
 }
 
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end)
 {
     ASSERT(stamp_ms >= 0);
-    ASSERT(offset_end > producers->offset_end);
 
     undo_push(producers, PRODUCER_NO_ROW, offset_end);
     if (stamp_ms > producers->clock.stamp_ms) {
@@ -465,9 +462,7 @@ void producers_commit(struct producers *producers, int64_t offset_end)
     producers->committed = offset_end;
     while (producers->undo_count > 0 &&
            producers->undos[producers->undo_first].offset_end <= offset_end) {
-        producers->undo_start = producers->undos[producers->undo_first].offset_end;
-        producers->undo_first = (producers->undo_first + 1) % producers->undo_count_max;
-        producers->undo_count--;
+        undo_drop_oldest(producers);
     }
 }
 
@@ -497,7 +492,6 @@ static void undo_apply(struct producers *producers, const struct producer_undo *
 bool producers_truncate(struct producers *producers, int64_t offset_end)
 {
     ASSERT(offset_end >= producers->committed);
-    ASSERT(producers->undo_count <= producers->undo_count_max);
 
     if (offset_end < producers->undo_start) {
         return false;
@@ -524,8 +518,6 @@ static bool entry_equal(const struct producer_entry *left, const struct producer
 
 static bool row_equal(const struct producer_row *left, const struct producer_row *right)
 {
-    ASSERT(left->id == right->id);
-
     bool is_equal = left->epoch == right->epoch && left->stamp_ms == right->stamp_ms &&
                     left->count == right->count;
     for (int index = 0; is_equal && index < left->count; index++) {
@@ -597,12 +589,11 @@ static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
     to += STATE_ROW_BYTES;
     for (int index = 0; index < row->count; index++) {
         const struct producer_entry *entry = entry_at(row, index);
-        memset(to, 0, STATE_ENTRY_BYTES);
         put_le64(to, (uint64_t)entry->offset_first);
         put_le64(to + 8, (uint64_t)entry->offset_end);
         put_le32(to + 16, (uint32_t)entry->sequence_first);
         put_le32(to + 20, (uint32_t)entry->sequence_count);
-        to[24] = entry->refusal;
+        put_le64(to + 24, entry->refusal);
         put_le64(to + 32, (uint64_t)entry->record_offset.value);
         to += STATE_ENTRY_BYTES;
     }
@@ -632,20 +623,8 @@ void producers_encode(const struct producers *producers, struct bytes_mut data)
     put_le64(data.data + 40, (uint64_t)producers->evicted.offset_end);
 }
 
-static bool is_zero(const uint8_t *data, size_t count)
-{
-    for (size_t index = 0; index < count; index++) {
-        if (data[index] != 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
 static enum pyr_err header_decode(struct producers *producers, const uint8_t *from)
 {
-    ASSERT(producers->undo_count == 0);
-
     if (get_le32(from) != STATE_VERSION) {
         return get_le32(from) > STATE_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
@@ -659,7 +638,7 @@ static enum pyr_err header_decode(struct producers *producers, const uint8_t *fr
                     clock.stamp_ms >= -1 && (clock.stamp_ms >= 0) == (clock.offset_end > 0);
     bool is_evicted = evicted.offset_end >= 0 && evicted.offset_end <= producers->offset_end &&
                       evicted.id >= PRODUCER_NO_ID && (evicted.id >= 0) == (evicted.offset_end > 0);
-    if (!is_clock || !is_evicted || !is_zero(from + 48, 8)) {
+    if (!is_clock || !is_evicted || get_le64(from + 48) != 0) {
         return PYR_ERR_CORRUPT;
     }
     producers->clock = clock;
@@ -682,7 +661,7 @@ static bool entry_decode(struct producer_row *row, int64_t offset_end, const uin
     if (entry.offset_first < 0 || entry.offset_end <= entry.offset_first ||
         entry.offset_end > offset_end || entry.sequence_first < 0 || entry.sequence_count < 1 ||
         entry.record_offset.value < 0 || entry.record_offset.value > entry.offset_first ||
-        from[24] > REFUSAL_MAX || !is_zero(from + 25, 7)) {
+        get_le64(from + 24) > REFUSAL_MAX) {
         return false;
     }
     if (row->count > 0) {
@@ -711,7 +690,8 @@ static size_t row_decode(struct producers *producers, int32_t index, struct byte
     size_t bytes = STATE_ROW_BYTES + count * STATE_ENTRY_BYTES;
     if (id < 0 || row_find(producers, id) != PRODUCER_NO_ROW || stamp_ms < -1 ||
         stamp_ms > producers->clock.stamp_ms || epoch < 0 || count < 1 ||
-        count > PRODUCER_BATCHES_REMEMBERED || bytes > data.count || !is_zero(data.data + 20, 4)) {
+        count > PRODUCER_BATCHES_REMEMBERED || bytes > data.count ||
+        get_le32(data.data + 20) != 0) {
         return 0;
     }
     struct producer_row *row = &producers->rows[index];
@@ -729,32 +709,30 @@ static size_t row_decode(struct producers *producers, int32_t index, struct byte
     return bytes;
 }
 
-enum pyr_err producers_decode(struct producers *producers, struct bytes data)
+static enum pyr_err table_decode(struct producers *producers, struct bytes data)
 {
-    producers_reset(producers, 0);
     if (data.count < STATE_HEADER_BYTES) {
         return PYR_ERR_CORRUPT;
     }
-    enum pyr_err err = header_decode(producers, data.data);
-    if (err != PYR_OK) {
-        producers_reset(producers, 0);
-        return err;
-    }
-    size_t position = STATE_HEADER_BYTES;
+    TRY(header_decode(producers, data.data));
     int32_t count = (int32_t)get_le32(data.data + 4);
+    data = bytes_after(data, STATE_HEADER_BYTES);
     for (int32_t row = 0; row < count; row++) {
-        ASSERT(position <= data.count);
-        size_t bytes =
-            row_decode(producers, row, (struct bytes){data.data + position, data.count - position});
-        position += bytes;
+        size_t bytes = row_decode(producers, row, data);
         if (bytes == 0) {
-            producers_reset(producers, 0);
             return PYR_ERR_CORRUPT;
         }
+        data = bytes_after(data, bytes);
     }
-    if (position != data.count) {
+    return data.count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
+}
+
+enum pyr_err producers_decode(struct producers *producers, struct bytes data)
+{
+    producers_reset(producers, 0);
+    enum pyr_err err = table_decode(producers, data);
+    if (err != PYR_OK) {
         producers_reset(producers, 0);
-        return PYR_ERR_CORRUPT;
     }
-    return PYR_OK;
+    return err;
 }

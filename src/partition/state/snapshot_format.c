@@ -97,9 +97,9 @@ uint8_t *partition_state_encode(const struct partition_state *state,
         bool is_rolled_back = MUTANT(snapshot_ahead_of_log) ||
                               (producers_truncate(&producers, conditions.committed) &&
                                conditions_truncate(&conditions, conditions.committed)); /* FOL-3 */
-        data = is_rolled_back
-                   ? encode_state(state->io, &producers, &conditions, state->membership, ret_count)
-                   : NULL;
+        if (is_rolled_back) {
+            data = encode_state(state->io, &producers, &conditions, state->membership, ret_count);
+        }
     }
     io_free(state->io, row_copy);
     io_free(state->io, heads);
@@ -140,10 +140,7 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
  * @offset. */
 static bool members_get(struct bytes data, int64_t offset, struct membership_row *ret_row)
 {
-    ASSERT(data.count > 0);
-
-    bool is_read =
-        data.count > 8 && membership_read((struct bytes){data.data + 8, data.count - 8}, ret_row);
+    bool is_read = data.count > 8 && membership_read(bytes_after(data, 8), ret_row);
     ret_row->offset_end = is_read ? (int64_t)get_le64(data.data) : 0;
     return is_read && ret_row->offset_end > 0 && ret_row->offset_end <= offset;
 }
@@ -176,18 +173,11 @@ static enum pyr_err load_producers(struct partition_state *state, struct bytes d
     if (count < 0 || count > STATE_PRODUCERS_MAX) {
         return PYR_ERR_CORRUPT;
     }
-    if (count > 0) {
-        size_t bytes = (size_t)count * sizeof(struct producer_row);
-        struct producer_row *rows = io_alloc(state->io, bytes, _Alignof(struct producer_row));
-        int32_t *heads = io_alloc(state->io, (size_t)count * sizeof *heads, _Alignof(int32_t));
-        if (!rows || !heads) {
-            io_free(state->io, rows);
-            io_free(state->io, heads);
-            return PYR_ERR_NO_MEMORY;
-        }
-        producers_move_rows(&state->producers, rows, heads, count);
+    if (count > 0 && !partition_state_grow(state, count)) {
+        return PYR_ERR_NO_MEMORY;
     }
-    return producers_decode(&state->producers, data);
+    TRY(producers_decode(&state->producers, data));
+    return state->producers.offset_end <= state->conditions.offset_end ? PYR_OK : PYR_ERR_CORRUPT;
 }
 
 /* Load the snapshot's membership configuration if @state tracks membership and does not know it
@@ -202,9 +192,10 @@ static enum pyr_err load_config(struct partition_state *state,
     if (data.count == 0 || !state->membership || state->membership->is_known) {
         return PYR_OK;
     }
-    return members_get(data, offset, &row)
-               ? membership_start(state->membership, &row, offset, committed)
-               : PYR_ERR_CORRUPT;
+    if (!members_get(data, offset, &row)) {
+        return PYR_ERR_CORRUPT;
+    }
+    return membership_start(state->membership, &row, offset, committed);
 }
 
 enum pyr_err partition_state_decode(struct partition_state *state,
@@ -220,12 +211,12 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     TRY(header_check(data, log));
     int64_t offset = (int64_t)get_le64(data.data + 24);
     int32_t epoch = (int32_t)get_le32(data.data + 32);
-    int64_t users_end = (int64_t)get_le64(data.data + 40);
+    int64_t data_end = (int64_t)get_le64(data.data + 40);
     int64_t token = (int64_t)get_le64(data.data + 48);
     int64_t start = (int64_t)get_le64(data.data + 56);
     uint64_t record_start = get_le64(data.data + 64);
     uint64_t internal_count = get_le64(data.data + 72);
-    if (offset < 0 || users_end < 0 || users_end > offset || token < CONDITION_NONE || start < 0 ||
+    if (offset < 0 || data_end < 0 || data_end > offset || token < CONDITION_NONE || start < 0 ||
         start > offset || record_start > (uint64_t)offset || internal_count > (uint64_t)offset) {
         return PYR_ERR_CORRUPT;
     }
@@ -234,7 +225,7 @@ enum pyr_err partition_state_decode(struct partition_state *state,
         return PYR_ERR_OUT_OF_RANGE;
     }
     partition_state_start(state, offset, committed);
-    state->conditions.last_data_offset = users_end;
+    state->conditions.last_data_offset = data_end;
     state->conditions.token = token;
     state->conditions.start = start;
     state->conditions.record_start.value = (int64_t)record_start;
@@ -242,9 +233,6 @@ enum pyr_err partition_state_decode(struct partition_state *state,
     size_t producers_bytes = get_le32(data.data + 36);
     enum pyr_err err =
         load_producers(state, (struct bytes){data.data + HEAD_BYTES, producers_bytes});
-    if (err == PYR_OK && state->producers.offset_end > offset) {
-        err = PYR_ERR_CORRUPT;
-    }
     if (err == PYR_OK) {
         struct bytes members = {data.data + HEAD_BYTES + producers_bytes, get_le16(data.data + 6)};
         err = load_config(state, members, offset, committed);

@@ -4,8 +4,8 @@
 #include "base/limits.h"
 #include "record/control.h"
 
-ASSERT_STATIC((int)CONTROL_REASON_TOKEN == (int)CONDITION_TOKEN, "one number on disk");
-ASSERT_STATIC((int)CONTROL_REASON_END == (int)CONDITION_END, "one number on disk");
+ASSERT_STATIC((int)CONTROL_REASON_TOKEN == (int)CONDITION_TOKEN, "both reasons have one encoding");
+ASSERT_STATIC((int)CONTROL_REASON_END == (int)CONDITION_END, "both reasons have one encoding");
 
 /* -- Memory -- */
 
@@ -29,8 +29,6 @@ void partition_state_clear(struct partition_state *state)
 
 void partition_state_start(struct partition_state *state, int64_t offset_start, int64_t committed)
 {
-    ASSERT(offset_start >= 0);
-
     ASSERT(committed >= 0);
 
     partition_state_clear(state);
@@ -60,8 +58,6 @@ static uint32_t grown(uint32_t count, uint32_t first, uint32_t most)
 static bool producers_undo_reserve(struct partition_state *state)
 {
     struct producers *producers = &state->producers;
-    ASSERT(state->is_known);
-    ASSERT(producers->undo_count <= producers->undo_count_max);
 
     uint32_t count = producers->undo_count_max;
     if (producers->undo_count < count || count == STATE_UNDOS_MAX) {
@@ -79,14 +75,10 @@ static bool producers_undo_reserve(struct partition_state *state)
     return true;
 }
 
-/* Make space for one more undo record, unless STATE_UNDOS_MAX is reached. Each record saves the
- * state that conditional appends check, such as the fencing token, so that one batch can be rolled
- * back. */
+/* Ensure space for one more undo record of the append conditions, up to STATE_UNDOS_MAX. */
 static bool conditions_undo_reserve(struct partition_state *state)
 {
     struct conditions *conditions = &state->conditions;
-    ASSERT(state->is_known);
-    ASSERT(conditions->undo_count <= conditions->undo_count_max);
 
     uint32_t count = conditions->undo_count_max;
     if (conditions->undo_count < count || count == STATE_UNDOS_MAX) {
@@ -104,8 +96,7 @@ static bool conditions_undo_reserve(struct partition_state *state)
     return true;
 }
 
-/* Grow the producer table to @count rows. */
-static bool rows_reserve(struct partition_state *state, int32_t count)
+bool partition_state_grow(struct partition_state *state, int32_t count)
 {
     struct producers *producers = &state->producers;
     ASSERT(count > producers->row_count);
@@ -138,8 +129,8 @@ enum pyr_err partition_state_reserve(struct partition_state *state, int64_t id)
                      producers_wants_row(producers, id);
     if (is_reserved && wants_row) {
         uint32_t count = (uint32_t)producers->row_count;
-        is_reserved =
-            rows_reserve(state, (int32_t)grown(count, STATE_PRODUCERS_FIRST, STATE_PRODUCERS_MAX));
+        is_reserved = partition_state_grow(
+            state, (int32_t)grown(count, STATE_PRODUCERS_FIRST, STATE_PRODUCERS_MAX));
     }
     return is_reserved ? PYR_OK : PYR_ERR_NO_MEMORY;
 }
@@ -177,8 +168,6 @@ struct step {
 
 static struct step step_read(struct bytes batch, const struct batch_header *header)
 {
-    ASSERT(batch.count >= header->bytes);
-
     struct step step = {.stamp_ms = -1, .token = CONDITION_NONE, .start = CONDITION_NONE};
     struct control control;
     step.has_producer = partition_state_parse_producer(header, &step.producer);

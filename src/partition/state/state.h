@@ -81,6 +81,9 @@ void partition_state_start(struct partition_state *state, int64_t offset_start, 
 bool partition_state_parse_producer(const struct batch_header *header,
                                     struct batch_sequence *ret_batch);
 
+/** Grow the producer table to @count rows. Returns false if out of memory. */
+bool partition_state_grow(struct partition_state *state, int32_t count);
+
 /** Grow the tables in @state to fit one more batch of producer @id (or PRODUCER_NO_ID). Call this
  * before validating the batch, so that the result does not depend on the tables' current capacity.
  * On PYR_ERR_NO_MEMORY the state is unchanged. */

@@ -34,14 +34,14 @@ static void teardown(struct fixture *fixture)
 /* Append a one-record batch of @bytes at @offset. Returns false if the cache is full. */
 static bool batch_put(struct cache *cache, struct cache_log *log, size_t bytes, int64_t offset)
 {
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
-    uint8_t *space = cache_reserve(cache, log, bytes, &space_bytes, &err);
+    struct bytes_mut reserved = {0};
+    enum pyr_err err = cache_reserve(cache, log, bytes, &reserved);
+    uint8_t *space = reserved.data;
     if (!space) {
         CHECK_INT(err, PYR_ERR_BUSY);
         return false;
     }
-    CHECK(space_bytes >= bytes);
+    CHECK(reserved.count >= bytes);
     memset(space, 0, bytes);
     struct batch_header header = {.base_offset = offset, .record_count = 1};
     batch_seal((struct bytes_mut){space, bytes}, &header);
@@ -90,11 +90,10 @@ TEST(cache_reserve, keeps_an_empty_chunk_after_unflushed_ones)
     struct fixture fixture;
     setup(&fixture, UINT64_C(64) * 1024);
     int64_t offset = 0;
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
+    struct bytes_mut reserved = {0};
     CHECK(batch_put(&fixture.cache, &fixture.log, 4096, offset++));
     size_t rest = fixture.log.last->bytes_max - fixture.log.last->bytes_used;
-    CHECK(cache_reserve(&fixture.cache, &fixture.log, rest + 1, &space_bytes, &err) != NULL);
+    CHECK_INT(cache_reserve(&fixture.cache, &fixture.log, rest + 1, &reserved), PYR_OK);
     cache_unreserve(&fixture.cache, &fixture.log);
     CHECK_INT(fixture.log.last->bytes_used, 0);
     CHECK(fixture.log.first != fixture.log.last);
@@ -116,11 +115,10 @@ TEST(cache_reserve, leaves_no_empty_chunk_between_others)
 {
     struct fixture fixture;
     setup(&fixture, UINT64_C(64) * 1024);
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
+    struct bytes_mut reserved = {0};
     CHECK(batch_put(&fixture.cache, &fixture.log, 4096, 0));
     size_t rest = fixture.log.last->bytes_max - fixture.log.last->bytes_used;
-    CHECK(cache_reserve(&fixture.cache, &fixture.log, rest + 1, &space_bytes, &err) != NULL);
+    CHECK_INT(cache_reserve(&fixture.cache, &fixture.log, rest + 1, &reserved), PYR_OK);
     cache_unreserve(&fixture.cache, &fixture.log);
 
     CHECK(batch_put(&fixture.cache, &fixture.log, fixture.log.last->bytes_max + 1, 1));
@@ -182,9 +180,8 @@ TEST(cache_reserve, keeps_the_chunk_in_which_a_batch_is_built)
     setup(&fixture, UINT64_C(64) * 1024);
     CHECK(batch_put(&fixture.cache, &fixture.log, 512, 0));
     cache_mark_written(&fixture.cache, &fixture.log, 512);
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
-    CHECK(cache_reserve(&fixture.cache, &fixture.log, 512, &space_bytes, &err) != NULL);
+    struct bytes_mut reserved = {0};
+    CHECK_INT(cache_reserve(&fixture.cache, &fixture.log, 512, &reserved), PYR_OK);
 
     int64_t offset = put_until_full(&fixture, &fixture.other, 0);
 

@@ -46,13 +46,13 @@ static void fixture_close(struct fixture *fixture)
 /* Append @bytes of arbitrary, unflushed data to @log. */
 static enum pyr_err append_to(struct fixture *fixture, struct cache_log *log, size_t bytes)
 {
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
-    uint8_t *space = cache_reserve(&fixture->cache, log, bytes, &space_bytes, &err);
+    struct bytes_mut reserved = {0};
+    enum pyr_err err = cache_reserve(&fixture->cache, log, bytes, &reserved);
+    uint8_t *space = reserved.data;
     if (!space) {
         return err;
     }
-    CHECK(space_bytes >= bytes);
+    CHECK(reserved.count >= bytes);
     space[0] = 1;
     space[bytes - 1] = 1;
     cache_commit(&fixture->cache, log, bytes, fixture->offset, fixture->offset + 1);

@@ -317,13 +317,13 @@ static bool wait_for_other_job(struct log_load *load)
     return false;
 }
 
-static enum pyr_err count_loaded(struct log_loader *loader,
-                                 struct log_load *load,
+static enum pyr_err count_loaded(struct log_load *load,
+                                 struct shard_report *report,
                                  struct pyr_error *reterr)
 {
     (void)reterr;
     CHECK(!load->partition);
-    loader->report->segments++;
+    report->segments++;
     return PYR_OK;
 }
 

@@ -41,9 +41,10 @@ static void fixture_close(struct fixture *fixture)
 
 static void append_batch(struct fixture *fixture)
 {
-    size_t space_bytes = 0;
-    enum pyr_err err = PYR_OK;
-    uint8_t *space = cache_reserve(&fixture->cache, &fixture->log, PUT_BYTES, &space_bytes, &err);
+    struct bytes_mut reserved = {0};
+    enum pyr_err err = cache_reserve(&fixture->cache, &fixture->log, PUT_BYTES, &reserved);
+    uint8_t *space = reserved.data;
+    CHECK_INT(err, PYR_OK);
     CHECK(space != NULL);
     memset(space, 0, PUT_BYTES);
     struct batch_header header = {.base_offset = fixture->offset, .record_count = 1};

@@ -7,9 +7,9 @@
 #include "lib/case.h"
 #include "quorum/votes.h"
 
-enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, RESPONSE_KINDS = 4 };
+enum { CASES_PER_SET = 500, CASES_PER_WIDE_SET = 10000, RESPONSE_KINDS = 3 };
 
-/* Decode a response symbol: + yes, - no, ? unreadable, . none yet. */
+/* Decode a response symbol: + yes, - no, . none yet. */
 static enum quorum_response response_of(char symbol)
 {
     switch (symbol) {
@@ -17,8 +17,6 @@ static enum quorum_response response_of(char symbol)
         return QUORUM_RESPONSE_GRANTED;
     case '-':
         return QUORUM_RESPONSE_REFUSED;
-    case '?':
-        return QUORUM_RESPONSE_UNREADABLE;
     default:
         return QUORUM_RESPONSE_NONE;
     }
@@ -26,11 +24,11 @@ static enum quorum_response response_of(char symbol)
 
 static char label_of(enum quorum_decision decision)
 {
-    return "oyns"[decision];
+    return "oyn"[decision];
 }
 
 /* `responses` has one response per voter. `expected` has the results of the pre-vote and the
- * election: y yes, n no, s stuck, o open. */
+ * election: y yes, n no, o open. */
 TEST(quorum_decide, matches_hand_written_cases)
 {
     static const struct {
@@ -45,23 +43,15 @@ TEST(quorum_decide, matches_hand_written_cases)
         {"ABC", NULL, 2, 0, "+-.", "oo"},
         {"ABC", NULL, 2, 0, "--.", "nn"},
         {"ABC", NULL, 2, 0, "+--", "nn"},
-        /* One voter is unreadable. */
-        {"ABC", NULL, 2, 0, "+?.", "oo"},
-        {"ABC", NULL, 2, 0, "+?-", "ss"},
-        {"ABC", NULL, 2, 0, "??+", "ss"},
-        {"ABC", NULL, 2, 0, "?--", "nn"},
-        {"ABC", NULL, 2, 0, "++?", "yy"},
         /* W = 4, E = 2 of 5: a pre-vote needs four responses, two of them grants. */
         {"ABCDE", NULL, 4, 0, "++...", "oy"},
         {"ABCDE", NULL, 4, 0, "++-..", "oy"},
         {"ABCDE", NULL, 4, 0, "++--.", "yy"},
-        {"ABCDE", NULL, 4, 0, "++-?.", "yy"},
         {"ABCDE", NULL, 4, 0, "+---.", "oo"},
         {"ABCDE", NULL, 4, 0, "+----", "nn"},
         /* W = 1, E = 3 of 3: one rejection decides. */
         {"ABC", NULL, 1, 0, "++.", "oo"},
         {"ABC", NULL, 1, 0, "++-", "nn"},
-        {"ABC", NULL, 1, 0, "++?", "ss"},
         /* W = 3, E = 1 of 3: one grant elects. */
         {"ABC", NULL, 3, 0, "+..", "oy"},
         {"ABC", NULL, 3, 0, "+--", "yy"},
@@ -71,8 +61,6 @@ TEST(quorum_decide, matches_hand_written_cases)
         {"ABC", "CDE", 2, 2, "+.++.", "yy"},
         {"ABC", "CDE", 2, 2, "++.--", "nn"},
         {"ABC", "CDE", 2, 2, "--+++", "nn"},
-        {"ABC", "CDE", 2, 2, "+++?-", "ss"},
-        {"ABC", "CDE", 2, 2, "--+?-", "nn"},
     };
 
     for (size_t index = 0; index < sizeof cases / sizeof cases[0]; index++) {
@@ -95,7 +83,6 @@ TEST(quorum_decide, matches_hand_written_cases)
 struct responses {
     uint32_t yes;
     uint32_t no;
-    uint32_t unreadable;
     uint32_t open;
 };
 
@@ -120,13 +107,10 @@ static enum quorum_decision reference_decision(const struct reference *reference
                                                const struct responses *responses,
                                                bool is_prevote)
 {
-    if (!can_reach_quorum(reference, responses->yes, responses->open | responses->unreadable)) {
+    if (!can_reach_quorum(reference, responses->yes, responses->open)) {
         return QUORUM_DECISION_NO;
     }
-    if (!can_reach_quorum(reference, responses->yes, responses->open)) {
-        return QUORUM_DECISION_STUCK;
-    }
-    uint32_t responded = responses->yes | responses->no | responses->unreadable;
+    uint32_t responded = responses->yes | responses->no;
     bool is_enough = can_reach_quorum(reference, responses->yes, 0);
     for (int32_t half = 0; half < reference->half_count && is_prevote; half++) {
         is_enough = is_enough && reference->is_write[half][responded] &&
@@ -138,8 +122,7 @@ static enum quorum_decision reference_decision(const struct reference *reference
 static struct responses random_responses(struct prng *prng, int32_t label_count)
 {
     struct responses responses = {0};
-    uint32_t *const kinds[RESPONSE_KINDS] = {&responses.yes, &responses.no, &responses.unreadable,
-                                             &responses.open};
+    uint32_t *const kinds[RESPONSE_KINDS] = {&responses.yes, &responses.no, &responses.open};
     for (int32_t label = 0; label < label_count; label++) {
         *kinds[prng_below(prng, RESPONSE_KINDS)] |= UINT32_C(1) << label;
     }
@@ -153,10 +136,7 @@ static void responses_put(const struct quorum_set *set,
 {
     for (int32_t member = 0; member < set->member_count; member++) {
         uint32_t bit = voter_bit(set, member);
-        char symbol = '?';
-        if ((responses->yes | responses->no) & bit) {
-            symbol = responses->yes & bit ? '+' : '-';
-        }
+        char symbol = responses->yes & bit ? '+' : '-';
         if (!(responses->open & bit)) {
             CHECK(quorum_record_response(set, table, member, response_of(symbol)));
         }
@@ -189,7 +169,7 @@ TEST(quorum_decide, matches_brute_force_search)
         CHECK_INT(election, reference_decision(&reference, &responses, false));
 
         struct responses more = random_responses(&prng, reference.label_count);
-        uint32_t pending = responses.open | responses.unreadable;
+        uint32_t pending = responses.open;
         more = (struct responses){.yes = more.yes & pending,
                                   .no = more.no & pending,
                                   .open = ~((more.yes | more.no) & pending)};
@@ -200,8 +180,7 @@ TEST(quorum_decide, matches_brute_force_search)
     }
 }
 
-/* A duplicate counts once, "unreadable" can be superseded, and a contradiction counts as
- * negative. */
+/* A duplicate counts once, and a contradiction counts as negative. */
 TEST(quorum_record_response, keeps_the_highest_precedence)
 {
     struct quorum_config config = make_config("ABC", 2);
@@ -214,9 +193,7 @@ TEST(quorum_record_response, keeps_the_highest_precedence)
     CHECK(quorum_record_response(&set, responses, 0, QUORUM_RESPONSE_GRANTED));
     CHECK_INT(quorum_decide_election(&set, responses), QUORUM_DECISION_OPEN);
 
-    CHECK(quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_UNREADABLE));
     CHECK(quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_GRANTED));
-    CHECK(quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_UNREADABLE));
     CHECK_INT(responses[1], QUORUM_RESPONSE_GRANTED);
 
     CHECK(!quorum_record_response(&set, responses, 1, QUORUM_RESPONSE_REFUSED));
@@ -252,7 +229,7 @@ TEST(quorum_all_responded, counts_every_voter_of_both_configurations)
     struct quorum_set set;
     quorum_set_init(&set, &from, &to);
 
-    enum quorum_response responses[] = {QUORUM_RESPONSE_REFUSED, QUORUM_RESPONSE_UNREADABLE,
+    enum quorum_response responses[] = {QUORUM_RESPONSE_REFUSED, QUORUM_RESPONSE_GRANTED,
                                         QUORUM_RESPONSE_NONE};
 
     CHECK(!quorum_all_responded(&set, responses));
@@ -273,7 +250,7 @@ TEST(quorum_enough_responded, needs_the_larger_of_e_and_w)
         /* A needs itself and one other of three. */
         {"ABC", NULL, 2, 0, "+..", false},
         {"ABC", NULL, 2, 0, "+-.", true},
-        {"ABC", NULL, 2, 0, "+.?", true},
+        {"ABC", NULL, 2, 0, "+.+", true},
         /* W = 4 of 5 needs four; W = 1 of 3 needs E = 3. */
         {"ABCDE", NULL, 4, 0, "+++..", false},
         {"ABCDE", NULL, 4, 0, "++++.", true},
