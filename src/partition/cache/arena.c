@@ -130,11 +130,12 @@ static void block_release(struct arenas *arenas, struct arena_block *block)
         if (!buddy->is_free || buddy->bytes != block->bytes) {
             break;
         }
+        size_t merged_bytes = 2 * block->bytes;
         free_remove(arenas, buddy);
         struct arena_block *upper = MAX(buddy, block);
         upper->bytes = 0;
         block = MIN(block, buddy);
-        block->bytes *= 2;
+        block->bytes = merged_bytes;
     }
     ASSERT((size_t)(block->data - arena->data) % block->bytes == 0); /* ARN-1 */
     free_push(arenas, block);
