@@ -39,7 +39,7 @@ struct view_node {
     struct stats_requests produces;
     struct stats_requests fetches;
     struct histogram flush_ns;
-    /* Its address from `cluster add` or `set-address`, if a peer fails to reach it there. */
+    /* The node's address from `cluster add` or `set-address`, if a peer fails to reach it there. */
     char listed_address[ADDRESS_BYTES_MAX + 1];
     char trouble[160];            /* The error, if the node did not respond. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
@@ -54,7 +54,7 @@ struct view_node {
 struct view_replica {
     const struct snapshot_partition *partition;
     struct node_id node;
-    bool is_up;        /* Its node responded. */
+    bool is_up;        /* The replica's node responded. */
     bool has_response; /* The response listed this replica; false while it is being created. */
     bool is_voter; /* Known to vote, even if down. Set for the metadata log and during a move. */
     bool cannot_write;              /* The disk of its node is hung or full. */
@@ -72,8 +72,8 @@ struct snapshot_partition {
     /* First the row->replica_count replicas that the partition is assigned to, then any that a
      * reassignment is removing. For the metadata log: first the voters, then all other nodes. */
     struct view_replica *replicas;
-    uint32_t
-        all_replica_count; /* Includes outgoing replicas, one of which may still be the leader. */
+    /* Includes outgoing replicas, one of which may still be the leader. */
+    uint32_t all_replica_count;
 };
 
 struct view {

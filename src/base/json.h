@@ -29,8 +29,8 @@ struct json {
      * With 0, the output has no white space. */
     uint32_t indented_levels;
     uint32_t depth;               /* Number of open objects and arrays. */
-    bool has_value;               /* The innermost one is not empty. */
-    char closers[JSON_DEPTH_MAX]; /* Their closing brackets, outermost first. */
+    bool has_value;               /* The innermost object or array is not empty. */
+    char closers[JSON_DEPTH_MAX]; /* The pending closing brackets, outermost first. */
 };
 
 /** Return a writer that prints to @file. */

@@ -215,7 +215,7 @@ struct client_call {
 
     /* The result, valid until client_call_release. */
     struct pyr_error error;
-    /* Its kind is WIRE_NO_KIND if no response arrived. Points into the next two fields. */
+    /* The kind is WIRE_NO_KIND if no response arrived. Points into the next two fields. */
     struct wire_message response;
     struct transport_buffer *response_frame;
     void *response_rows;

@@ -171,7 +171,7 @@ static enum pyr_err merge(struct client_profile *profile,
                                      profile->path, values[key]);
         }
         if (used >= sizeof storage->strings) {
-            return err_set(reterr, PYR_ERR_INVALID, "its addresses and paths exceed %zu bytes",
+            return err_set(reterr, PYR_ERR_INVALID, "profile addresses and paths exceed %zu bytes",
                            sizeof storage->strings);
         }
     }

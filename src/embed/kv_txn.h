@@ -65,8 +65,8 @@ struct pyr_kv_txn {
     /* Memory used by the transaction's buffered writes, keyless records and scanned key ranges. */
     uint64_t bytes;
     struct pyr_error failed; /* The first error. If set, the commit fails with it. */
-    struct pyr_kv_entry
-        lookahead; /* The next table entry of the scan, read ahead; valid if has_lookahead. */
+    /* The next table entry of the scan, read ahead; valid if has_lookahead. */
+    struct pyr_kv_entry lookahead;
     bool has_lookahead;
     bool is_table_exhausted; /* The scan has no more entries in the table. */
 };

@@ -41,8 +41,8 @@ struct kv_values {
 
 struct kv_table {
     /* `visible_end` has its own cache line: every reader loads it, and every write updates it. */
-    _Alignas(KV_CACHE_LINE) _Atomic int64_t
-        visible_end; /* Versions below this are visible to readers. */
+    /* Versions below this are visible to readers. */
+    _Alignas(KV_CACHE_LINE) _Atomic int64_t visible_end;
 
     _Alignas(KV_CACHE_LINE) struct io *io;
     uint64_t seed;

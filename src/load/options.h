@@ -65,7 +65,7 @@ struct load_options {
     int64_t compression; /* enum pyr_compression */
     int64_t acks;  /* An enum pyr_acks. This and the next two fields apply only to a cluster. */
     int64_t level; /* enum pyr_level */
-    int64_t timeout_ns; /* Per append. */
+    int64_t timeout_ns; /* The timeout of each append. */
     int64_t batch;
     int64_t threads;
     int64_t readers;

@@ -150,7 +150,7 @@ enum pyr_err load_preset_read(const char *path,
 {
     struct reading *reading = calloc(1, sizeof *reading);
     if (!reading) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read '%s'", path);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading '%s'", path);
     }
     struct preset preset = {.store = *store, .table = *table};
     enum pyr_err err = scan_file(path, reading, reterr);

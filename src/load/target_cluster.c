@@ -266,7 +266,7 @@ static enum pyr_err cluster_reader_open(struct load_target *target,
 {
     struct target_reader *reader = calloc(1, sizeof *reader);
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition reader");
     }
     reader->cluster = cluster_of(target);
     reader->partition = partition;

@@ -212,7 +212,7 @@ static enum pyr_err check_request(const struct cluster_topic *topic,
                                   struct pyr_error *reterr)
 {
     if (move->node_count != topic->rules.voter_count) {
-        return err_set(reterr, PYR_ERR_INVALID, "%s given for %s",
+        return err_set(reterr, PYR_ERR_INVALID, "the reassignment lists %s, but the topic has %s",
                        plural((uint64_t)move->node_count, "node").text,
                        plural((uint64_t)topic->rules.voter_count, "replica").text);
     }

@@ -91,7 +91,7 @@ static enum pyr_err ensure_log(struct broker_shard *broker,
         return PYR_OK;
     }
     TRY(shard_create_log_start(broker->shard, msg->name, &msg->options, &msg->creation, reterr));
-    return err_set(reterr, PYR_ERR_BUSY, "started creating log '%s'", msg->name);
+    return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being created", msg->name);
 }
 
 /* Before starting the replica that @msg describes, remove any local replica left from an earlier

@@ -214,7 +214,7 @@ enum pyr_err shard_save(struct shard *shard, struct pyr_error *reterr)
     if (shard->checkpoint.is_requested) {
         /* If the WAL reports no error, the checkpoint could not even start. */
         TRY(wal_checkpoint_result(shard->wal, reterr));
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a checkpoint");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a checkpoint");
     }
     return PYR_OK;
 }

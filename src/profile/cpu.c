@@ -172,7 +172,7 @@ static enum pyr_err set_options(struct pyr_profile *profile,
     if (!options->name || strlen(options->name) >= sizeof profile->name ||
         strchr(options->name, '/') || strlen(directory) >= sizeof profile->directory) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "name must have at most %zu bytes and no slash, and directory at most %zu",
+                       "a profile's name is limited to %zu bytes (no '/'), its directory to %zu",
                        sizeof profile->name - 1, sizeof profile->directory - 1);
     }
     (void)snprintf(profile->name, sizeof profile->name, "%s", options->name);

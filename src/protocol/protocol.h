@@ -39,7 +39,7 @@ struct response {
     /** Called by the host (the server or the simulator) once the response is sent or its connection
      * has closed. This can happen before the host's `send` function returns. */
     void (*release)(struct response *response);
-    struct response *next; /* For the host. */
+    struct response *next; /* A queue link that the host may use. */
 };
 
 /* The memory that the node's requests use apart from their frames and records: decoded fields,

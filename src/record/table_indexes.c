@@ -29,7 +29,7 @@ static enum pyr_err parse_definition(char *name,
 
     if (name[0] == '\0' || name[strspn(name, NAME_CHARACTERS)] != '\0') {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "a name must consist of letters, digits, '_', '-' and '.'");
+                       "an index name must consist of letters, digits, '_', '-' and '.'");
     }
     TRY(parse_choice(kind, kinds, COUNT_OF(kinds), &choice, reterr));
     if (choice == PYR_KV_INDEX_BYTES) {

@@ -270,8 +270,8 @@ struct consensus_progress {
     uint64_t ack_latency_ns; /* Measured time until sent batches are durable on the follower. */
     bool has_ack_latency;    /* Whether `ack_latency_ns` has been measured. */
     /* The highest epoch that the peer has reported entering, and the highest offset that it has
-         * reported as durable in that epoch. Kept across leader changes, to detect a peer whose
-         * disk has lost data; see rollback_check.c. */
+     * reported as durable in that epoch. Kept across leader changes, to detect a peer whose
+     * disk has lost data; see rollback_check.c. */
     struct quorum_position reported;
     uint32_t inflight_first;
     uint32_t inflight_count;
@@ -310,7 +310,7 @@ struct consensus_forced {
     struct replica_id excluded[QUORUM_MEMBERS_MAX]; /* Voters that were declared lost. */
     int32_t excluded_count;
     /* Nodes that are not voters in this replica's (possibly stale) configuration, but asked for its
- * vote and have a log ahead of its own. They can block a forced reconfiguration. */
+     * vote and have a log ahead of its own. They can block a forced reconfiguration. */
     struct node_id rivals[QUORUM_VOTERS_MAX];
     int32_t rival_count;
     struct quorum_position rivals_ahead_of; /* `rivals` is valid while the log ends here. */
@@ -380,7 +380,7 @@ struct consensus {
     int32_t epoch_seen; /* Highest promised epoch reported by any peer. */
 
     /* The log start offset and the epoch of the batch before it. Everything below was committed and
- * has been deleted. */
+     * has been deleted. */
     struct quorum_position log_start;
     int64_t durable;  /* The log is durable up to this offset. */
     int64_t buffered; /* Batches below this offset may be acknowledged before they are synced. */

@@ -123,7 +123,7 @@ struct consensus_log_end {
      * reported. The requester compares it with its own disk to detect lost data. */
     struct quorum_position reported;
     /* In a response: the epoch of the last batch that the requesting replica has told the
-         * responder is durable. EPOCH_NONE if unknown. */
+     * responder is durable. EPOCH_NONE if unknown. */
     int32_t reported_batch_epoch;
     /* Upper bound on the log position that the responder may have acknowledged without an fsync. */
     struct quorum_position upper_bound;

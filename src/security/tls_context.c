@@ -15,7 +15,7 @@
 
 /* The ciphers of TLS 1.2: only those with forward secrecy and authenticated encryption. */
 #define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
-/* Those of TLS 1.3. OpenSSL would prefer AES-256, which is slower. */
+/* The cipher suites of TLS 1.3. OpenSSL would prefer AES-256, which is slower. */
 #define CIPHER_SUITES "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
 /* The other end's certificates are parsed before they are verified, at up to 0.5 ms each. */
@@ -262,7 +262,7 @@ enum pyr_err tls_context_open(const struct tls_options *options,
     }
     enum pyr_err err = context && context->bio_method
                            ? tls_context_reload(context, reterr)
-                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for TLS");
+                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a TLS context");
     if (err != PYR_OK) {
         tls_context_release(context);
         return err;

@@ -75,7 +75,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         .data = {.follows_buffered = log->was_buffered},
     };
     if (segment_bypass_plan(log, job) != PYR_OK) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to append to '%s'", log->dir);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory appending to '%s'", log->dir);
     }
     if (must_roll(log, last, clock_ms, part_count == 0)) {
         struct digest_entry end = segment_log_end_entry(log);
@@ -83,7 +83,7 @@ enum pyr_err segment_append_plan(struct segment_log *log,
         job->new_segment = segment_create(log->io, &job->info, SEGMENT_STATE_OPEN);
         if (!job->new_segment) {
             io_free(log->io, job->skips);
-            return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a segment");
+            return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a segment");
         }
     } else {
         job->info = last->info;

@@ -126,7 +126,7 @@ static enum pyr_err map_run(struct segment_compact *compact, struct segment_run 
         struct bytes one = next_batch(&run->data, &batch);
         enum pyr_err err = segment_rewrite_map_keys(&compact->rewrite, one, &compact->mapped_end);
         if (err != PYR_OK) {
-            return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
+            return err_set(&compact->error, err, "out of memory compacting '%s'", compact->dir);
         }
         compact->is_full = offset_map_space(&compact->rewrite.map) == 0;
     }
@@ -157,7 +157,7 @@ static enum pyr_err add_history_entry(struct segment_compact *compact,
 {
     if (!IO_RESERVE(compact->io, &compact->history, &compact->history_capacity,
                     compact->history_count + 1)) {
-        return err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory to compact '%s'",
+        return err_set(&compact->error, PYR_ERR_NO_MEMORY, "out of memory compacting '%s'",
                        compact->dir);
     }
     struct digest_entry kept = *point;
@@ -285,7 +285,7 @@ static enum pyr_err write_run(struct segment_compact *compact, struct segment_ru
         }
         enum pyr_err err = segment_rewrite_batch(&compact->rewrite, one, &kept);
         if (err != PYR_OK) {
-            return err_set(&compact->error, err, "no memory to compact '%s'", compact->dir);
+            return err_set(&compact->error, err, "out of memory compacting '%s'", compact->dir);
         }
         if (kept.count > 0) {
             TRY(segment_writer_pad(&group->writer, batch.offset_base, run->internal_count,
@@ -539,7 +539,7 @@ static enum segment_compact_step next_open(struct segment_compact *compact)
     }
     group->output = segment_create(compact->io, &group->info, SEGMENT_STATE_CLEANED);
     if (!group->output) {
-        compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "no memory for a segment");
+        compact->err = err_set(&compact->error, PYR_ERR_NO_MEMORY, "out of memory for a segment");
         return SEGMENT_COMPACT_FAILED;
     }
     compact->phase = PHASE_WRITE;
@@ -637,7 +637,7 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     struct segment_compact *compact =
         io_alloc(log->io, sizeof *compact, _Alignof(struct segment_compact));
     if (!compact) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to compact '%s'", log->dir);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory compacting '%s'", log->dir);
     }
     compact->log = log;
     compact->io = log->io;

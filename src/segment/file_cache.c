@@ -57,7 +57,7 @@ enum pyr_err segment_handle_open(struct io *io,
 
     struct segment_handle *handle = io_alloc(io, sizeof *handle, _Alignof(struct segment_handle));
     if (!handle) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a segment's handle");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a segment's handle");
     }
     handle->io = io;
     handle->is_writable = options->is_writable;

@@ -403,7 +403,7 @@ enum pyr_err segment_install_plan(const struct segment_install *install,
                                : 0;
     if (segment_log_reserve(log, manifest->segment_count) != PYR_OK ||
         (epochs_more > 0 && segment_log_reserve_epochs(log, epochs_more) != PYR_OK)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the segments of '%s'", log->dir);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for segments of '%s'", log->dir);
     }
     log->is_installing = true;
     return PYR_OK;

@@ -538,5 +538,5 @@ enum pyr_err segment_view_read_into(struct segment_view *view,
             return err;
         }
     }
-    return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read a segment of '%s'", view->dir);
+    return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading a segment of '%s'", view->dir);
 }

@@ -205,7 +205,7 @@ enum pyr_err segment_rebuild_index(struct io *io,
 {
     struct index_check *check = io_alloc(io, sizeof *check, _Alignof(struct index_check));
     if (!check) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to check an index");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory checking a segment index");
     }
     check->visit.on_entry = check_entry;
     check->info = info;
@@ -242,7 +242,7 @@ struct walk {
 static enum pyr_err scan_grow(struct walk *walk, size_t count, struct pyr_error *reterr)
 {
     if (!IO_ENSURE(walk->rebuild->io, &walk->buffer, count, BLOCK_BYTES)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to scan a segment");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory scanning a segment");
     }
     return PYR_OK;
 }

@@ -118,7 +118,7 @@ struct recovery {
 
 static enum pyr_err no_memory(struct recovery *recovery)
 {
-    return err_set(recovery->reterr, PYR_ERR_NO_MEMORY, "no memory to open '%s'",
+    return err_set(recovery->reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'",
                    recovery->log->dir);
 }
 
@@ -838,7 +838,7 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
     }
     struct segment_log *log = make_log(options, recovery_point);
     if (!log) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to open '%s'", options->dir);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory opening '%s'", options->dir);
     }
     struct recovery recovery = {.log = log,
                                 .recovery_point = recovery_point,

@@ -382,7 +382,7 @@ static enum pyr_err collect_bases(struct io *io,
     size_t count = 0;
     int64_t *bases = io_alloc(io, (entries->count + 1) * sizeof *bases, sizeof *bases);
     if (!bases) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for the list of segments");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the list of segments");
     }
     for (size_t index = 0; index < entries->count; index++) {
         int64_t base =

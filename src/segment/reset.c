@@ -37,7 +37,7 @@ enum pyr_err segment_log_reset_check(struct segment_log *log, struct pyr_error *
     /* Reserve space to remember the current segments for later deletion. */
     if (!IO_RESERVE(log->io, &log->pre_reset, &log->pre_reset_capacity,
                     log->pre_reset_count + log->count)) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to empty '%s'", log->dir);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory emptying '%s'", log->dir);
     }
     return PYR_OK;
 }

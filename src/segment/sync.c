@@ -77,7 +77,7 @@ enum pyr_err segment_sync_plan(struct segment_log *log,
     };
     enum pyr_err err = copy_epochs(log, job);
     if (err != PYR_OK) {
-        return err_set(reterr, err, "no memory to sync '%s'", log->dir);
+        return err_set(reterr, err, "out of memory syncing '%s'", log->dir);
     }
     select_segments(log, job);
     ASSERT(job->end.offset >= log->synced.offset); /* SEG-8 */

@@ -92,8 +92,9 @@ static enum pyr_err list_files(struct pass *pass, struct pyr_error *reterr)
         classify_file(pass, entries.rows[index].name);
     }
     io_entries_free(pass->io, &entries);
-    return pass->bases ? PYR_OK
-                       : err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to verify '%s'", pass->dir);
+    return pass->bases
+               ? PYR_OK
+               : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory verifying '%s'", pass->dir);
 }
 
 /* Read and verify every batch of a segment. */

@@ -221,7 +221,7 @@ enum pyr_err segment_writer_open(struct segment_writer *writer,
     size_t bytes = POINTS_BYTES + INDEX_BYTES + TIMES_BYTES;
     uint8_t *memory = io_alloc(io, bytes, BLOCK_BYTES);
     if (!memory) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a segment's buffers");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a segment's buffers");
     }
     *writer = (struct segment_writer){
         .io = io,

@@ -385,7 +385,7 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *ret
     int status = text ? sqlite3_declare_vtab(db, text) : SQLITE_NOMEM;
     sqlite3_free(text);
     return status == SQLITE_OK ? PYR_OK
-                               : err_set(reterr, PYR_ERR_INVALID, "cannot declare its columns: %s",
+                               : err_set(reterr, PYR_ERR_INVALID, "cannot declare SQL columns: %s",
                                          sqlite3_errstr(status));
 }
 

@@ -311,7 +311,7 @@ enum pyr_err poller_start(struct io *io, struct poller **ret_poller, struct pyr_
 {
     struct poller *poller = io_alloc(io, sizeof *poller, _Alignof(struct poller));
     if (!poller) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a poller");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a socket poller");
     }
     /* The eventfd is never read; each write produces an edge. */
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &poller->wake};

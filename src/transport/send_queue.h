@@ -53,8 +53,8 @@ struct batch {
     uint32_t frame_count;
     uint32_t frame_next;
     struct bytes spans[BATCH_SPANS_MAX]; /* Unwritten data. */
-    struct transport_buffer
-        *span_buffers[BATCH_SPANS_MAX]; /* The buffer that each span points into. */
+    /* The buffer that each span points into. */
+    struct transport_buffer *span_buffers[BATCH_SPANS_MAX];
     uint32_t span_count;
     uint32_t span_next;
 };

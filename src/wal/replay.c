@@ -457,7 +457,7 @@ enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
             TRY(mark_check(replay, &view, reterr));
         } else if (!(view.flags & WAL_ENTRY_REPEAT)) {
             /* Repeated entries are skipped: the originals were already replayed, or their effect
- * is included in the checkpoint. */
+             * is included in the checkpoint. */
             replay->report.entries++;
             *ret_entry = &replay->entry;
             break;

@@ -221,8 +221,8 @@ struct wal_options {
     /* After this idle time, write an empty WAL block to record that all earlier writes are durable;
      * 0: the default. */
     uint64_t idle_ns;
-    struct histogram
-        *flush_ns;       /* Histogram of WAL write latencies; must outlive the WAL. May be NULL. */
+    /* Histogram of WAL write latencies; must outlive the WAL. May be NULL. */
+    struct histogram *flush_ns;
     bool without_direct; /* For tests: use the page cache instead of O_DIRECT. */
     /* Verifies payloads that have their own checksum. May be NULL if the entry checksum always
      * covers the whole payload. */
@@ -248,9 +248,8 @@ struct wal_replay_report {
     uint64_t run;   /* The run number (count of WAL starts) in the last valid WAL write. */
     bool was_clean; /* The last WAL write records a clean shutdown. */
     enum wal_cut cut;
-    char truncate_reason
-        /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
-        [160];
+    /* Why replay discarded the WAL's tail, with file and position; empty if it did not. */
+    char truncate_reason[160];
 };
 
 struct wal_usage {
@@ -261,7 +260,7 @@ struct wal_usage {
     /* Number of empty preallocated files. This includes two reserved files (WAL_FILES_RESERVED),
      * which appends cannot use, so that a checkpoint can still be written when the WAL is full. */
     uint32_t files_ready;
-    uint32_t files_max; /* As opened. */
+    uint32_t files_max; /* The limit that the WAL was opened with. */
 };
 
 /**

@@ -159,8 +159,8 @@ enum pyr_err wire_check_limits(const struct wire_message *message, struct pyr_er
         }
     }
     if (bytes > FRAME_FIELDS_BYTES_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes exceed the limit of %u", bytes,
-                       FRAME_FIELDS_BYTES_MAX);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "a message of %zu bytes exceeds the limit of %u",
+                       bytes, FRAME_FIELDS_BYTES_MAX);
     }
     return PYR_OK;
 }

@@ -99,7 +99,7 @@ class Requests(unittest.TestCase):
     def test_many_replicas(self):
         """requests: a reassignment to more nodes than a partition can have gets an error"""
         response, _ = self.client.ask("PARTITION_MOVE", log=self.create("move"), nodes=[{"node": 1}] * 18, timeout_ms=60000)
-        self.assertIn("18 nodes given, but at most 7", response["message"])
+        self.assertIn("18 replicas given, but the maximum is 7", response["message"])
 
     def test_nul_in_name(self):
         """requests: a topic name with a NUL does not select the topic that it starts with"""

@@ -47,7 +47,7 @@ struct backup {
 
     uint64_t records; /* Processed since the last backup_report. */
     uint64_t bytes;
-    uint64_t progress_done; /* In any unit. */
+    uint64_t progress_done; /* The work done so far, in any unit. */
     uint64_t progress_total;
     uint64_t progress_due_ns;
 };

@@ -383,7 +383,7 @@ static enum pyr_err fill_topic(struct writer *writer,
     cJSON *partition = manifest_first(topic, "partitions");
 
     if (client_topic_partitions(client, open) != count) {
-        return err_set(reterr, PYR_ERR_FOREIGN, "it exists, but does not have the backup's %s",
+        return err_set(reterr, PYR_ERR_FOREIGN, "the topic does not have the backup's %s",
                        plural(count, "partition").text);
     }
     for (uint32_t number = 0; partition; number++, partition = partition->next) {

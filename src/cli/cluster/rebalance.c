@@ -111,7 +111,7 @@ static bool row_step(struct cli_session *session,
     ASSERT(!row->is_done);
     if (!partition) {
         row->is_requested = false;
-        (void)err_set(&row->error, PYR_ERR_NOT_FOUND, "its topic was deleted");
+        (void)err_set(&row->error, PYR_ERR_NOT_FOUND, "the partition's topic was deleted");
         return false;
     }
     if (row->is_requested) {

@@ -240,7 +240,7 @@ static enum pyr_err put_one(struct kv_cli *cli, const char *value, struct pyr_er
     write.value = input;
     write.value_bytes = fread(input, 1, BATCH_BYTES_MAX + 1, stdin);
     if (ferror(stdin)) {
-        err = err_set_errno(reterr, errno, "cannot read the value");
+        err = err_set_errno(reterr, errno, "cannot read the value from standard input");
     } else if (write.value_bytes > BATCH_BYTES_MAX) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE, "the value is larger than %s",
                       format_bytes(BATCH_BYTES_MAX).text);

@@ -317,7 +317,7 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
     enum pyr_err err = PYR_OK;
 
     if (!buffer) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a statement");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an SQL statement");
     }
     struct strbuf text = strbuf_of(buffer, STATEMENT_BYTES_MAX);
     while (err == PYR_OK && read_statement(in, shell->is_interactive, &text) &&

@@ -44,7 +44,7 @@ struct offline_log {
     uint32_t shard;
     bool has_dir;
     bool is_inline;    /* The log needs no directory; see partition/shard/inline_log.h. */
-    bool is_deleted;   /* Its directory is awaiting removal. */
+    bool is_deleted;   /* The log's directory is awaiting removal. */
     bool has_row;      /* The log's state was found in a checkpoint or a deleted.state file. */
     bool is_misplaced; /* The log is listed in the checkpoint of the wrong shard. */
     /* The log's name according to the checkpoint, if it differs from `name`. */
@@ -57,7 +57,7 @@ struct offline_log {
     int64_t offset_committed; /* Last recorded high watermark of a replica. */
     int32_t epoch;            /* Epoch of the last batch; -1 if none. */
     uint64_t segments;        /* Number of .log files. */
-    int64_t *bases;           /* Their base offsets, ascending. */
+    int64_t *bases;           /* The segments' base offsets, ascending. */
     uint64_t bytes;           /* Total size of the .log files. */
     uint64_t wal_batches;     /* Batches that recovery replays from the WAL and checkpoint. */
     uint64_t wal_records;

@@ -153,7 +153,7 @@ static enum pyr_err restart_at(struct offline_log *log,
         return PYR_OK;
     }
     /* Start the list of leader epochs with the epoch of the last record in the segment files.
- * That record is committed, so no truncation can remove this first list entry. */
+     * That record is committed, so no truncation can remove this first list entry. */
     return epoch_add(log, log->epoch, log->offset_end - 1, state->internal_count, reterr);
 }
 

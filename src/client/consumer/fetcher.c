@@ -566,7 +566,7 @@ enum pyr_err client_reader_open(struct client *client,
     }
     struct client_reader *reader = CLIENT_NEW(client->io, struct client_reader, 1);
     if (!reader) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a reader");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition reader");
     }
     reader->client = client;
     reader->options = *options;

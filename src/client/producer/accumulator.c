@@ -342,7 +342,7 @@ static enum pyr_err batch_create(struct partition_queue *queue,
     }
     struct producer_batch *pending = calloc(1, sizeof *pending);
     if (!pending) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a batch");
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a record batch");
     }
     enum pyr_err err = listeners_grow(pending, reterr);
     if (err == PYR_OK) {

@@ -144,8 +144,8 @@ enum pyr_err controller_reassign(struct metadata_manager *manager,
                                         .node_count = (int32_t)count,
                                         .bytes_per_s = topic->bytes_per_s};
     if (count > REPLICATION_FACTOR_MAX) {
-        return err_set(reterr, PYR_ERR_INVALID, "%u nodes given, but at most %d are supported",
-                       count, REPLICATION_FACTOR_MAX);
+        return err_set(reterr, PYR_ERR_INVALID, "%u replicas given, but the maximum is %d", count,
+                       REPLICATION_FACTOR_MAX);
     }
     for (uint32_t index = 0; index < count; index++) {
         move.nodes[index] = topic->args.assigneds[index].node;

@@ -427,7 +427,7 @@ static enum pyr_err upsert_row(struct heartbeats_in *in,
     }
     row.led = *led;
     if (is_other && row.is_followed) {
-        /* BEA-2: the log is an exception until the local replica accepts its new leader. */
+        /* BEA-2: report the log as not followed until the local replica accepts its new leader. */
         TRY(begin_exception(in, &row, reterr));
     }
     return put(in, &row, reterr);

@@ -75,7 +75,7 @@ struct heartbeats_out {
     uint64_t acked_version; /* Version that the peer acknowledged; 0 if none. */
     uint64_t covered;       /* The peer has all changes of a leader epoch up to this version. */
     /* A backlog of changes can take several heartbeats. The peer has the whole latest backlog once
- * it acknowledges this version. UINT64_MAX while part of the backlog is unsent. */
+     * it acknowledges this version. UINT64_MAX while part of the backlog is unsent. */
     uint64_t whole_first;
     uint64_t responses;
     uint64_t acked_sequence;

@@ -26,7 +26,7 @@ struct service {
     uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
     uint32_t long_poll_count;    /* How many of the pending operations are long polls. */
     uint32_t running_count;      /* Operations running on this shard, wherever submitted. */
-    struct list running;         /* Those operations, oldest first. */
+    struct list running;         /* The running operations, oldest first. */
     struct mail_queue completed; /* Operations whose `done` is due. */
     struct mail_queue *outboxes; /* One for each shard of the node. */
     bool has_mail;               /* Some outbox is not empty. */

@@ -110,7 +110,7 @@ static void save_run(struct io_job *job)
     if (save->error.code == PYR_OK && !save->writer.file &&
         io_space(save->io, save->dir, &space) == 0 && space < SPACE_FACTOR * save->bytes) {
         (void)err_set(&save->error, PYR_ERR_DISK_FULL,
-                      "only %" PRIu64 " bytes of disk space are free", space);
+                      "only %" PRIu64 " bytes of disk space are free for a table snapshot", space);
     }
     if (save->error.code == PYR_OK &&
         kv_snapshot_writer_flush(&save->writer, &save->error) == PYR_OK && save->is_last) {
@@ -248,7 +248,7 @@ bool table_snapshot_is_loading(struct table_host *table)
          position->offset_start != partition_record_bounds(table->hosted->partition).start.value ||
          position->offset_end > status.end ||
          position->epoch != epoch_before(table, position->offset_end))) {
-        (void)err_set(&load->error, PYR_ERR_CONDITION, "the snapshot does not match the log");
+        (void)err_set(&load->error, PYR_ERR_CONDITION, "the table snapshot does not match the log");
     }
     if (load->error.code == PYR_OK && position->offset_end > status.committed) {
         return true;

@@ -94,7 +94,7 @@ struct log_state {
      * Borrowed. */
     struct bytes peer_acks;
     /* Where the log ended before damage cut off its last batches; see
-         * partition/log/lost_tail.c. */
+     * partition/log/lost_tail.c. */
     struct quorum_position previous_log_end;
     /* When encoding: bytes to leave after this encoded state for the log's uncommitted batches,
      * which the caller copies there. */

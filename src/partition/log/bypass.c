@@ -142,7 +142,7 @@ enum pyr_err bypass_read(struct io *io,
     }
     uint8_t *data = io_alloc(io, ref->count, 1);
     if (!data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory to read a batch of '%s'", dir);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory reading a batch of '%s'", dir);
     }
     ret_read->memory = data;
     enum pyr_err err = assemble(io, dir, entry, data, reterr);

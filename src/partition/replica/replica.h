@@ -316,7 +316,7 @@ struct replica_request {
      * check. */
     int64_t token;
     /* Append only if the log has no data batch at or after this offset. CONDITION_NONE skips
-         * the check. */
+     * the check. */
     int64_t expected_end;
     /* Monotonic time at which the first record arrived, or 0 for now. The topic's fsync interval
      * counts from this time. */

@@ -39,8 +39,8 @@ struct replica_peer {
     const struct replica_id *id;
     bool is_self;
     bool is_voter;
-    bool is_caught_up; /* It has all committed records. */
-    int64_t match;     /* Its log matches the leader's, and is durable, up to this offset. */
+    bool is_caught_up; /* The replica has all committed records. */
+    int64_t match;     /* The replica's log is durable and matches the leader's up to here. */
     uint64_t ack_latency_ns;
 };
 

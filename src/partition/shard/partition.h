@@ -110,9 +110,9 @@ struct partition_checkpoint {
     struct checkpoint_marks durable;
     struct partition_relaxed_ack relaxed_ack;
     bool is_previous_end_unsaved; /* Signal: no durable checkpoint has previous_log_end. */
-    bool is_previous_end_written; /* The checkpoint being written has it. */
+    bool is_previous_end_written; /* The checkpoint being written has previous_log_end. */
     /* Signal: a deletion that failed or was undone may have left a deleted.state file, which the
- * next checkpoint makes obsolete. */
+     * next checkpoint makes obsolete. */
     bool has_state_file;
 };
 
@@ -158,7 +158,7 @@ struct partition_compaction {
     uint64_t records_dropped;
     int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
     int64_t retained_to;    /* The tombstones below this offset have been retained long enough. */
-    int64_t retaining_to;   /* Those below this offset have waited since `retaining_since_ms`. */
+    int64_t retaining_to;   /* Tombstones below this have waited since `retaining_since_ms`. */
     int64_t retaining_since_ms;
 };
 
@@ -214,7 +214,7 @@ struct partition {
     uint32_t pending_count; /* Entries in the shard's pending queue. */
     uint64_t position_end;  /* WAL position after the last entry that was added to that queue. */
     /* WAL position after the last entry that bypassed the WAL or truncated such batches, while that
- * entry is not durable; otherwise 0 (PAR-13). */
+     * entry is not durable; otherwise 0 (PAR-13). */
     uint64_t bypass_pending;
     struct partition_sync last_sync;
 
@@ -269,7 +269,7 @@ struct partition {
     /* Shared. */
     struct cache_log cached;
     /* Unless 0, compaction stays below this offset, so that it keeps the records that were the
- * newest of their keys at that offset. Any thread may raise it. */
+     * newest of their keys at that offset. Any thread may raise it. */
     _Atomic int64_t compaction_end;
 };
 

@@ -82,7 +82,7 @@ struct shard_report {
     uint64_t quarantined;
     bool was_clean;
     /* The shard count changed, so each log was recovered twice: in its old shard, then in its
-         * new one. `batches` and `records` count only the first recovery. */
+     * new one. `batches` and `records` count only the first recovery. */
     bool was_resharded;
     char truncate_reason[160];
 };

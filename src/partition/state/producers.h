@@ -67,8 +67,8 @@ struct batch_sequence {
     int32_t sequence_count;
     int64_t offset_first; /* Ignored by producers_check(). */
     int64_t offset_end;
-    struct record_offset
-        record_offset; /* offset_first as users see it: not counting control batches. */
+    /* offset_first as users see it: not counting control batches. */
+    struct record_offset record_offset;
 
     /* True to refuse the batch if the log has no record of its producer and so cannot rule out that
      * the batch is a duplicate or out of order (PRD-5, PRD-6). This field and the next come from

@@ -61,8 +61,8 @@ struct http_request {
     /* Set by login.c. */
     struct http_login *login; /* NULL if the request needs no login. */
     const char *user;         /* The user of `login`, or NULL. */
-    uint32_t
-        cluster_operations; /* One bit for each enum acl_operation that the user may perform. */
+    /* One bit for each enum acl_operation that the user may perform. */
+    uint32_t cluster_operations;
 
     /* Set by the server and by route_parse. */
     int socket;

@@ -191,12 +191,12 @@ static enum pyr_err encode(struct encoder encoder,
                        counted.too_long);
     }
     if (bytes > INT32_MAX) {
-        return err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes do not fit into a frame", bytes);
+        return err_set(reterr, PYR_ERR_TOO_LARGE, "%zu bytes do not fit into a Kafka frame", bytes);
     }
     encoder.pieces = region_alloc(region, counted.piece_count, sizeof *encoder.pieces);
     encoder.data = region_alloc(region, counted.at, 1);
     if (!encoder.pieces || !encoder.data) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "no memory for a frame of %zu bytes", counted.at);
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a %zu-byte frame", counted.at);
     }
     put_be32(encoder.data, (uint32_t)(bytes - KAFKA_PREFIX_BYTES));
     put_frame(&encoder, message);
