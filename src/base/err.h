@@ -25,6 +25,11 @@
     for (declaration; condition;)                                                \
     return result
 
+/* Like TRY, but on failure first call err_wrap() with the remaining arguments, which are evaluated
+ * only then. */
+#define TRY_WRAP(call, ...) \
+    RETURN_IF(enum pyr_err try_err = (call), try_err != PYR_OK, (err_wrap(__VA_ARGS__), try_err))
+
 /* Like TRY, where @call and the calling function return 0 or an errno value. */
 #define TRY_ERRNO(call) RETURN_IF(int try_errnum = (call), try_errnum != 0, try_errnum)
 

@@ -63,11 +63,8 @@ static enum pyr_err log_open(struct serving *serving, struct pyr_error *reterr)
                                            .node = config->node_id};
     ASSERT(serving->logger == NULL);
     TRY(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &serving->io, reterr));
-    enum pyr_err err = logger_open(serving->io, &options, &serving->logger, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log.file");
-    }
-    return err;
+    TRY_WRAP(logger_open(serving->io, &options, &serving->logger, reterr), reterr, "log.file");
+    return PYR_OK;
 }
 
 /* Log a warning if the node listens on a non-loopback address. */

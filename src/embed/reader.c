@@ -220,12 +220,9 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
     reader->run_position += header.bytes;
     reader->is_in_batch = true;
     struct bytes records = {NULL, 0};
-    enum pyr_err err = batch_decompress(reader, rest, &header, &records, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s', batch at offset %" PRId64, reader->log->partition->name,
-                 header.base_offset);
-        return err;
-    }
+    TRY_WRAP(batch_decompress(reader, rest, &header, &records, reterr), reterr,
+             "log '%s', batch at offset %" PRId64, reader->log->partition->name,
+             header.base_offset);
     record_iter_init(&reader->iter, &header, records);
     return PYR_OK;
 }

@@ -90,11 +90,8 @@ static enum pyr_err line_add(struct acks *acks, struct pyr_error *reterr)
                        "line %" PRIu64 ": not a valid acknowledgement: '%.*s'", acks->line_number,
                        (int)line.count - 1, acks->line);
     }
-    enum pyr_err err = acks_add(acks, &ack, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "line %" PRIu64, acks->line_number);
-    }
-    return err;
+    TRY_WRAP(acks_add(acks, &ack, reterr), reterr, "line %" PRIu64, acks->line_number);
+    return PYR_OK;
 }
 
 enum pyr_err acks_parse(struct acks *acks, struct bytes data, struct pyr_error *reterr)

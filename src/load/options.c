@@ -241,11 +241,7 @@ static enum pyr_err parse_sync(struct load_options *options, struct pyr_error *r
     }
     int64_t interval_ns = 0;
     const struct parse_range range = {NS_PER_MS, INT64_C(3600000) * NS_PER_MS};
-    enum pyr_err err = parse_duration_ns(text + 6, range, &interval_ns, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "--sync: batch");
-        return err;
-    }
+    TRY_WRAP(parse_duration_ns(text + 6, range, &interval_ns, reterr), reterr, "--sync: batch");
     options->sync_interval_ms = (uint32_t)(interval_ns / NS_PER_MS);
     return PYR_OK;
 }
@@ -475,11 +471,8 @@ enum pyr_err load_options_validate(struct load_options *options,
     TRY(check_combinations(options, reterr));
     TRY(parse_sync(options, reterr));
     const struct parse_range range = {LOAD_RECORD_BYTES_MIN, BATCH_BYTES_MAX};
-    enum pyr_err err = load_sizes_parse(options->sizes_text, range, &options->sizes, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "--size");
-        return err;
-    }
+    TRY_WRAP(load_sizes_parse(options->sizes_text, range, &options->sizes, reterr), reterr,
+             "--size");
     options->record_bytes = options->sizes.bytes_max;
     apply_defaults(options);
     /* The batch size check below ignores per-record overhead; the library checks the exact size. */

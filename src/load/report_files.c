@@ -107,11 +107,7 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
         return PYR_OK;
     }
     struct saved_result baseline = {.name = NULL};
-    enum pyr_err err = saved_result_read(options->baseline, &baseline, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "--baseline");
-        return err;
-    }
+    TRY_WRAP(saved_result_read(options->baseline, &baseline, reterr), reterr, "--baseline");
     saved_result_free(&baseline);
     return PYR_OK;
 }

@@ -305,11 +305,8 @@ enum pyr_err cluster_topic_create(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_EXISTS, "topic '%s' already exists", creation->name);
     }
     init_result(ctx, ret_result);
-    enum pyr_err err = add_new_topic(ctx, creation, ret_result, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "topic '%s'", creation->name);
-        return err;
-    }
+    TRY_WRAP(add_new_topic(ctx, creation, ret_result, reterr), reterr, "topic '%s'",
+             creation->name);
     controller_result_finish(ret_result);
     return PYR_OK;
 }
@@ -448,11 +445,8 @@ enum pyr_err cluster_topic_alter(const struct controller_ctx *ctx,
         return err_set(reterr, PYR_ERR_CONDITION, "topic '%s' was modified concurrently",
                        topic.name);
     }
-    enum pyr_err err = alter_topic(ctx, alteration, &topic, ret_result, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "topic '%s'", topic.name);
-        return err;
-    }
+    TRY_WRAP(alter_topic(ctx, alteration, &topic, ret_result, reterr), reterr, "topic '%s'",
+             topic.name);
     controller_result_finish(ret_result);
     return PYR_OK;
 }

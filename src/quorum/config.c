@@ -50,11 +50,7 @@ static enum pyr_err check_voters(const struct quorum_config *config, struct pyr_
     for (int32_t index = 0; index < config->rules.voter_count; index++) {
         const struct replica_id *voter = &config->voters[index];
         TRY(check_member(voter, "voter", reterr));
-        enum pyr_err err = check_unique(voter, config->voters, index, true, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "voters");
-            return err;
-        }
+        TRY_WRAP(check_unique(voter, config->voters, index, true, reterr), reterr, "voters");
     }
     return PYR_OK;
 }
@@ -64,14 +60,9 @@ static enum pyr_err check_learners(const struct quorum_config *config, struct py
     for (int32_t index = 0; index < config->learner_count; index++) {
         const struct replica_id *learner = &config->learners[index];
         TRY(check_member(learner, "learner", reterr));
-        enum pyr_err err = check_unique(learner, config->learners, index, true, reterr);
-        if (err == PYR_OK) {
-            err = check_unique(learner, config->voters, config->rules.voter_count, false, reterr);
-        }
-        if (err != PYR_OK) {
-            err_wrap(reterr, "learners");
-            return err;
-        }
+        TRY_WRAP(check_unique(learner, config->learners, index, true, reterr), reterr, "learners");
+        TRY_WRAP(check_unique(learner, config->voters, config->rules.voter_count, false, reterr),
+                 reterr, "learners");
     }
     return PYR_OK;
 }

@@ -83,11 +83,8 @@ enum pyr_err compress_decode(enum batch_codec codec,
         return unsupported(codec, reterr);
     }
     size_t bytes = 0;
-    enum pyr_err err = ops->decompress(compressed, workspace, out, &bytes, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "decompress %s", batch_codec_name(codec));
-        return err;
-    }
+    TRY_WRAP(ops->decompress(compressed, workspace, out, &bytes, reterr), reterr, "decompress %s",
+             batch_codec_name(codec));
     ASSERT(bytes <= out.count); /* REC-6 */
     *ret_bytes = bytes;
     return PYR_OK;

@@ -75,14 +75,10 @@ enum pyr_err table_indexes_parse(struct bytes text,
             return err_set(reterr, PYR_ERR_INVALID, "a table has at most %d indexes",
                            KV_FIELDS_MAX);
         }
-        enum pyr_err err = parse_definition(name, &indexes->items[indexes->count], reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr,
-                     "index '%s' is not NAME:text[:FIELD], NAME:number[:FIELD] or "
-                     "NAME:bytes:FIRST:COUNT",
-                     name);
-            return err;
-        }
+        TRY_WRAP(parse_definition(name, &indexes->items[indexes->count], reterr), reterr,
+                 "index '%s' is not NAME:text[:FIELD], NAME:number[:FIELD] or "
+                 "NAME:bytes:FIRST:COUNT",
+                 name);
         if (has_index(indexes, name)) {
             return err_set(reterr, PYR_ERR_INVALID, "two indexes are named '%s'", name);
         }

@@ -570,10 +570,7 @@ static enum pyr_err peers_add(struct network *network, struct pyr_error *reterr)
 
 enum pyr_err network_start(struct network *network, struct pyr_error *reterr)
 {
-    enum pyr_err err = transport_listen(network->transport, network->config->peer_address, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "network.peer_address");
-        return err;
-    }
+    TRY_WRAP(transport_listen(network->transport, network->config->peer_address, reterr), reterr,
+             "network.peer_address");
     return peers_add(network, reterr);
 }

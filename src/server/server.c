@@ -178,15 +178,6 @@ static void worker_failed(void *ctx, uint32_t index, const struct pyr_error *err
 
 /* -- Starting -- */
 
-/* Return @err. If it is an error, prefix its message with the configuration @key. */
-static enum pyr_err name_key(const char *key, enum pyr_err err, struct pyr_error *reterr)
-{
-    if (err != PYR_OK) {
-        err_wrap(reterr, "%s", key);
-    }
-    return err;
-}
-
 static enum pyr_err create_parent_dirs(struct io *io, const char *path, struct pyr_error *reterr)
 {
     char part[PATH_BYTES_MAX];
@@ -397,8 +388,7 @@ static enum pyr_err hold_http_port(struct server *server, struct pyr_error *rete
 {
     const char *address = server->http_port.address;
     const char *configured = server->options.config->node.http_address;
-    TRY(name_key("network.http_address", port_hold(configured, &server->http_port, reterr),
-                 reterr));
+    TRY_WRAP(port_hold(configured, &server->http_port, reterr), reterr, "network.http_address");
     const char *port = address + strspn(address, "0.[:]");
     bool is_wildcard = strncmp(address, "0.0.0.0:", 8) == 0 || strncmp(address, "[::]:", 5) == 0;
     const char *host = server->node.client_address;
@@ -416,11 +406,11 @@ static enum pyr_err start_network(struct server *server, struct pyr_error *reter
 {
     uint32_t shards = server->dir.shards;
     const struct config_node *config = &server->options.config->node;
-    TRY(name_key("network.client_address",
-                 port_hold(config->client_address, &server->client_port, reterr), reterr));
+    TRY_WRAP(port_hold(config->client_address, &server->client_port, reterr), reterr,
+             "network.client_address");
     if (config_has_kafka(config)) {
-        TRY(name_key("network.kafka_address",
-                     port_hold(config->kafka_address, &server->kafka_port, reterr), reterr));
+        TRY_WRAP(port_hold(config->kafka_address, &server->kafka_port, reterr), reterr,
+                 "network.kafka_address");
     }
     node_fill(server);
     TRY(hold_http_port(server, reterr));
@@ -468,7 +458,8 @@ static enum pyr_err start_listener(struct server *server,
 {
     enum pyr_err err = socket_server_listen(server->clients, protocol, port->address, reterr);
     port_release(port);
-    return name_key(key, err, reterr);
+    TRY_WRAP(err, reterr, "%s", key);
+    return PYR_OK;
 }
 
 static void log_recovery(const struct server *server, uint64_t start_ns)
@@ -644,7 +635,8 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
     TRY(pages_start_history(&server->pages, reterr));
     enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);
-    return name_key("network.http_address", err, reterr);
+    TRY_WRAP(err, reterr, "network.http_address");
+    return PYR_OK;
 }
 
 /* -- Stopping -- */
@@ -729,7 +721,8 @@ static enum pyr_err start_tls(struct server *server, struct pyr_error *reterr)
         .files = {config->tls_ca_file, config->tls_cert_file, config->tls_key_file},
         .cluster_name = config->cluster_name,
         .node = config->cluster_nodes.count > 1 ? (int32_t)config->node_id : 0};
-    return name_key("tls", tls_context_open(&options, &server->tls, reterr), reterr);
+    TRY_WRAP(tls_context_open(&options, &server->tls, reterr), reterr, "tls");
+    return PYR_OK;
 }
 
 static enum pyr_err start_all(struct server *server, struct pyr_error *reterr)

@@ -48,12 +48,9 @@ static enum pyr_err address_parse_host_port(struct address *address,
     uint8_t number[sizeof(struct in6_addr)];
     int64_t port = 0;
 
-    enum pyr_err err =
-        parse_number(colon + 1, (struct parse_range){.min = 0, .max = UINT16_MAX}, &port, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "the port of '%s'", address->text);
-        return err;
-    }
+    TRY_WRAP(
+        parse_number(colon + 1, (struct parse_range){.min = 0, .max = UINT16_MAX}, &port, reterr),
+        reterr, "the port of '%s'", address->text);
     address->host_bytes = (uint32_t)(colon - address->text);
     memcpy(host, address->text, address->host_bytes);
     host[address->host_bytes] = 0;

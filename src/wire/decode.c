@@ -164,9 +164,6 @@ enum pyr_err wire_decode(struct bytes data,
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &ret_message->as, frame.header.version);
     struct cursor cursor = {.fields = frame.fields, .arena = arena};
-    enum pyr_err err = fields_get(&cursor, &walk, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "%s", row->name);
-    }
-    return err;
+    TRY_WRAP(fields_get(&cursor, &walk, reterr), reterr, "%s", row->name);
+    return PYR_OK;
 }

@@ -188,11 +188,7 @@ enum pyr_err wire_encode(const struct wire_message *message,
     struct wire_walk walk;
     wire_walk_begin(&walk, row->body, &message->as, message->version);
     struct bytes_mut rest = {out.data + fields_at, out.count - fields_at};
-    enum pyr_err err = fields_put(&walk, rest, &frame.header.field_bytes, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "%s", row->name);
-        return err;
-    }
+    TRY_WRAP(fields_put(&walk, rest, &frame.header.field_bytes, reterr), reterr, "%s", row->name);
     size_t bytes = fields_at + frame.header.field_bytes;
     if (frame.header.field_bytes > FRAME_FIELDS_BYTES_MAX ||
         message->payload.count > FRAME_BYTES_MAX - bytes) {

@@ -95,10 +95,7 @@ enum pyr_err backup_access_load(struct backup *backup,
     if (!file) {
         return PYR_OK;
     }
-    if (backup_file_read(backup, file, &data, reterr) != PYR_OK) {
-        err_wrap(reterr, "users, quotas and ACLs");
-        return reterr->code;
-    }
+    TRY_WRAP(backup_file_read(backup, file, &data, reterr), reterr, "users, quotas and ACLs");
     struct wire_arena arena = {.bytes = data.count * WIRE_ARENA_FACTOR};
     arena.data = malloc(arena.bytes + 1);
     ASSERT(arena.data);

@@ -253,11 +253,7 @@ static enum pyr_err copy_topic(struct creation *creation,
                             .partition = client_topic_partition(client, open, number),
                             .entry = entry ? entry : partition_add(topic, number),
                             .is_compacted = row->settings.cleanup_policy != PYR_CLEANUP_DELETE};
-        err = copy_partition(creation, &copy, reterr);
-        if (err != PYR_OK) {
-            err_wrap(reterr, "%s-%" PRIu32, name, number);
-            return err;
-        }
+        TRY_WRAP(copy_partition(creation, &copy, reterr), reterr, "%s-%" PRIu32, name, number);
         entry = copy.entry->next;
     }
     cJSON *groups = cJSON_DetachItemFromObjectCaseSensitive(creation->group_offsets, name);

@@ -388,10 +388,8 @@ static enum pyr_err fill_topic(struct writer *writer,
     }
     for (uint32_t number = 0; partition; number++, partition = partition->next) {
         writer->partition = client_topic_partition(client, open, number);
-        if (restore_partition(writer, topic->string, partition, reterr) != PYR_OK) {
-            err_wrap(reterr, "partition %" PRIu32, number);
-            return reterr->code;
-        }
+        TRY_WRAP(restore_partition(writer, topic->string, partition, reterr), reterr,
+                 "partition %" PRIu32, number);
     }
     TRY(apply_settings(client, open, topic, settings, reterr));
     restore_groups(writer->backup, topic, open);

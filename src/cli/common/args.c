@@ -108,11 +108,8 @@ enum pyr_err args_next_number(const char *option,
     size_t bytes = strcspn(*text, ",");
     (void)snprintf(word, sizeof word, "%.*s", (int)bytes, *text);
     *text += (*text)[bytes] == ',' ? bytes + 1 : bytes;
-    enum pyr_err err = parse_number(word, range, ret_number, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "%s", option);
-    }
-    return err;
+    TRY_WRAP(parse_number(word, range, ret_number, reterr), reterr, "%s", option);
+    return PYR_OK;
 }
 
 static enum pyr_err delimiter_parse(const struct args_option *option,

@@ -289,12 +289,9 @@ static enum pyr_err delete_keys(struct kv_cli *cli, struct pyr_error *reterr)
 
 static enum pyr_err compare_and_swap(struct kv_cli *cli, struct pyr_error *reterr)
 {
-    enum pyr_err err = parse_number(cli->operands[1], (struct parse_range){0, INT64_MAX},
-                                    &cli->options.if_version, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "VERSION");
-        return err;
-    }
+    TRY_WRAP(parse_number(cli->operands[1], (struct parse_range){0, INT64_MAX},
+                          &cli->options.if_version, reterr),
+             reterr, "VERSION");
     return put_one(cli, cli->operand_count > 2 ? cli->operands[2] : NULL, reterr);
 }
 
@@ -509,12 +506,13 @@ static enum pyr_err import_files(struct kv_cli *cli, struct pyr_error *reterr)
     }
     pyr_producer_close(import.producer);
     input_close(&import.input);
-    if (err == PYR_OK && cli->session->is_json) {
+    TRY(err);
+    if (cli->session->is_json) {
         json_put_uint(cli_json(cli->session), "records", import.records);
-    } else if (err == PYR_OK) {
+    } else {
         (void)printf("imported %s\n", plural(import.records, "record").text);
     }
-    return err;
+    return PYR_OK;
 }
 
 /* -- Running a command -- */

@@ -357,9 +357,7 @@ enum pyr_err pyr_producer_fence(struct pyr_producer *producer,
         .partition = client_topic_partition(client, producer->topic, partition)};
     struct wire_message message = {.kind = WIRE_RAISE_TOKEN,
                                    .as.raise_token.token = producer->options.token};
-    enum pyr_err err = client_run(client, &route, &message, NULL, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "%s-%" PRIu32, producer->topic->name, partition);
-    }
-    return err;
+    TRY_WRAP(client_run(client, &route, &message, NULL, reterr), reterr, "%s-%" PRIu32,
+             producer->topic->name, partition);
+    return PYR_OK;
 }

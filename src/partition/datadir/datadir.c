@@ -522,11 +522,8 @@ static enum pyr_err store_move(struct dir *dir, const char *path, struct pyr_err
 enum pyr_err dir_quarantine_store(struct dir *dir, char *ret_path, struct pyr_error *reterr)
 {
     TRY(find_quarantine_path(dir, "store", ret_path, reterr));
-    enum pyr_err err = store_move(dir, ret_path, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "cannot move the logs and WALs in '%s' to '%s'", dir->path, ret_path);
-        return err;
-    }
+    TRY_WRAP(store_move(dir, ret_path, reterr), reterr,
+             "cannot move the logs and WALs in '%s' to '%s'", dir->path, ret_path);
     dir->quarantined++;
     return dir_init_store(dir, dir->shards, reterr);
 }

@@ -27,11 +27,7 @@ static enum pyr_err check_next_batch(const struct partition *partition,
                                      struct batch_header *ret_header,
                                      struct pyr_error *reterr)
 {
-    enum pyr_err err = batch_header_read(data, ret_header, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
+    TRY_WRAP(batch_header_read(data, ret_header, reterr), reterr, "log '%s'", partition->name);
     if (ret_header->base_offset != partition->offset_end) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "log '%s' ends at %" PRId64 ", the batch begins at %" PRId64,

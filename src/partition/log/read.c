@@ -75,11 +75,8 @@ enum pyr_err partition_view_acquire(struct partition *partition,
         return PYR_OK;
     }
     partition_count_lookup(partition, false, offset, 0);
-    enum pyr_err err = segment_log_view(partition->segments, offset, &view.segment, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
+    TRY_WRAP(segment_log_view(partition->segments, offset, &view.segment, reterr), reterr,
+             "log '%s'", partition->name);
     view.kind = PARTITION_VIEW_SEGMENT;
     *ret_view = view;
     return PYR_OK;

@@ -118,11 +118,9 @@ static enum pyr_err partition_segments_open(struct partition *partition,
         .has_empty_segment = !state->is_replicated && state->offset_end > 0 &&
                              state->segment_base == state->offset_end,
     };
-    enum pyr_err err = segment_log_open(&options, &claim, ret_found, &partition->segments, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", partition->name);
-    }
-    return err;
+    TRY_WRAP(segment_log_open(&options, &claim, ret_found, &partition->segments, reterr), reterr,
+             "log '%s'", partition->name);
+    return PYR_OK;
 }
 
 /* Allocate a partition from its checkpoint entry @state. */

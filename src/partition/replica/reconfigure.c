@@ -253,18 +253,14 @@ enum pyr_err replica_force_reconfigure(struct replica *replica,
 {
     struct partition *partition = replica->partition;
 
-    enum pyr_err err = replica_health(replica, reterr);
-    if (err == PYR_OK && !replica_accepts_events(replica)) {
-        err = err_set(reterr, PYR_ERR_BUSY, "the replica is still loading; retry");
+    TRY_WRAP(replica_health(replica, reterr), reterr, "log '%s'", partition->name);
+    if (!replica_accepts_events(replica)) {
+        return err_set(reterr, PYR_ERR_BUSY, "log '%s': the replica is still loading; retry",
+                       partition->name);
     }
-    if (err == PYR_OK) {
-        err = consensus_force_reconfigure(
-            &replica->consensus, order, io_now_mono_ns(partition->shard->io), ret_missing, reterr);
-    }
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
+    TRY_WRAP(consensus_force_reconfigure(&replica->consensus, order,
+                                         io_now_mono_ns(partition->shard->io), ret_missing, reterr),
+             reterr, "log '%s'", partition->name);
     if (replica->consensus.rollback.previous_log_end.end == 0) {
         lost_tail_forget(partition);
     }

@@ -215,11 +215,7 @@ enum pyr_err replica_open_start(struct partition *partition,
     ASSERT(partition->is_replicated);
 
     struct io *io = partition->shard->io;
-    enum pyr_err err = quorum_config_check(options->config, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", partition->name);
-        return err;
-    }
+    TRY_WRAP(quorum_config_check(options->config, reterr), reterr, "log '%s'", partition->name);
     struct replica *replica = io_alloc(io, sizeof *replica, _Alignof(struct replica));
     uint32_t rows = replica_epochs_count(partition);
     bool has_memory = replica && replica_allocate(replica, partition, options->config, rows);

@@ -201,11 +201,8 @@ enum pyr_err replica_append_if(struct replica *replica,
     struct replica_proposal proposal;
     TRY(propose_reserved(replica, reterr));
     TRY(check_can_validate(replica, reterr));
-    enum pyr_err err = check_header(data, request->is_restored, &header, reterr);
-    if (err != PYR_OK) {
-        err_wrap(reterr, "log '%s'", replica->partition->name);
-        return err;
-    }
+    TRY_WRAP(check_header(data, request->is_restored, &header, reterr), reterr, "log '%s'",
+             replica->partition->name);
     header.base_offset = replica->partition->offset_end;
     (void)partition_state_parse_producer(&header, &batch);
     batch.is_strict = request->is_strict;

@@ -58,11 +58,11 @@ enum pyr_err http_api_prepare(struct http_request *request, struct pyr_error *re
     }
     request->client = request->login ? request->client : api->client;
     (void)pthread_mutex_unlock(&api->lock);
-    bool has_body = request->method[0] == 'P'; /* POST, PUT or PATCH. */
-    if (err == PYR_OK && has_body) {
+    TRY(err);
+    if (request->method[0] == 'P') { /* POST, PUT or PATCH. */
         return body_parse(request, reterr);
     }
-    return err;
+    return PYR_OK;
 }
 
 void http_api_stop(struct http_api *api)

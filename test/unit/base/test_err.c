@@ -32,6 +32,22 @@ TEST(err_wrap, puts_the_outer_text_first)
     CHECK_TEXT(error.message, "open segment 'p3/0.log': bad magic 7");
 }
 
+static enum pyr_err run_two_steps(int *step, struct pyr_error *reterr)
+{
+    TRY_WRAP(PYR_OK, reterr, "step %d", ++*step);
+    TRY_WRAP(err_set(reterr, PYR_ERR_IO, "read %d", ++*step), reterr, "step %d", *step);
+    return PYR_OK;
+}
+
+TEST(try_wrap, evaluates_the_prefix_only_after_a_failure)
+{
+    struct pyr_error error;
+    int step = 0;
+
+    CHECK_INT(run_two_steps(&step, &error), PYR_ERR_IO);
+    CHECK_TEXT(error.message, "step 1: read 1");
+}
+
 TEST(err_recode, keeps_the_text)
 {
     struct pyr_error error;
