@@ -217,12 +217,12 @@ static enum pyr_err batch_next(struct pyr_reader *reader, struct pyr_error *rete
     struct bytes rest = bytes_after(reader->run, reader->run_position);
     struct batch_header header;
     TRY(batch_header_read(rest, &header, reterr));
-    reader->run_position += header.bytes;
-    reader->is_in_batch = true;
     struct bytes records = {NULL, 0};
     TRY_WRAP(batch_decompress(reader, rest, &header, &records, reterr), reterr,
              "log '%s', batch at offset %" PRId64, reader->log->partition->name,
              header.base_offset);
+    reader->run_position += header.bytes;
+    reader->is_in_batch = true;
     record_iter_init(&reader->iter, &header, records);
     return PYR_OK;
 }

@@ -42,9 +42,9 @@ struct lane {
     struct client_producer **producers; /* One per partition, created on first use. */
     struct lane_append *appends;        /* A ring buffer. */
     uint64_t started;
-    uint64_t completed;         /* Appends whose result has been collected. */
-    struct adaptive adaptive;   /* Tracks whether compression is worthwhile. */
-    struct bytes_mut workspace; /* For compression; empty if that is off. */
+    uint64_t completed;       /* Appends whose result has been collected. */
+    struct adaptive adaptive; /* Tracks whether compression is worthwhile. */
+    bool compresses;
 };
 
 struct cluster_target {
@@ -197,8 +197,8 @@ static enum pyr_err cluster_append(struct load_target *target,
         TRY(client_producer_open(cluster->api->client, &options, producer, reterr));
     }
     TRY(batch_make(cluster, batch, &made, reterr));
-    if (lane->workspace.data) {
-        client_batch_compress(cluster->api->client, &made, &lane->adaptive, lane->workspace);
+    if (lane->compresses) {
+        client_batch_compress(cluster->api->client, &made, &lane->adaptive);
     }
     next->append = (struct client_append){.done = lane_append_done, .ctx = next};
     *ret_append = (struct target_append){.lane = batch->lane,
@@ -375,7 +375,6 @@ static void lane_close(struct cluster_target *cluster, struct lane *lane)
     for (uint32_t index = 0; lane->appends && index < cluster->appends_max; index++) {
         (void)sem_destroy(&lane->appends[index].ended);
     }
-    free(lane->workspace.data);
     free(lane->producers);
     free(lane->appends);
 }
@@ -394,19 +393,6 @@ static void cluster_close(struct load_target *target)
     free(cluster);
 }
 
-/* Allocate the compression workspace of @lane if needed. Return false if out of memory. */
-static bool workspace_make(struct lane *lane, const struct load_options *options)
-{
-    size_t bytes = compress_encode_workspace_bytes() + COMPRESS_WORKSPACE_ALIGNMENT;
-    ASSERT(!lane->workspace.data);
-    if (options->compression != PYR_COMPRESSION_LZ4) {
-        return true;
-    }
-    bytes -= bytes % COMPRESS_WORKSPACE_ALIGNMENT;
-    lane->workspace = (struct bytes_mut){aligned_alloc(COMPRESS_WORKSPACE_ALIGNMENT, bytes), bytes};
-    return lane->workspace.data != NULL;
-}
-
 static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error *reterr)
 {
     const struct load_options *options = cluster->options;
@@ -418,7 +404,8 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
         struct lane *lane = &cluster->lanes[index];
         lane->producers = calloc((size_t)options->partitions, sizeof(struct client_producer *));
         lane->appends = calloc(cluster->appends_max, sizeof *lane->appends);
-        has_memory = lane->producers && lane->appends && workspace_make(lane, options);
+        has_memory = lane->producers && lane->appends;
+        lane->compresses = options->compression == PYR_COMPRESSION_LZ4;
         for (uint32_t append = 0; has_memory && append < cluster->appends_max; append++) {
             (void)sem_init(&lane->appends[append].ended, 0, 0);
         }

@@ -83,8 +83,8 @@ static void batch_send(struct producer_batch *pending)
     /* Move the request buffer to the local copy `batch`, because @pending may be freed before the
      * send returns. */
     pending->batch.frame = NULL;
-    if (queue->workspace.data) {
-        client_batch_compress(client, &batch, &queue->adaptive, queue->workspace);
+    if (producer->options.compression == PYR_COMPRESSION_LZ4) {
+        client_batch_compress(client, &batch, &queue->adaptive);
     }
     if (atomic_load(&queue->is_stopped)) {
         client_batch_drop(&batch);
@@ -283,10 +283,7 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
         .token = options->token >= 0 ? &options->token : NULL,
         .lane = number,
         .timeout_ms = options->timeout_ms};
-    size_t workspace =
-        options->compression == PYR_COMPRESSION_LZ4 ? compress_encode_workspace_bytes() : 0;
-    struct partition_queue *queue =
-        calloc(1, sizeof *queue + COMPRESS_WORKSPACE_ALIGNMENT + workspace);
+    struct partition_queue *queue = calloc(1, sizeof *queue);
     if (!queue) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a partition's send queue");
     }
@@ -294,11 +291,6 @@ static enum pyr_err queue_create(struct pyr_producer *producer,
     if (err != PYR_OK) {
         free(queue);
         return err;
-    }
-    if (workspace > 0) {
-        uintptr_t end = (uintptr_t)(queue + 1);
-        size_t gap = align_up(end, COMPRESS_WORKSPACE_ALIGNMENT) - end;
-        queue->workspace = (struct bytes_mut){(uint8_t *)(queue + 1) + gap, workspace};
     }
     queue->producer = producer;
     queue->number = number;

@@ -74,7 +74,6 @@ struct partition_queue {
     struct producer_batch *first; /* Unsent batches; the last may still be open. */
     struct producer_batch *last;
     struct adaptive adaptive; /* Tracks whether compression is worthwhile. */
-    struct bytes_mut workspace;
 };
 
 struct pyr_producer {

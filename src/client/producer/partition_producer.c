@@ -52,8 +52,7 @@ enum pyr_err client_batch_begin(struct client *client,
 
 void client_batch_compress(struct client *client,
                            struct client_batch *batch,
-                           struct adaptive *adaptive,
-                           struct bytes_mut workspace)
+                           struct adaptive *adaptive)
 {
     struct bytes records = builder_records(&batch->builder);
     ASSERT(!batch->compressed.data);
@@ -70,7 +69,13 @@ void client_batch_compress(struct client *client,
     }
     struct bytes_mut out = {payload.data + BATCH_HEADER_BYTES, space};
     uint64_t begin_ns = io_now_mono_ns(client->io);
-    size_t packed = compress_records(BATCH_CODEC_LZ4, records, workspace, out);
+    struct bytes_mut workspace = {.count = compress_encode_workspace_bytes()};
+    workspace.data = io_alloc_raw(client->io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
+    size_t packed = 0;
+    if (workspace.data) {
+        packed = compress_records(BATCH_CODEC_LZ4, records, workspace, out);
+    }
+    io_free(client->io, workspace.data);
     uint64_t duration_ns = io_now_mono_ns(client->io) - begin_ns;
     if (!adaptive_record_attempt(adaptive, records.count, packed, duration_ns)) {
         transport_buffer_release(frame);

@@ -91,12 +91,10 @@ MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
                                            struct pyr_error *reterr);
 
 /** Compress @batch with LZ4 into a new buffer, if memory is available and the statistics of earlier
- * batches in @adaptive suggest that it pays off. @workspace must hold
- * compress_encode_workspace_bytes() bytes. No records may be added afterward. */
+ * batches in @adaptive suggest that it pays off. No records may be added afterward. */
 void client_batch_compress(struct client *client,
                            struct client_batch *batch,
-                           struct adaptive *adaptive,
-                           struct bytes_mut workspace);
+                           struct adaptive *adaptive);
 
 /** Free @batch without sending it. */
 void client_batch_drop(struct client_batch *batch);

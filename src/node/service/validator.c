@@ -93,6 +93,10 @@ enum pyr_err validator_check(struct broker_shard *broker,
     validator->step_cost += validation->cost;
     enum pyr_err err = validate(broker->io, validation, reterr);
     produce->is_validated = err == PYR_OK;
+    /* liblz4 may decode a block of 4 MiB before it finds that the frame declared a smaller size. */
+    if (err != PYR_OK && batch_codec(&validation->header) == BATCH_CODEC_LZ4) {
+        validator->step_cost = VALIDATE_STEP_BYTES_MAX;
+    }
     return err;
 }
 
