@@ -411,6 +411,8 @@ class Floods(Case):
 
     def test_requests_first(self):
         """tls: a shard serves an established connection while handshakes are pending"""
+        # After an earlier test's flood, the log's rate limit would suppress the expected lines.
+        harness.wait_for("the log is quiet", lambda: time.time() - self.node.log.stat().st_mtime > 1.1)
         with contextlib.ExitStack() as held:
             crowd = [held.enter_context(connect(self.node.kafka, source="127.0.0.6")) for _ in range(5)]
             established = held.enter_context(connect(self.node.kafka, self.context, "127.0.0.7"))

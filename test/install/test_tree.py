@@ -71,7 +71,7 @@ class Tree(Case):
         """installed: no internal header, archive or program is installed"""
         names = sorted(path.name for path in self.prefix.rglob("*") if path.suffix in (".h", ".a"))
         self.assertEqual(names, sorted(["libpyralog.a", *(path.name for path in HEADERS)]))
-        self.assertEqual(sorted(path.name for path in self.prefix.glob("bin/*")), PROGRAMS)
+        self.assertEqual(sorted(path.name for path in self.prefix.glob("bin/*")), list(PROGRAMS))
 
     def test_programs_use_the_shared_library(self):
         """installed: an example builds and runs against the shared library, in C and in C++"""
