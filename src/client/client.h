@@ -147,6 +147,11 @@ MUST_CHECK enum pyr_err client_topic_await_leaders(struct client *client,
                                                    const char *name,
                                                    struct pyr_error *reterr);
 
+/** Learn the controller's version by asking it about the topic @name, which need not exist. */
+MUST_CHECK enum pyr_err client_probe_controller(struct client *client,
+                                                const char *name,
+                                                struct pyr_error *reterr);
+
 /** Return the lowest protocol version of the nodes that have answered a handshake. */
 uint32_t client_oldest_version(struct client *client);
 

@@ -162,7 +162,8 @@ struct cluster_topic topic_from_defaults(const struct topic_defaults *defaults, 
         int64_t number = defaults->is_set[key] ? defaults->numbers[key] : built_in;
         if (topic_number_index(key) >= 0) {
             store_number(&topic, key, number);
-        } else if (number != built_in) {
+        } else if (number != built_in ||
+                   (key == TOPIC_CONFIG_MIN_IN_SYNC && defaults->is_set[key])) {
             enum pyr_err err =
                 put_override(&topic, key, topic_config_format(key, number).text, NULL);
             ASSERT(err == PYR_OK);
@@ -321,7 +322,8 @@ static enum pyr_err derive_write_quorum(struct editor *editor, struct pyr_error 
     /* A native client that lowers the write quorum asks for fewer acknowledgements. */
     if (editor->edit->fields && !editor->is_changed[TOPIC_CONFIG_MIN_IN_SYNC] &&
         rules->write_quorum < editor->before.rules.write_quorum) {
-        return apply_text(editor, TOPIC_CONFIG_MIN_IN_SYNC, NULL, reterr);
+        remove_override(editor->topic, TOPIC_CONFIG_MIN_IN_SYNC);
+        return PYR_OK;
     }
     return err_set(reterr, PYR_ERR_INVALID,
                    "min.insync.replicas (%" PRId32 ") must not be greater than "

@@ -248,6 +248,20 @@ static struct topic_id generate_topic_id(const struct controller_ctx *ctx)
     return id;
 }
 
+/* Return whether @creation, the request of a native client, sets a quorum. */
+static bool names_quorums(const struct cluster_create_request *creation)
+{
+    const struct wire_settings *fields = creation->fields;
+
+    for (uint32_t index = 0; index < creation->configs.count; index++) {
+        enum topic_config key = topic_config_find(creation->configs.items[index].name);
+        if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM) {
+            return true;
+        }
+    }
+    return fields->write_quorum > 0 || fields->read_quorum > 0 || fields->unclean_election;
+}
+
 /* Add the records of the topic that @creation describes to @result. */
 static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
                                   const struct cluster_create_request *creation,
@@ -264,9 +278,7 @@ static enum pyr_err add_new_topic(const struct controller_ctx *ctx,
                                                        : cluster_default_topic(ctx);
 
     /* The configured quorums were chosen together, so they apply either all or not at all. */
-    if (creation->replication_factor != 0 ||
-        (fields &&
-         (fields->write_quorum > 0 || fields->read_quorum > 0 || fields->unclean_election))) {
+    if (creation->replication_factor != 0 || (fields && names_quorums(creation))) {
         int32_t usual = MIN((int32_t)node_count, REPLICATION_FACTOR_DEFAULT);
         topic_set_replication_factor(
             &topic, creation->replication_factor != 0 ? creation->replication_factor : usual);

@@ -137,6 +137,9 @@ class KafkaAdmin(unittest.TestCase):
                 harness.wait_for("the node has the setting", lambda: admin.describe(node, BROKER)["num.partitions"] == ("5", CLUSTER_DEFAULT))
             topic = admin.describe("new")
             self.assertEqual([topic[name][0] for name in ("retention.ms", "max.message.bytes", "min.insync.replicas")], ["7200000", "5000", "3"])
+        self.assertNotIn("min.insync.replicas", self.native("topic", "alter", "new", "--write-quorum=1", "--read-quorum=3"))
+        self.native("config", "set", "min.insync.replicas=2")
+        self.assertIn("min.insync.replicas=2", self.native("topic", "create", "newer"))
         self.assertRegex(self.native("config", "unset", *changed()), "kafka.default_partitions +2 +node")
         self.assertEqual(changed(), {})
 

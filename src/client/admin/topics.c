@@ -231,22 +231,6 @@ enum pyr_err client_topic_set_named(struct client_topic_change *change,
     return PYR_OK;
 }
 
-/* Learn the controller's version. Any request makes the client exchange a handshake with it. */
-static enum pyr_err probe_controller(struct client *client,
-                                     const char *name,
-                                     struct pyr_error *reterr)
-{
-    struct wire_topic_name row = {bytes_of_text(name)};
-    struct wire_message probe = {.kind = WIRE_METADATA,
-                                 .as.metadata = {.topics = &row, .topic_count = 1}};
-    struct client_call call = {.target = CLIENT_CONTROLLER,
-                               .needs_controller = true,
-                               .is_idempotent = true};
-    enum pyr_err err = client_call_sync(client, &call, &probe, NULL, reterr);
-    client_call_release(client, &call);
-    return err;
-}
-
 enum pyr_err client_topic_create(struct client *client,
                                  const struct client_topic_change *change,
                                  struct pyr_error *reterr)
@@ -264,7 +248,7 @@ enum pyr_err client_topic_create(struct client *client,
 
     TRY(api_check_topic(change->name, reterr));
     if (change->config_count > 0) {
-        TRY(probe_controller(client, change->name, reterr));
+        TRY(client_probe_controller(client, change->name, reterr));
         if (client_oldest_version(client) < WIRE_VERSION_CREATE_CONFIGS) {
             TRY(topic_fields_downgrade(&message.as.topic_create, reterr));
         }

@@ -265,6 +265,13 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
         op_fail(broker, op, &error, (struct node_id){0});
         return;
     }
+    const struct peer *controller = broker_find_peer(broker, manager_controller(broker->manager));
+    if (op->kind == OP_CONFIG_ALTER && controller &&
+        controller->version < WIRE_VERSION_CLUSTER_OPS) {
+        op_fail_as(broker, op, STATUS_UNSUPPORTED,
+                   "the controller runs version 0.1.0, which has no cluster settings; upgrade it");
+        return;
+    }
     while (actions[topic->args.action] != op->kind) {
         topic->args.action++;
         ASSERT(topic->args.action < ACTION_COUNT);
