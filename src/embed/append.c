@@ -247,8 +247,11 @@ static enum pyr_err add_records(struct pyr_log *log,
                            ", not at %" PRId64,
                            log_offset_next(log), *end);
         }
-        err = request->count == 1 ? add_single_record(log, request, reterr)
-                                  : add_record_batch(log, request, reterr);
+        if (request->count == 1) {
+            err = add_single_record(log, request, reterr);
+        } else {
+            err = add_record_batch(log, request, reterr);
+        }
         if (err == PYR_ERR_BUSY && shard_space(log->partition->shard, reterr) != PYR_OK) {
             return PYR_ERR_DISK_FULL; /* The buffers will not drain until the disk has space. */
         }

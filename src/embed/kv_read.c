@@ -41,8 +41,12 @@ enum pyr_err pyr_kv_reader_open(struct pyr_kv *kv,
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a table reader");
     }
     reader->kv = kv;
-    enum pyr_err err = kv->served ? served_reader_open(kv->served, &reader->served, reterr)
-                                  : reader_register(reader, reterr);
+    enum pyr_err err;
+    if (kv->served) {
+        err = served_reader_open(kv->served, &reader->served, reterr);
+    } else {
+        err = reader_register(reader, reterr);
+    }
     if (err != PYR_OK) {
         io_free(io, reader);
         return err;

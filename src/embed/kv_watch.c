@@ -73,9 +73,12 @@ static enum pyr_err watch_open(struct pyr_kv *kv,
     for (size_t index = 0; index < count; index++) {
         watch->positions[index] = versions[index * stride];
     }
-    enum pyr_err err = kv->served
-                           ? served_watch_open(kv->served, watch->positions, &watch->served, reterr)
-                           : pyr_reader_open(kv->log, versions[0], &watch->log, reterr);
+    enum pyr_err err;
+    if (kv->served) {
+        err = served_watch_open(kv->served, watch->positions, &watch->served, reterr);
+    } else {
+        err = pyr_reader_open(kv->log, versions[0], &watch->log, reterr);
+    }
     if (err != PYR_OK) {
         io_free(kv_io(kv), watch);
         return err;

@@ -188,8 +188,12 @@ enum pyr_err kv_snapshot_writer_fill(struct kv_snapshot_writer *writer,
                                      struct pyr_error *reterr)
 {
     (void)kv_epochs_read_begin(&writer->table->epochs, writer->slot);
-    enum pyr_err err = writer->table->is_ordered ? fill_in_key_order(writer, reterr)
-                                                 : fill_in_hash_order(writer, reterr);
+    enum pyr_err err;
+    if (writer->table->is_ordered) {
+        err = fill_in_key_order(writer, reterr);
+    } else {
+        err = fill_in_hash_order(writer, reterr);
+    }
     /* The table must be able to reuse memory while the block is being written. */
     kv_epochs_set_idle(writer->slot);
     *ret_is_done = writer->iter.is_done;

@@ -123,8 +123,11 @@ static enum pyr_err scan_partition(const struct verify_scan *scan,
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && report->signal == 0) {
         struct pyr_record record;
-        err = *next < bounds->committed ? ops->reader_next(reader, 0, &record, reterr)
-                                        : PYR_ERR_TIMEOUT;
+        if (*next < bounds->committed) {
+            err = ops->reader_next(reader, 0, &record, reterr);
+        } else {
+            err = PYR_ERR_TIMEOUT;
+        }
         if (err != PYR_OK) {
             break;
         }

@@ -274,8 +274,11 @@ static enum pyr_err write_first_checkpoint(struct reshard *reshard,
     enum pyr_err err = wal_checkpoint_begin(wal, encoded, wal_durable_position(wal), reterr);
     if (err == PYR_OK) {
         run_until(reshard, wal, checkpoint_is_done);
-        err = wal_state(wal, reterr) == WAL_STATE_FAILED ? PYR_ERR_FAILED
-                                                         : wal_checkpoint_result(wal, reterr);
+        if (wal_state(wal, reterr) == WAL_STATE_FAILED) {
+            err = PYR_ERR_FAILED;
+        } else {
+            err = wal_checkpoint_result(wal, reterr);
+        }
     }
     wal_stop(wal);
     run_until(reshard, wal, wal_is_stopped);

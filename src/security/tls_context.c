@@ -260,9 +260,12 @@ enum pyr_err tls_context_open(const struct tls_options *options,
                                         .references = 1,
                                         .lock = PTHREAD_MUTEX_INITIALIZER};
     }
-    enum pyr_err err = context && context->bio_method
-                           ? tls_context_reload(context, reterr)
-                           : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a TLS context");
+    enum pyr_err err;
+    if (context && context->bio_method) {
+        err = tls_context_reload(context, reterr);
+    } else {
+        err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a TLS context");
+    }
     if (err != PYR_OK) {
         tls_context_release(context);
         return err;

@@ -17,11 +17,13 @@ static enum pyr_err write_run(struct io_task *task, struct pyr_error *reterr)
         segment_path_join(path, write->dir, write->name);
         write->is_new = io_stat(write->io, path, &stat) != 0;
     }
-    enum pyr_err err =
-        error != 0 && error != EEXIST
-            ? err_set_errno(reterr, error, "create directory '%s'", write->dir)
-            : segment_file_replace(write->io, write->dir, write->name,
+    enum pyr_err err;
+    if (error != 0 && error != EEXIST) {
+        err = err_set_errno(reterr, error, "create directory '%s'", write->dir);
+    } else {
+        err = segment_file_replace(write->io, write->dir, write->name,
                                    (struct bytes){write->data, write->count}, reterr);
+    }
     write->retry_ns = err == PYR_OK ? 0 : io_now_mono_ns(write->io) + DISK_FULL_RETRY_NS;
     return err;
 }

@@ -844,7 +844,12 @@ enum pyr_err segment_log_open(const struct segment_log_options *options,
                                 .recovery_point = recovery_point,
                                 .report = &report,
                                 .reterr = reterr};
-    enum pyr_err err = recovery_point->has_no_dir ? check_ends(&recovery) : recover(&recovery);
+    enum pyr_err err;
+    if (recovery_point->has_no_dir) {
+        err = check_ends(&recovery);
+    } else {
+        err = recover(&recovery);
+    }
     io_free(log->io, recovery.bases.rows);
     if (ret_report) {
         *ret_report = report;

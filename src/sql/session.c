@@ -503,7 +503,11 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     statement->planning_ns = kernel_now_mono_ns(NULL) - start_ns;
     if (err == PYR_OK && is_explain) {
         char *plan = sqlite3_mprintf("EXPLAIN QUERY PLAN %s", query);
-        err = plan ? compile(sql, plan, &statement->plan, reterr) : sql_no_memory(reterr);
+        if (plan) {
+            err = compile(sql, plan, &statement->plan, reterr);
+        } else {
+            err = sql_no_memory(reterr);
+        }
         sqlite3_free(plan);
     }
     if (err != PYR_OK) {

@@ -439,9 +439,11 @@ static enum pyr_err link_send(struct transport *transport,
     enum pyr_err err = PYR_ERR_CLOSED;
     if (id != 0) {
         struct connection *connection = transport_find(transport, id);
-        err = deferred_payload
-                  ? connection_send_with_payload(connection, id, priority, frame, *deferred_payload)
-                  : connection_send(connection, id, priority, frame, false);
+        if (deferred_payload) {
+            err = connection_send_with_payload(connection, id, priority, frame, *deferred_payload);
+        } else {
+            err = connection_send(connection, id, priority, frame, false);
+        }
     }
     if (err != PYR_OK) {
         (void)atomic_fetch_add_explicit(&link->counters.refused, 1, memory_order_relaxed);

@@ -279,9 +279,12 @@ enum pyr_err wal_files_open(struct wal_files *files,
         files->rows_max = MAX(count, options->rows_max);
         files->rows = io_alloc(files->io, (files->rows_max + 1) * sizeof files->rows[0],
                                _Alignof(struct wal_file));
-        err = files->rows ? entries_add(files, &entries, reterr)
-                          : err_set(reterr, PYR_ERR_NO_MEMORY,
-                                    "out of memory for a table of %u WAL files", count);
+        if (files->rows) {
+            err = entries_add(files, &entries, reterr);
+        } else {
+            err = err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for a table of %u WAL files",
+                          count);
+        }
     }
     io_entries_free(files->io, &entries);
     return err;

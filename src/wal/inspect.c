@@ -226,9 +226,12 @@ enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
 {
     struct pyr_error error = inspect->rejection;
     *ret_header = NULL;
-    enum pyr_err err = inspect->replay.link.sequence + 1 == inspect->rejected_sequence
-                           ? PYR_ERR_CORRUPT
-                           : wal_replay_flush(&inspect->replay, ret_header, &error);
+    enum pyr_err err;
+    if (inspect->replay.link.sequence + 1 == inspect->rejected_sequence) {
+        err = PYR_ERR_CORRUPT;
+    } else {
+        err = wal_replay_flush(&inspect->replay, ret_header, &error);
+    }
     if (err != PYR_OK && reterr) {
         *reterr = error;
     }
