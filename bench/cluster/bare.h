@@ -8,8 +8,7 @@
  *
  * Threads: one owner.
  */
-#ifndef CLUSTER_BARE_H
-#define CLUSTER_BARE_H
+#pragma once
 
 #include <sys/types.h>
 
@@ -26,5 +25,3 @@ void bare_start(struct bare *bare, const struct bench_options *options);
 
 /** Stop the server and remove its file. */
 void bare_stop(const struct bare *bare, const struct bench_options *options);
-
-#endif /* CLUSTER_BARE_H */

@@ -11,8 +11,7 @@
  *
  * Threads: only the main thread may print or allocate.
  */
-#ifndef COMMON_BENCH_H
-#define COMMON_BENCH_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -118,5 +117,3 @@ uint64_t bench_server_cpu_ns(void);
 /** Run @child_main in a child process, and wait until it has killed itself with SIGKILL. */
 void bench_crash(const struct bench_options *options,
                  void (*child_main)(const struct bench_options *options));
-
-#endif /* COMMON_BENCH_H */

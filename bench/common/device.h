@@ -8,8 +8,7 @@
  *
  * Threads: one owner.
  */
-#ifndef COMMON_DEVICE_H
-#define COMMON_DEVICE_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -41,5 +40,3 @@ uint64_t device_write_cached(struct device *device, size_t bytes_count);
 
 /** Close and remove the file. */
 void device_close(struct device *device, const struct bench_options *options);
-
-#endif /* COMMON_DEVICE_H */

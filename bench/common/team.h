@@ -4,8 +4,7 @@
  *
  * Threads: team_run() starts and joins the workers, which all start together.
  */
-#ifndef COMMON_TEAM_H
-#define COMMON_TEAM_H
+#pragma once
 
 #include <stdint.h>
 
@@ -28,5 +27,3 @@ struct team_options {
 /** Run the workers, add each step's nanoseconds to @ret_latency, and return the elapsed
  * nanoseconds. */
 uint64_t team_run(const struct team_options *options, struct histogram *ret_latency);
-
-#endif /* COMMON_TEAM_H */

@@ -5,8 +5,7 @@
  *
  * Threads: the same rules as include/pyralog.h.
  */
-#ifndef LOG_EMBEDDED_H
-#define LOG_EMBEDDED_H
+#pragma once
 
 #include <stddef.h>
 
@@ -71,5 +70,3 @@ void embedded_close_keeping_files(struct embedded *embedded);
 
 /** Return the name of the sync policy @sync. */
 const char *embedded_sync_name(enum pyr_sync sync);
-
-#endif /* LOG_EMBEDDED_H */

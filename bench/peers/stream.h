@@ -7,8 +7,7 @@
  *
  * Threads: one.
  */
-#ifndef PEERS_STREAM_H
-#define PEERS_STREAM_H
+#pragma once
 
 #include "base/bytes.h"
 #include "common/bench.h"
@@ -78,5 +77,3 @@ uint8_t *stream_put_line(uint8_t *at);
 
 /** Return the value that every record has. */
 const uint8_t *stream_value(void);
-
-#endif /* PEERS_STREAM_H */

@@ -12,8 +12,7 @@
  * key. Reads are timed by thread CPU time, to exclude other load; writes by wall time, since they
  * involve other threads and the disk.
  */
-#ifndef TABLES_CONTENDER_H
-#define TABLES_CONTENDER_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -58,5 +57,3 @@ struct contender {
 
 /** Run the cases selected on the command line against @chosen, and return the exit status. */
 int contender_main(int argument_count, char **arguments, const struct contender *chosen);
-
-#endif /* TABLES_CONTENDER_H */

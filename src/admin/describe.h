@@ -4,8 +4,7 @@
  * functions write into an open object. The listings print a text table to @out if their
  * @json is NULL.
  */
-#ifndef ADMIN_DESCRIBE_H
-#define ADMIN_DESCRIBE_H
+#pragma once
 
 #include <stdio.h>
 
@@ -76,5 +75,3 @@ void group_put_entry(struct listing listing, const struct pyr_group_entry *group
 
 /** Write the members and offsets of the @group called @name. */
 void group_describe(FILE *out, bool is_json, const char *name, const struct pyr_group *group);
-
-#endif /* ADMIN_DESCRIBE_H */

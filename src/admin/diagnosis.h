@@ -12,8 +12,7 @@
  *
  * Threads: no shared state. Memory: owned by the caller.
  */
-#ifndef ADMIN_DIAGNOSIS_H
-#define ADMIN_DIAGNOSIS_H
+#pragma once
 
 #include "admin/snapshot.h"
 #include "base/strbuf.h"
@@ -132,5 +131,3 @@ void finding_say(char *text, const char *format, ...) __attribute__((format(prin
 
 /** Find the problems of the nodes that host the selected partitions. */
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings);
-
-#endif /* ADMIN_DIAGNOSIS_H */

@@ -8,8 +8,7 @@
  *
  * Threads: no shared state; the calls block. Memory: heap.
  */
-#ifndef ADMIN_DOCTOR_H
-#define ADMIN_DOCTOR_H
+#pragma once
 
 #include <stdio.h>
 
@@ -58,5 +57,3 @@ void doctor_put_json(FILE *out, const struct doctor *doctor, int64_t seconds);
 
 /** Free the readings and findings of @doctor. */
 void doctor_release(struct doctor *doctor);
-
-#endif /* ADMIN_DOCTOR_H */

@@ -6,8 +6,7 @@
  *
  *     printf("%s records in %s\n", format_count(count).text, format_duration(ns).text);
  */
-#ifndef ADMIN_FORMAT_H
-#define ADMIN_FORMAT_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -56,5 +55,3 @@ void format_wrapped(FILE *out, const char *text, int column, int indent);
 
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
 void format_hex(const uint8_t *data, size_t count, char *text);
-
-#endif /* ADMIN_FORMAT_H */

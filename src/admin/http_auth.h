@@ -2,8 +2,7 @@
 /*
  * Requests to the HTTP port of a node, with the credentials of a client.
  */
-#ifndef ADMIN_HTTP_AUTH_H
-#define ADMIN_HTTP_AUTH_H
+#pragma once
 
 #include "client/client.h"
 #include "transport/http_client.h"
@@ -33,5 +32,3 @@ MUST_CHECK enum pyr_err http_port_get(const struct http_port *port,
                                       uint32_t timeout_ms,
                                       struct http_page *ret_page,
                                       struct pyr_error *reterr);
-
-#endif /* ADMIN_HTTP_AUTH_H */

@@ -3,8 +3,7 @@
  * Writes rows either as an aligned text table or as a JSON array of objects, from one table of
  * columns. Text that a client may have chosen is escaped in both forms.
  */
-#ifndef ADMIN_LISTING_H
-#define ADMIN_LISTING_H
+#pragma once
 
 #include "base/json.h"
 #include "base/macros.h"
@@ -57,5 +56,3 @@ void listing_put_row(const struct listing *listing, const struct listing_cell *c
 
 /** Close the JSON array, if there is one. */
 void listing_end(const struct listing *listing);
-
-#endif /* ADMIN_LISTING_H */

@@ -5,8 +5,7 @@
  * Counters start at zero when a node starts. If a node restarted between the snapshots, its current
  * value is used as the difference.
  */
-#ifndef ADMIN_RATES_H
-#define ADMIN_RATES_H
+#pragma once
 
 #include "admin/snapshot.h"
 
@@ -22,5 +21,3 @@ uint64_t histogram_delta(const struct histogram *before,
 
 /** Return the node in @view with the same ID as @node, or NULL. */
 const struct view_node *view_same_node(const struct view *view, const struct view_node *node);
-
-#endif /* ADMIN_RATES_H */

@@ -11,8 +11,7 @@
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
-#ifndef ADMIN_SNAPSHOT_H
-#define ADMIN_SNAPSHOT_H
+#pragma once
 
 #include "client/client.h"
 #include "stats/node_status.h"
@@ -184,5 +183,3 @@ uint32_t view_merge_status(struct view *view,
                            struct view_node *node,
                            struct bytes json,
                            char *ret_next);
-
-#endif /* ADMIN_SNAPSHOT_H */

@@ -2,8 +2,7 @@
 /*
  * A topic's settings as JSON, for the CLI and the HTTP API.
  */
-#ifndef ADMIN_TOPIC_JSON_H
-#define ADMIN_TOPIC_JSON_H
+#pragma once
 
 #include "base/json.h"
 #include "wire/topic_fields.h"
@@ -18,5 +17,3 @@ void topic_put_default_configs(struct json *json, const struct wire_topic *topic
 /** Write an object with the JSON Schema of each setting, ordered by group. The console builds its
  * form from these. */
 void topic_put_schemas(struct json *json);
-
-#endif /* ADMIN_TOPIC_JSON_H */

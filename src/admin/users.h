@@ -3,8 +3,7 @@
  * Manages the users of a cluster, and describes them and their ACLs as JSON. A user is a set of
  * access entries (security/access.h). Quotas and ACLs are changed with client_access_alter.
  */
-#ifndef ADMIN_USERS_H
-#define ADMIN_USERS_H
+#pragma once
 
 #include <stdio.h>
 
@@ -50,5 +49,3 @@ void users_put_json(struct json *json, struct access_table table);
 
 /** List the ACLs in @table as the array "acls" of @json or, if that is NULL, as text in @out. */
 void acls_list(FILE *out, struct json *json, struct access_table table);
-
-#endif /* ADMIN_USERS_H */

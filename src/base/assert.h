@@ -6,8 +6,7 @@
  * errors. The process aborts, because continuing with a broken invariant could corrupt the log.
  * ASSERT_SLOW is for expensive checks and is enabled only in test builds.
  */
-#ifndef BASE_ASSERT_H
-#define BASE_ASSERT_H
+#pragma once
 
 #include "base/macros.h"
 
@@ -23,5 +22,3 @@ _Noreturn void assert_fail(const char *condition, const char *file, int line);
 #endif
 
 #define ASSERT_STATIC(condition, reason) _Static_assert(condition, reason)
-
-#endif /* BASE_ASSERT_H */

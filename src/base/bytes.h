@@ -2,8 +2,7 @@
 /*
  * Byte slices (pointer and length) and alignment helpers.
  */
-#ifndef BASE_BYTES_H
-#define BASE_BYTES_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -66,5 +65,3 @@ static inline uint64_t align_down(uint64_t value, uint64_t alignment)
 
 #define container_of(pointer, type, member) \
     ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
-
-#endif /* BASE_BYTES_H */

@@ -17,8 +17,7 @@
  *   SUM-4  The checksum functions never leave the CPU's vector registers in a state that slows down
  *          the code that runs after them.
  */
-#ifndef BASE_CHECKSUM_H
-#define BASE_CHECKSUM_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -50,5 +49,3 @@ uint32_t checksum_crc32c_serial(uint32_t seed_crc, struct bytes data);
 
 /** Compute checksum_crc32c() with ISA-L. Requires checksum_has_instruction(). */
 uint32_t checksum_crc32c_isal(uint32_t seed_crc, struct bytes data);
-
-#endif /* BASE_CHECKSUM_H */

@@ -3,8 +3,7 @@
  * Files that are compiled into a program. At build time, embed.py turns a list of files into an
  * array of struct embedded_file, which ends with an entry whose name is NULL.
  */
-#ifndef BASE_EMBEDDED_H
-#define BASE_EMBEDDED_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -12,5 +11,3 @@ struct embedded_file {
     const char *name;     /* The file's name without its directory. */
     struct bytes content; /* Followed by a NUL byte, which is not counted. */
 };
-
-#endif /* BASE_EMBEDDED_H */

@@ -5,8 +5,7 @@
  * Pyralog's formats are little-endian (le); those shared with Kafka are big-endian (be). The caller
  * checks bounds.
  */
-#ifndef BASE_ENDIAN_H
-#define BASE_ENDIAN_H
+#pragma once
 
 #include <stdint.h>
 #include <string.h>
@@ -43,5 +42,3 @@ CODEC_PAIR(be64, 64, CODEC_BE)
 #undef CODEC_PAIR
 #undef CODEC_LE
 #undef CODEC_BE
-
-#endif /* BASE_ENDIAN_H */

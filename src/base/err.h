@@ -6,8 +6,7 @@
  * that detects an error sets it, and callers may prefix context: "open segment 'p3/000..': read
  * header: input/output error".
  */
-#ifndef BASE_ERR_H
-#define BASE_ERR_H
+#pragma once
 
 #include "base/macros.h"
 #include "pyralog/base.h"
@@ -72,5 +71,3 @@ MUST_CHECK enum pyr_err err_check_errno(struct pyr_error *reterr,
                                         int errnum,
                                         const char *format,
                                         ...) ERR_PRINTF(3, 4);
-
-#endif /* BASE_ERR_H */

@@ -12,8 +12,7 @@
  *
  * Not thread-safe: use one histogram (37 KiB) per thread and merge them to report.
  */
-#ifndef BASE_HISTOGRAM_H
-#define BASE_HISTOGRAM_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -65,5 +64,3 @@ double histogram_mean(const struct histogram *histogram);
 bool histogram_next(const struct histogram *histogram,
                     size_t *cursor,
                     struct histogram_bucket *ret_bucket);
-
-#endif /* BASE_HISTOGRAM_H */

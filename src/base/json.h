@@ -13,8 +13,7 @@
  * Every value takes a @name, which is its key inside an object, and NULL anywhere else. The writer
  * reports no errors: check ferror() or is_truncated at the end.
  */
-#ifndef BASE_JSON_H
-#define BASE_JSON_H
+#pragma once
 
 #include <stdio.h>
 
@@ -111,5 +110,3 @@ void json_print_one(FILE *file, const char *name, const char *value);
 
 /** Write @value unchanged. It must be valid JSON, or the caller must print the rest of it next. */
 void json_put_raw(struct json *json, const char *name, const char *value);
-
-#endif /* BASE_JSON_H */

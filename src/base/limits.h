@@ -3,8 +3,7 @@
  * The limits that several modules share, with the reasons for their values. A module keeps its
  * own limits and tuning constants in MODULE/MODULE_limits.h.
  */
-#ifndef BASE_LIMITS_H
-#define BASE_LIMITS_H
+#pragma once
 
 #include <stdint.h>
 
@@ -206,5 +205,3 @@ ASSERT_STATIC(STORE_SHARDS_MAX <= DIR_SHARDS_MAX,
 ASSERT_STATIC(BATCH_BYTES_MAX <= SEGMENT_BYTES_MAX, "every batch fits into some segment");
 ASSERT_STATIC(REPLICATION_FACTOR_MAX <= QUORUM_VOTERS_MAX,
               "every replica of a topic can be a voter");
-
-#endif /* BASE_LIMITS_H */

@@ -9,8 +9,7 @@
  *
  * The list never allocates and is not thread-safe. A node must stay valid while it is linked.
  */
-#ifndef BASE_LIST_H
-#define BASE_LIST_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -125,5 +124,3 @@ static inline struct list_node *list_next(const struct list *list, const struct 
 #define LIST_FOREACH(node, list)                                                                   \
     for (struct list_node * (node) = list_first(list), *node##_next = list_next(list, node); node; \
          (node) = node##_next, node##_next = list_next(list, node))
-
-#endif /* BASE_LIST_H */

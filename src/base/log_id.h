@@ -5,8 +5,7 @@
  * A topic name can be reused after deletion; the id distinguishes the old log's data from the new
  * one's.
  */
-#ifndef BASE_LOG_ID_H
-#define BASE_LOG_ID_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -31,5 +30,3 @@ static inline bool log_id_equal(const struct log_id *left, const struct log_id *
 {
     return memcmp(left->value, right->value, LOG_ID_BYTES) == 0;
 }
-
-#endif /* BASE_LOG_ID_H */

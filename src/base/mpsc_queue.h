@@ -12,8 +12,7 @@
  *   RNG-1  Every pushed item is popped exactly once, in FIFO order per producer.
  *   RNG-3  The queue never holds more than its capacity.
  */
-#ifndef BASE_MPSC_QUEUE_H
-#define BASE_MPSC_QUEUE_H
+#pragma once
 
 #include <stdalign.h>
 #include <stdatomic.h>
@@ -47,5 +46,3 @@ bool mpsc_push(struct mpsc_queue *mpsc_queue, void *item);
 
 /** Dequeue an item, or return NULL if the queue is empty. Consumer only. */
 void *mpsc_pop(struct mpsc_queue *mpsc_queue);
-
-#endif /* BASE_MPSC_QUEUE_H */

@@ -14,8 +14,7 @@
  *   MUT-1  Without -Dmutants=true all mutants are disabled, regardless of the environment.
  *   MUT-2  With it, only the mutant named by PYRALOG_MUTANT is enabled.
  */
-#ifndef BASE_MUTANT_H
-#define BASE_MUTANT_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -43,5 +42,3 @@ bool mutant_is_enabled(enum mutant mutant);
 #define MUTANT(name) !sizeof(char[MUTANT_##name])
 
 #endif
-
-#endif /* BASE_MUTANT_H */

@@ -10,8 +10,7 @@
  * assignment has an assignment epoch, starting at 0, which is XORed into the last four bytes of the
  * storage id to identify the replica.
  */
-#ifndef BASE_NODE_ID_H
-#define BASE_NODE_ID_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -85,5 +84,3 @@ static inline uint32_t storage_id_assignment_epoch(const struct storage_id *id,
     }
     return assignment_epoch;
 }
-
-#endif /* BASE_NODE_ID_H */

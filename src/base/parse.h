@@ -9,8 +9,7 @@
  *   PRS-1  The parser accepts a number only if it is within the range that the caller asked for,
  *          and parsing never overflows.
  */
-#ifndef BASE_PARSE_H
-#define BASE_PARSE_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -54,5 +53,3 @@ MUST_CHECK enum pyr_err parse_choice(const char *text,
 /** Return the edit distance between the first 128 bytes of @from and of @to, for spelling
  * suggestions. A swap of adjacent bytes counts as one edit. */
 size_t edit_distance(struct bytes from, struct bytes to);
-
-#endif /* BASE_PARSE_H */

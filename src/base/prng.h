@@ -10,8 +10,7 @@
  *   RND-2  Ranges are uniform, without modulo bias.
  *   RND-3  The generator that prng_of() returns depends only on its seed and stream arguments.
  */
-#ifndef BASE_PRNG_H
-#define BASE_PRNG_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -43,5 +42,3 @@ double prng_unit(struct prng *prng);
 
 /** Fill @data with random bytes. */
 void prng_fill(struct prng *prng, struct bytes_mut data);
-
-#endif /* BASE_PRNG_H */

@@ -9,8 +9,7 @@
  *   TXT-1  No call writes outside the buffer, and the string is always NUL-terminated.
  *   TXT-2  strbuf_put_json_string() produces a valid JSON string from any bytes.
  */
-#ifndef BASE_STRBUF_H
-#define BASE_STRBUF_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -72,5 +71,3 @@ struct plural {
 
 /** Return @count followed by the regular English @noun: "1 replica", "1,024 batches". */
 struct plural plural(uint64_t count, const char *noun);
-
-#endif /* BASE_STRBUF_H */

@@ -4,8 +4,7 @@
  *
  * They are signed, so a product or quotient keeps the signedness of its 64-bit operand.
  */
-#ifndef BASE_TIME_UNITS_H
-#define BASE_TIME_UNITS_H
+#pragma once
 
 #include <stdint.h>
 
@@ -13,5 +12,3 @@
 #define NS_PER_MS INT64_C(1000000)
 #define NS_PER_S  INT64_C(1000000000)
 #define MS_PER_S  INT64_C(1000)
-
-#endif /* BASE_TIME_UNITS_H */

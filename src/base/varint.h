@@ -9,8 +9,7 @@
  *   VAR-1  Decoding an encoded value returns that value and consumes exactly the bytes written.
  *   VAR-2  Decoding never reads past the end of its input.
  */
-#ifndef BASE_VARINT_H
-#define BASE_VARINT_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -71,5 +70,3 @@ static inline size_t varint_get32(struct bytes data, int32_t *ret_value)
     }
     return varint_get32_slow(data, ret_value);
 }
-
-#endif /* BASE_VARINT_H */

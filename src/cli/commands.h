@@ -5,8 +5,7 @@
  * To add a command, define a struct args_command and list it in commands.def. Help, completion and
  * the golden help files are generated from the table.
  */
-#ifndef CLI_COMMANDS_H
-#define CLI_COMMANDS_H
+#pragma once
 
 #include "cli/common/session.h"
 
@@ -42,5 +41,3 @@ const char *commands_group_summary(const char *noun);
 
 /** Print the list of commands that begin with @noun, all if it is NULL. */
 void commands_help(const char *noun, FILE *out);
-
-#endif /* CLI_COMMANDS_H */

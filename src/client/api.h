@@ -2,8 +2,7 @@
 /*
  * The public struct pyr_client, and helpers shared by the implementations of the public API.
  */
-#ifndef CLIENT_API_H
-#define CLIENT_API_H
+#pragma once
 
 #include <pthread.h>
 
@@ -89,5 +88,3 @@ bool api_is_in_callback(struct pyr_client *client);
 
 /** Return the monotonic time @timeout_ms from now, or IO_TIME_NEVER if it is negative. */
 uint64_t api_deadline_ns(const struct pyr_client *client, int64_t timeout_ms);
-
-#endif /* CLIENT_API_H */

@@ -30,8 +30,7 @@
  * must not block. client_options bounds memory use. See docs/reference/formats/wire.md for the
  * protocol.
  */
-#ifndef CLIENT_CLIENT_H
-#define CLIENT_CLIENT_H
+#pragma once
 
 #include <pthread.h>
 
@@ -381,5 +380,3 @@ void client_timer_start(struct client *client, struct client_timer *timer, uint6
 
 /** Cancel @timer and wait until it is not running. Must not be called from its callback. */
 void client_timer_stop(struct client *client, struct client_timer *timer);
-
-#endif /* CLIENT_CLIENT_H */

@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/client, with the reasons for their values.
  */
-#ifndef CLIENT_CLIENT_LIMITS_H
-#define CLIENT_CLIENT_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -104,5 +103,3 @@
 /* Extra time that a poll waits to commit the offsets of revoked partitions. Without that commit,
  * the new owner rereads some records. */
 #define CONSUMER_REVOKE_COMMIT_MS_MAX 3000
-
-#endif /* CLIENT_CLIENT_LIMITS_H */

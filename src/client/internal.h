@@ -9,8 +9,7 @@
  *      transport threads   handle responses and lost connections
  *      housekeeper         connects, retries, expires calls, refreshes metadata, runs timers
  */
-#ifndef CLIENT_INTERNAL_H
-#define CLIENT_INTERNAL_H
+#pragma once
 
 #include <pthread.h>
 #include <semaphore.h>
@@ -350,5 +349,3 @@ struct wire_message list_offsets_request(struct client *client,
 MUST_CHECK enum pyr_err list_offsets_result(const struct client_call *call,
                                             int64_t *ret_offset,
                                             struct pyr_error *reterr);
-
-#endif /* CLIENT_INTERNAL_H */

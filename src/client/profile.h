@@ -3,8 +3,7 @@
  * Client profiles: JSON files that say how to reach a cluster and how to log in to it. The format
  * is described in docs/reference/client-profile.md.
  */
-#ifndef CLIENT_PROFILE_H
-#define CLIENT_PROFILE_H
+#pragma once
 
 #include "client/client.h"
 #include "security/credential.h"
@@ -39,5 +38,3 @@ struct client_profile {
 MUST_CHECK enum pyr_err client_profile_load(struct client_profile *profile,
                                             struct profile_storage *storage,
                                             struct pyr_error *reterr);
-
-#endif /* CLIENT_PROFILE_H */

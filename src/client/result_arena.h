@@ -7,8 +7,7 @@
  * The user computes the total size in advance. Strings are taken from the end, so that the arrays
  * stay aligned. Not thread-safe.
  */
-#ifndef CLIENT_RESULT_ARENA_H
-#define CLIENT_RESULT_ARENA_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -43,5 +42,3 @@ static inline const char *result_arena_string(struct result_arena *result_arena,
     copy[text.count] = '\0';
     return copy;
 }
-
-#endif /* CLIENT_RESULT_ARENA_H */

@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/config, with the reasons for their values.
  */
-#ifndef CONFIG_CONFIG_LIMITS_H
-#define CONFIG_CONFIG_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -66,5 +65,3 @@
 
 /* Maximum time that a request waits at a node, so that a dead client's requests get freed. */
 #define REQUEST_MS_MAX 60000
-
-#endif /* CONFIG_CONFIG_LIMITS_H */

@@ -6,8 +6,7 @@
  * The schema (draft 2020-12) rejects unknown keys. It checks each key alone; cross-key rules are in
  * config/validate.h. Output is truncated if the caller's buffer is too small.
  */
-#ifndef CONFIG_DOCGEN_H
-#define CONFIG_DOCGEN_H
+#pragma once
 
 #include "config/keys.h"
 
@@ -19,5 +18,3 @@ void config_put_markdown(const struct config_table *table, struct strbuf *text);
 
 /** Append one "key = value (origin)" line for each key of @target to @text. */
 void config_put_values(const struct config_target *target, struct strbuf *text);
-
-#endif /* CONFIG_DOCGEN_H */

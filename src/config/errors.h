@@ -12,8 +12,7 @@
  *
  * Not thread-safe. The list is too large for the stack.
  */
-#ifndef CONFIG_ERRORS_H
-#define CONFIG_ERRORS_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -45,5 +44,3 @@ MUST_CHECK enum pyr_err config_problems_result(const struct config_problems *pro
 /** Append user input @bytes (valid UTF-8) for display on one line: control characters become '?',
  * and anything past CONFIG_SHOWN_BYTES_MAX becomes "...". */
 void config_put_sanitized(struct strbuf *text, struct bytes bytes);
-
-#endif /* CONFIG_ERRORS_H */

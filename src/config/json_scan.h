@@ -14,8 +14,7 @@
  *
  * Not thread-safe. Does not allocate or recurse.
  */
-#ifndef CONFIG_JSON_SCAN_H
-#define CONFIG_JSON_SCAN_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -64,5 +63,3 @@ bool config_scan(struct bytes input,
                  struct config_scan *scan,
                  struct config_position *ret_position,
                  struct strbuf *ret_problem);
-
-#endif /* CONFIG_JSON_SCAN_H */

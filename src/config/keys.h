@@ -14,8 +14,7 @@
  * The table is constant. A struct config_target, which receives the parsed values, is not
  * thread-safe. The caller provides all memory.
  */
-#ifndef CONFIG_KEYS_H
-#define CONFIG_KEYS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -225,5 +224,3 @@ bool config_suggest_key(const struct config_table *table,
 
 /** Append the origin of key @index: "default", "node.json:3:7", "environment" or "--set". */
 void config_put_origin(const struct config_target *target, size_t index, struct strbuf *text);
-
-#endif /* CONFIG_KEYS_H */

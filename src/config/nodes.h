@@ -6,8 +6,7 @@
  *   [{"id": 1, "address": "a:9193"}, ...]   explicit peer addresses
  *   1,2,3  or  1=a:9193,2=b:9193            environment and command line
  */
-#ifndef CONFIG_NODES_H
-#define CONFIG_NODES_H
+#pragma once
 
 #include "config/keys.h"
 
@@ -37,5 +36,3 @@ bool config_parse_nodes(const struct config_key *key, void *values, const char *
 
 /** Append @nodes to @text as JSON. */
 void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text);
-
-#endif /* CONFIG_NODES_H */

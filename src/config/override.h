@@ -6,8 +6,7 @@
  * PYRALOG_ plus its path in uppercase with '_' for '.', such as PYRALOG_STORAGE_WAL_FILES_MAX. An
  * unknown variable within a known section is an error; other PYRALOG_ variables are ignored.
  */
-#ifndef CONFIG_OVERRIDE_H
-#define CONFIG_OVERRIDE_H
+#pragma once
 
 #include "config/errors.h"
 #include "config/keys.h"
@@ -24,5 +23,3 @@ void config_apply_environment(struct config_target *target,
 void config_override(struct config_target *target,
                      const char *assignment,
                      struct config_problems *problems);
-
-#endif /* CONFIG_OVERRIDE_H */

@@ -9,8 +9,7 @@
  *   CFG-5  If a configuration value is rejected, the setting keeps its previous value and the
  *          record of where that value came from.
  */
-#ifndef CONFIG_READ_H
-#define CONFIG_READ_H
+#pragma once
 
 #include "base/err.h"
 #include "config/errors.h"
@@ -24,5 +23,3 @@ MUST_CHECK enum pyr_err config_read(struct config_target *target,
                                     struct config_scan *scan,
                                     struct config_problems *problems,
                                     struct pyr_error *reterr);
-
-#endif /* CONFIG_READ_H */

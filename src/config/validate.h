@@ -9,8 +9,7 @@
  *   CFG-6  In a valid configuration, the write quorum W and the read quorum R are each between 1
  *          and the replication factor N.
  */
-#ifndef CONFIG_VALIDATE_H
-#define CONFIG_VALIDATE_H
+#pragma once
 
 #include "config/errors.h"
 #include "config/keys.h"
@@ -39,5 +38,3 @@ int64_t config_kafka_port(int64_t client_port);
 
 /** Return whether @node listens for Kafka clients. */
 bool config_has_kafka(const struct config_node *node);
-
-#endif /* CONFIG_VALIDATE_H */

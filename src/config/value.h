@@ -5,8 +5,7 @@
  * A setter that fails leaves the field unchanged; use config_put_allowed to describe the valid
  * values. Nothing here allocates.
  */
-#ifndef CONFIG_VALUE_H
-#define CONFIG_VALUE_H
+#pragma once
 
 #include "base/err.h"
 #include "config/keys.h"
@@ -56,5 +55,3 @@ bool config_put_scalar(const struct config_key *key,
                        int64_t number,
                        bool with_unit,
                        struct strbuf *text);
-
-#endif /* CONFIG_VALUE_H */

@@ -2,13 +2,10 @@
 /*
  * The files of the web console, which are compiled into the program.
  */
-#ifndef CONSOLE_ASSETS_H
-#define CONSOLE_ASSETS_H
+#pragma once
 
 #include "protocol/http/route.h"
 
 /** Serve the file that the route's first argument names, or index.html if it has no argument.
  * Returns PYR_ERR_NOT_FOUND if the console has no such file. */
 MUST_CHECK enum pyr_err console_serve(struct http_request *request, struct pyr_error *reterr);
-
-#endif /* CONSOLE_ASSETS_H */

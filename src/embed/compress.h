@@ -9,8 +9,7 @@
  * The buffers are allocated only for logs that enable compression, and are guarded by the store
  * lock.
  */
-#ifndef EMBED_COMPRESS_H
-#define EMBED_COMPRESS_H
+#pragma once
 
 #include "base/err.h"
 #include "record/adaptive_compress.h"
@@ -41,5 +40,3 @@ void compressor_deinit(struct compressor *compressor);
 /** Finish the batch in @builder, in place: compress it if worthwhile, and write its header and
  * checksum. Return its size. */
 size_t compressor_seal(struct compressor *compressor, struct builder *builder);
-
-#endif /* EMBED_COMPRESS_H */

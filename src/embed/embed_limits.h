@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/embed, with the reasons for their values.
  */
-#ifndef EMBED_EMBED_LIMITS_H
-#define EMBED_EMBED_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -44,5 +43,3 @@
  * maximum attempts on conflict. */
 #define KV_TXN_BYTES_MAX ((uint64_t)(2 * BATCH_BYTES_MAX))
 #define KV_TXN_TRIES_MAX 1000
-
-#endif /* EMBED_EMBED_LIMITS_H */

@@ -21,8 +21,7 @@
  * Invariants:
  *   EMB-7  Readers of a table see only records that are as durable as the sync policy requires.
  */
-#ifndef EMBED_KV_H
-#define EMBED_KV_H
+#pragma once
 
 #include <pthread.h>
 #include <pyralog/kv.h>
@@ -170,5 +169,3 @@ void kv_snapshot_on_close(struct pyr_kv *kv);
 
 /** Return the client's part of @watch, or NULL if its table is embedded. */
 struct served_watch *kv_watch_served(const struct pyr_kv_watch *watch);
-
-#endif /* EMBED_KV_H */

@@ -13,8 +13,7 @@
  *
  * A transaction is used by one thread. Its read and write sets are limited to KV_TXN_BYTES_MAX.
  */
-#ifndef EMBED_KV_TXN_H
-#define EMBED_KV_TXN_H
+#pragma once
 
 #include "embed/kv.h"
 #include "kv/skiplist.h"
@@ -89,5 +88,3 @@ bool kv_txn_may_read(struct pyr_kv_txn *txn, int32_t partition);
 
 /** Return the buffered write that the map entry @view points to. */
 struct kv_txn_write *kv_txn_write_of(const struct kv_view *view);
-
-#endif /* EMBED_KV_TXN_H */

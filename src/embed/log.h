@@ -22,8 +22,7 @@
  *   EMB-4  An offset that was returned to a caller is never used for a different record.
  *   EMB-6  A read that starts after an append was acknowledged sees that append.
  */
-#ifndef EMBED_LOG_H
-#define EMBED_LOG_H
+#pragma once
 
 #include "embed/compress.h"
 #include "embed/store.h"
@@ -119,5 +118,3 @@ enum seal_trigger {
 /** Finish (seal) the batches being built in @store, so that they take no more records, and start a
  * WAL flush. @trigger decides which batches are due. The caller holds the store lock. */
 void log_seal_ready(struct pyr_store *store, enum seal_trigger trigger);
-
-#endif /* EMBED_LOG_H */

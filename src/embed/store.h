@@ -29,8 +29,7 @@
  *          HOUSEKEEPER_POLL_NS.
  *   EMB-3  A waiter is woken exactly once.
  */
-#ifndef EMBED_STORE_H
-#define EMBED_STORE_H
+#pragma once
 
 #include <pthread.h>
 #include <semaphore.h>
@@ -164,5 +163,3 @@ void store_shards_close(struct pyr_store *store);
 
 /** Return the shard that owns the log named @name. */
 struct shard *store_shard_of(const struct pyr_store *store, const char *name);
-
-#endif /* EMBED_STORE_H */

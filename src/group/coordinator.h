@@ -37,8 +37,7 @@
  * time.   Memory: from io_alloc, at most GROUP_BYTES_MAX per group and OFFSETS_BYTES_MAX in total.
  * Reference: docs/reference/formats/offsets.md.
  */
-#ifndef GROUP_COORDINATOR_H
-#define GROUP_COORDINATOR_H
+#pragma once
 
 #include "base/limits.h"
 #include "io/io.h"
@@ -266,5 +265,3 @@ uint32_t coordinator_group_count(const struct coordinator *coordinator);
 
 /** Return the memory that the loaded groups of @owner use. */
 uint32_t coordinator_owner_bytes(const struct coordinator *coordinator, uint32_t owner);
-
-#endif /* GROUP_COORDINATOR_H */

@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/group, with the reasons for their values.
  */
-#ifndef GROUP_GROUP_LIMITS_H
-#define GROUP_GROUP_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -17,5 +16,3 @@
 
 /* How long a rebalance waits for a client that has been given a member id to join with it. */
 #define GROUP_PENDING_NS UINT64_C(3000000000)
-
-#endif /* GROUP_GROUP_LIMITS_H */

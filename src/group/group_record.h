@@ -3,8 +3,7 @@
  * The header of a group's record in `__offsets`. The functions for whole records are in
  * coordinator.h.
  */
-#ifndef GROUP_GROUP_RECORD_H
-#define GROUP_GROUP_RECORD_H
+#pragma once
 
 #include <stdint.h>
 
@@ -27,5 +26,3 @@ struct group_record_head {
 MUST_CHECK enum pyr_err group_record_head(struct bytes record,
                                           struct group_record_head *ret_head,
                                           struct pyr_error *reterr);
-
-#endif /* GROUP_GROUP_RECORD_H */

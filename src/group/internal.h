@@ -2,8 +2,7 @@
 /*
  * The group coordinator's structs, and the functions shared between its source files.
  */
-#ifndef GROUP_INTERNAL_H
-#define GROUP_INTERNAL_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/list.h"
@@ -189,5 +188,3 @@ void group_schedule(struct group *group, uint64_t due_ns);
 
 /** Queue the membership of @group to be written to the offsets log. */
 void group_save(struct group *group);
-
-#endif /* GROUP_INTERNAL_H */

@@ -24,8 +24,7 @@
  * (share.h). Membership records and writes in flight may take it to four times that.
  * Reference: docs/reference/formats/offsets.md.
  */
-#ifndef GROUP_OFFSETS_H
-#define GROUP_OFFSETS_H
+#pragma once
 
 #include "kv/skiplist.h"
 #include "metadata/records.h"
@@ -185,5 +184,3 @@ MUST_CHECK enum pyr_err offsets_store_members(const struct group_commit *commit,
                                               struct bytes_mut memory,
                                               struct offsets_batch *ret_batch,
                                               struct pyr_error *reterr);
-
-#endif /* GROUP_OFFSETS_H */

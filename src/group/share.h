@@ -9,8 +9,7 @@
  * Invariants:
  *   GRP-7  No group or user can take all of the free space for consumer groups.
  */
-#ifndef GROUP_SHARE_H
-#define GROUP_SHARE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -43,5 +42,3 @@ static inline bool group_shares_allow(const struct group_shares *shares,
 
     return shares->bytes + added + (own / 3) <= OFFSETS_BYTES_MAX;
 }
-
-#endif /* GROUP_SHARE_H */

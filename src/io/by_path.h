@@ -4,8 +4,7 @@
  *
  * Functions that return int return 0 or an errno value.
  */
-#ifndef IO_BY_PATH_H
-#define IO_BY_PATH_H
+#pragma once
 
 #include "io/io.h"
 
@@ -48,5 +47,3 @@ MUST_CHECK enum pyr_err io_dir_sync(struct io *io, const char *dir, struct pyr_e
 MUST_CHECK enum pyr_err io_dir_sync_parent(struct io *io,
                                            const char *path,
                                            struct pyr_error *reterr);
-
-#endif /* IO_BY_PATH_H */

@@ -14,8 +14,7 @@
  *
  * Threads: any; an open file has no mutable state.
  */
-#ifndef IO_FILE_POSIX_H
-#define IO_FILE_POSIX_H
+#pragma once
 
 #include "io/system.h"
 
@@ -46,5 +45,3 @@ void file_posix_set_ops(struct io_ops *ops);
 
 /** Fill in the operations of @ops on directories and paths. */
 void dir_posix_set_ops(struct io_ops *ops);
-
-#endif /* IO_FILE_POSIX_H */

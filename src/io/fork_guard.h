@@ -8,8 +8,7 @@
  *
  * Threads: any thread may check a guard.
  */
-#ifndef IO_FORK_GUARD_H
-#define IO_FORK_GUARD_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -29,5 +28,3 @@ static inline bool fork_guard_is_owner(const uint8_t *mark)
 {
     return *mark == 1;
 }
-
-#endif /* IO_FORK_GUARD_H */

@@ -19,8 +19,7 @@
  *
  * Threads: as for io_submit(); complete() runs inside io_loop_dispatch().
  */
-#ifndef IO_FULL_IO_H
-#define IO_FULL_IO_H
+#pragma once
 
 #include "io/io.h"
 
@@ -87,5 +86,3 @@ MUST_CHECK int io_write_whole(struct io *io,
                               struct bytes span,
                               int64_t position,
                               bool is_durable);
-
-#endif /* IO_FULL_IO_H */

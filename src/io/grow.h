@@ -3,8 +3,7 @@
  * Enlarges arrays and buffers from io_alloc(). Each call returns false, and changes nothing, if
  * memory runs out. New memory is zeroed, and is charged to the calling file's subsystem.
  */
-#ifndef IO_GROW_H
-#define IO_GROW_H
+#pragma once
 
 #include "io/io.h"
 
@@ -42,5 +41,3 @@ MUST_CHECK bool io_ensure_for(struct io *io,
                               size_t bytes,
                               size_t alignment,
                               const char *file);
-
-#endif /* IO_GROW_H */

@@ -34,8 +34,7 @@
  * io_loop_wait() without that lock. Any thread may call io_loop_wake(), io_mailbox_post() and the
  * blocking calls.
  */
-#ifndef IO_IO_H
-#define IO_IO_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -366,5 +365,3 @@ void io_timer_stop(struct io_loop *loop, struct io_timer *timer);
 
 /** Start @job on the pool. */
 void io_job_start(struct io_loop *loop, struct io_job *job);
-
-#endif /* IO_IO_H */

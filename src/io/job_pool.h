@@ -11,8 +11,7 @@
  *
  * Threads: any thread may call pool_push(). Memory: jobs belong to their submitter.
  */
-#ifndef IO_JOB_POOL_H
-#define IO_JOB_POOL_H
+#pragma once
 
 #include "io/io.h"
 
@@ -27,5 +26,3 @@ void pool_destroy(struct job_pool *pool);
 /** Queue @job. It must stay valid until its done() callback runs. A job without that callback is
  * not reported to its loop, and may free itself. */
 void pool_push(struct job_pool *pool, struct io_job *job);
-
-#endif /* IO_JOB_POOL_H */

@@ -30,8 +30,7 @@
  *
  * Memory: each backend's loop embeds this struct as its first member.
  */
-#ifndef IO_LOOP_H
-#define IO_LOOP_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -108,5 +107,3 @@ void loop_sleep_end(struct io_loop *loop);
 /** Return whether @loop has I/O completions, finished jobs or mailbox items to deliver. Any thread
  * may call this. */
 bool loop_has_events(struct io_loop *loop);
-
-#endif /* IO_LOOP_H */

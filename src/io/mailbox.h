@@ -13,8 +13,7 @@
  *
  * Threads: any thread may call io_mailbox_post(); everything else runs on the loop's owner.
  */
-#ifndef IO_MAILBOX_H
-#define IO_MAILBOX_H
+#pragma once
 
 #include "base/list.h"
 #include "base/mpsc_queue.h"
@@ -53,5 +52,3 @@ MUST_CHECK bool io_mailbox_post(struct io_mailbox *mailbox, void *msg);
 /** Pass queued items to receive(), at most the mailbox's capacity, and return how many. Called by
  * io/loop.c. */
 size_t mailbox_deliver(struct io_mailbox *mailbox);
-
-#endif /* IO_MAILBOX_H */

@@ -5,8 +5,7 @@
  *
  * Threads: any.
  */
-#ifndef IO_MEMORY_H
-#define IO_MEMORY_H
+#pragma once
 
 #include "io/io.h"
 
@@ -19,5 +18,3 @@ void io_trim_heap(void);
 
 /** Return the total size of all allocations from @io that have been freed so far. */
 uint64_t io_freed_bytes(struct io *io);
-
-#endif /* IO_MEMORY_H */

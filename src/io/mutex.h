@@ -5,8 +5,7 @@
  * Without contention, the cost is two plain stores next to the lock word. A thread that must wait
  * does most of its bookkeeping before it has the lock, so that it delays no other thread.
  */
-#ifndef IO_MUTEX_H
-#define IO_MUTEX_H
+#pragma once
 
 #include "base/assert.h"
 #include "io/usage.h"
@@ -52,5 +51,3 @@ static inline void io_mutex_unlock(struct io_mutex *mutex)
 /** Release @mutex, wait for @condition or until @until_ns (which may be IO_TIME_NEVER) on the
  * condition's clock, and acquire @mutex again. This does not count as a wait for the lock. */
 void io_mutex_wait(struct io_mutex *mutex, pthread_cond_t *condition, uint64_t until_ns);
-
-#endif /* IO_MUTEX_H */

@@ -10,8 +10,7 @@
  * and its errors. "blocking" means: any thread, may block, never on the hot path, returns 0 or an
  * errno value, and leaves out-parameters untouched on failure.
  */
-#ifndef IO_OPS_H
-#define IO_OPS_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -196,5 +195,3 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed);
 
 /** Assert that all memory was freed. A backend's destroy function calls this last. */
 void io_deinit(struct io *io);
-
-#endif /* IO_OPS_H */

@@ -3,8 +3,7 @@
  * The resources that this process uses, as the kernel reports them. These calls bypass struct io,
  * because only the metrics use them and nothing in the engine depends on their results.
  */
-#ifndef IO_PROCESS_H
-#define IO_PROCESS_H
+#pragma once
 
 #include <stdint.h>
 
@@ -24,5 +23,3 @@ struct process_usage process_read_usage(const char *path);
 
 /** Return the CPU time of the calling thread. */
 uint64_t process_thread_cpu_ns(void);
-
-#endif /* IO_PROCESS_H */

@@ -5,8 +5,7 @@
  *
  * Threads: one owner at a time.
  */
-#ifndef IO_REGION_H
-#define IO_REGION_H
+#pragma once
 
 #include "base/bytes.h"
 #include "io/io.h"
@@ -34,5 +33,3 @@ struct bytes region_copy(struct region *region, struct bytes text);
 
 /** Free all allocations. The region can be used again. */
 void region_clear(struct region *region);
-
-#endif /* IO_REGION_H */

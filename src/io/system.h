@@ -5,8 +5,7 @@
  * Both use the same blocking calls (io/file_posix.h) and job pool (io/job_pool.h). They differ only
  * in how asynchronous operations reach the disk.
  */
-#ifndef IO_SYSTEM_H
-#define IO_SYSTEM_H
+#pragma once
 
 #include <pthread.h>
 
@@ -66,5 +65,3 @@ MUST_CHECK int uring_probe(void);
 /** Sleep until @until_ns, or until the eventfd @wake_fd or @watched_fd (-1 for none) is
  * readable. */
 void kernel_sleep_watching(int wake_fd, int watched_fd, uint64_t until_ns);
-
-#endif /* IO_SYSTEM_H */

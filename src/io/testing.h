@@ -5,8 +5,7 @@
  * A test runs its workload once to count the allocations, then reruns it with the n-th one failing,
  * for every n. The setting is per struct io, so tests in one process do not affect each other.
  */
-#ifndef IO_TESTING_H
-#define IO_TESTING_H
+#pragma once
 
 #include "io/io.h"
 
@@ -18,5 +17,3 @@ uint64_t io_testing_allocations(struct io *io);
 
 /** Return how many allocations of @io are not freed yet. */
 uint64_t io_testing_allocations_live(struct io *io);
-
-#endif /* IO_TESTING_H */

@@ -14,8 +14,7 @@
  *
  * Ties are broken by start order, which keeps simulations deterministic.
  */
-#ifndef IO_TIMERS_H
-#define IO_TIMERS_H
+#pragma once
 
 #include "io/io.h"
 
@@ -24,5 +23,3 @@ void timers_add(struct io_timer **root, struct io_timer *timer);
 
 /** Remove @timer from the heap at *@root. The timer must be in that heap. */
 void timers_remove(struct io_timer **root, struct io_timer *timer);
-
-#endif /* IO_TIMERS_H */

@@ -11,8 +11,7 @@
  *
  * Threads: each thread has its own current turn, or none.
  */
-#ifndef IO_TURN_H
-#define IO_TURN_H
+#pragma once
 
 #include "io/io.h"
 
@@ -59,5 +58,3 @@ MUST_CHECK enum pyr_err io_task_result(const struct io_task *task, struct pyr_er
 
 /** Run the event loop until @task is not running. For shutdown. */
 void io_task_wait(struct io_task *task);
-
-#endif /* IO_TURN_H */

@@ -10,8 +10,7 @@
  *
  * Threads: any thread may call these functions.
  */
-#ifndef IO_USAGE_H
-#define IO_USAGE_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -263,5 +262,3 @@ const char *usage_cache_name(size_t cache);
 
 /** Return the name of @outcome, such as "evicted". */
 const char *usage_outcome_name(size_t outcome);
-
-#endif /* IO_USAGE_H */

@@ -20,8 +20,7 @@
  *
  * There is a single writer, and readers use only atomic loads.
  */
-#ifndef KV_BUCKET_H
-#define KV_BUCKET_H
+#pragma once
 
 #include "kv/entry.h"
 #include "kv/slab.h"
@@ -156,5 +155,3 @@ static inline void kv_index_prefetch(const struct kv_index *index, uint64_t hash
 {
     __builtin_prefetch(&kv_subtable_of(index, hash)[hash % KV_BUCKETS]);
 }
-
-#endif /* KV_BUCKET_H */

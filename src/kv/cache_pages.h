@@ -22,8 +22,7 @@
  *
  * Reference: J. Yang et al., "FIFO queues are all you need for cache eviction", 2023.
  */
-#ifndef KV_CACHE_PAGES_H
-#define KV_CACHE_PAGES_H
+#pragma once
 
 #include "base/list.h"
 #include "kv/entry.h"
@@ -77,5 +76,3 @@ void kv_pages_prefault(struct kv_pages *pages, uint64_t bytes);
 
 /** Free the spare pages. */
 void kv_pages_trim(struct kv_pages *pages);
-
-#endif /* KV_CACHE_PAGES_H */

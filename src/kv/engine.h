@@ -27,8 +27,7 @@
  *   KV-18  A transaction's writes are appended to the log only if every key and range that it read
  *          still has the contents that the transaction saw.
  */
-#ifndef KV_ENGINE_H
-#define KV_ENGINE_H
+#pragma once
 
 #include "kv/secondary_index.h"
 #include "pyralog/kv.h"
@@ -253,5 +252,3 @@ uint64_t kv_scan_estimate(const struct kv_scan *scan);
 /** End @scan and free its memory. Safe on a zeroed struct. Any thread may call this if the scan
  * does not use an index. */
 void kv_scan_end(struct kv_scan *scan);
-
-#endif /* KV_ENGINE_H */

@@ -16,8 +16,7 @@
  * The fields that a lookup compares come first, so that they usually share a cache line with the
  * start of the value. Optional fields come last.
  */
-#ifndef KV_ENTRY_H
-#define KV_ENTRY_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -179,5 +178,3 @@ static inline int kv_compare(struct bytes left, struct bytes right)
     int order = shared == 0 ? 0 : memcmp(left.data, right.data, shared);
     return order != 0 ? order : (left.count > right.count) - (left.count < right.count);
 }
-
-#endif /* KV_ENTRY_H */

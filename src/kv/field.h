@@ -22,8 +22,7 @@
  *          as comparing the values. This holds even if other bytes are appended to each encoded
  *          field.
  */
-#ifndef KV_FIELD_H
-#define KV_FIELD_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -55,5 +54,3 @@ MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                               uint8_t *out,
                                               size_t *ret_bytes,
                                               struct pyr_error *reterr);
-
-#endif /* KV_FIELD_H */

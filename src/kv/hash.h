@@ -8,8 +8,7 @@
  *
  * Reference: W. Yi, "wyhash", final version 4.
  */
-#ifndef KV_HASH_H
-#define KV_HASH_H
+#pragma once
 
 #include "base/checksum.h"
 #include "kv/entry.h"
@@ -36,5 +35,3 @@ static inline uint64_t kv_hash(uint64_t seed, struct bytes key)
 {
     return kv_is_short(key) ? kv_hash_short(seed, key) : checksum_hash64(seed, key);
 }
-
-#endif /* KV_HASH_H */

@@ -31,8 +31,7 @@
  * References: R. Fagin et al., "Extendible hashing", 1979; N. Bronson and X. Shi, "Open-sourcing
  * F14", 2019 (overflow counts).
  */
-#ifndef KV_HASH_INDEX_H
-#define KV_HASH_INDEX_H
+#pragma once
 
 #include "kv/bucket.h"
 #include "kv/reclaim.h"
@@ -85,5 +84,3 @@ void kv_index_remove(struct kv_index *index, uint64_t hash, const struct kv_entr
 size_t kv_index_iter_next(const struct kv_index *index,
                           struct kv_index_iter *iter,
                           struct kv_entry **ret_entries);
-
-#endif /* KV_HASH_INDEX_H */

@@ -3,8 +3,7 @@
  * The definition of struct kv_table, shared by the files that implement it. Other modules use
  * only the two halves of kv_table_get, to inline the first.
  */
-#ifndef KV_INTERNAL_H
-#define KV_INTERNAL_H
+#pragma once
 
 #include "kv/hash.h"
 #include "kv/hash_index.h"
@@ -194,5 +193,3 @@ MUST_CHECK enum pyr_err kv_table_restore(struct kv_table *table,
                                          uint64_t hash,
                                          const struct kv_change *change,
                                          int64_t version);
-
-#endif /* KV_INTERNAL_H */

@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/kv, with the reasons for their values.
  */
-#ifndef KV_KV_LIMITS_H
-#define KV_KV_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -57,5 +56,3 @@
 
 /* Keys looked up together so that their cache misses overlap. CPUs cannot track many more. */
 #define KV_GROUP 16
-
-#endif /* KV_KV_LIMITS_H */

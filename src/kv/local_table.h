@@ -11,8 +11,7 @@
  * The underlying table is created on the first write, because most partitions of the offsets topic
  * stay empty.
  */
-#ifndef KV_LOCAL_TABLE_H
-#define KV_LOCAL_TABLE_H
+#pragma once
 
 #include "kv/table.h"
 
@@ -49,5 +48,3 @@ const struct kv_entry *kv_local_table_get(const struct kv_local_table *rows, str
 
 /** Return the first entry whose key is greater than @key, or NULL. */
 const struct kv_entry *kv_local_table_after(const struct kv_local_table *rows, struct bytes key);
-
-#endif /* KV_LOCAL_TABLE_H */

@@ -33,8 +33,7 @@
  * For the locking that this design avoids, see P. Lehman and S. Yao, "Efficient locking for
  * concurrent operations on B-trees", 1981.
  */
-#ifndef KV_ORDERED_INDEX_H
-#define KV_ORDERED_INDEX_H
+#pragma once
 
 #include "kv/entry.h"
 #include "kv/reclaim.h"
@@ -99,5 +98,3 @@ uint64_t kv_order_estimate(const struct kv_order *order,
                            uint64_t total,
                            struct bytes first,
                            struct bytes end);
-
-#endif /* KV_ORDERED_INDEX_H */

@@ -8,8 +8,7 @@
  * that a push never fails. Items are stored in 4 KiB blocks from a kv_pool allocator. Empty blocks
  * are freed, except for the last one. Not thread-safe.
  */
-#ifndef KV_QUEUE_H
-#define KV_QUEUE_H
+#pragma once
 
 #include "kv/slab.h"
 
@@ -48,5 +47,3 @@ const struct kv_queue_item *kv_queue_last(const struct kv_queue *queue);
 
 /** Remove the last item. The queue must not be empty. */
 void kv_queue_pop_last(struct kv_queue *queue);
-
-#endif /* KV_QUEUE_H */

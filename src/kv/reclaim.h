@@ -33,8 +33,7 @@
  *
  * Reference: K. Fraser, "Practical lock-freedom", 2004, section 5.2.3.
  */
-#ifndef KV_RECLAIM_H
-#define KV_RECLAIM_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -141,5 +140,3 @@ void kv_epochs_retire_paged(struct kv_epochs *epochs, struct kv_entry *entry, si
 /** Advance the reclamation epoch and free the unlinked memory that no reader references. Without
  * @is_forced, does so only once enough has accumulated. Writer only. */
 void kv_epochs_collect(struct kv_epochs *epochs, bool is_forced);
-
-#endif /* KV_RECLAIM_H */

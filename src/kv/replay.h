@@ -20,8 +20,7 @@
  *   KV-4  Replaying the log gives a table the same contents as applying the records one by one, no
  *         matter how many batches are passed to each replay call.
  */
-#ifndef KV_REPLAY_H
-#define KV_REPLAY_H
+#pragma once
 
 #include "io/io.h"
 #include "record/iterator.h"
@@ -66,5 +65,3 @@ bool kv_replay_next(struct kv_replay *replay, struct record_view *ret_record);
 MUST_CHECK enum pyr_err kv_replay_end(struct kv_replay *replay,
                                       int64_t *ret_offset_end,
                                       struct pyr_error *reterr);
-
-#endif /* KV_REPLAY_H */

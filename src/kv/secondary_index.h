@@ -16,8 +16,7 @@
  *   KV-17  A secondary index always agrees with its primary table. At any table version, it holds
  *          the indexed field of each value that is visible at that version, and nothing else.
  */
-#ifndef KV_SECONDARY_INDEX_H
-#define KV_SECONDARY_INDEX_H
+#pragma once
 
 #include "kv/field.h"
 #include "kv/table.h"
@@ -75,5 +74,3 @@ void kv_secondary_rollback(struct kv_secondary *secondary,
 
 /** Return the primary key that the index entry @entry refers to. */
 struct bytes kv_secondary_primary_key(const struct kv_entry *entry);
-
-#endif /* KV_SECONDARY_INDEX_H */

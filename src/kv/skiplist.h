@@ -23,8 +23,7 @@
  *
  * Reference: W. Pugh, "Skip lists: a probabilistic alternative to balanced trees", 1990.
  */
-#ifndef KV_SKIPLIST_H
-#define KV_SKIPLIST_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -97,5 +96,3 @@ bool kv_map_next(const struct kv_map *map, struct kv_view *view);
 
 /** Return whether @key starts with @prefix. */
 bool kv_has_prefix(struct bytes key, struct bytes prefix);
-
-#endif /* KV_SKIPLIST_H */

@@ -23,8 +23,7 @@
  *
  * References: J. Bonwick, "The slab allocator", 1994; docs/internals/kv.md.
  */
-#ifndef KV_SLAB_H
-#define KV_SLAB_H
+#pragma once
 
 #include "base/limits.h"
 #include "base/list.h"
@@ -97,5 +96,3 @@ void kv_pool_uncharge(struct kv_pool *pool, uint64_t bytes);
 /** Free @object, which came from kv_pool_alloc or kv_pool_alloc_unit. Does nothing if it is
  * NULL. */
 void kv_pool_free(struct kv_pool *pool, void *object);
-
-#endif /* KV_SLAB_H */

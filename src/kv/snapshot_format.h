@@ -32,8 +32,7 @@
  *          replaying the whole log.
  *   KV-15  A snapshot is never loaded if it is older than a tombstone that compaction has removed.
  */
-#ifndef KV_SNAPSHOT_FORMAT_H
-#define KV_SNAPSHOT_FORMAT_H
+#pragma once
 
 #include "base/log_id.h"
 #include "kv/hash_index.h"
@@ -189,5 +188,3 @@ MUST_CHECK enum pyr_err kv_snapshot_load_entries(struct kv_table *table,
                                                  struct bytes data,
                                                  uint32_t count,
                                                  int64_t offset);
-
-#endif /* KV_SNAPSHOT_FORMAT_H */

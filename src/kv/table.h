@@ -31,8 +31,7 @@
  *   KV-10  What readers see in a table equals the result of replaying its log up to the latest
  *          offset that has been made visible to them.
  */
-#ifndef KV_TABLE_H
-#define KV_TABLE_H
+#pragma once
 
 #include "base/err.h"
 #include "kv/entry.h"
@@ -268,5 +267,3 @@ const struct kv_entry *kv_table_step(const struct kv_table *table,
 /** Release all entries returned to the reader that owns @slot, so that their memory can be
  * reclaimed. */
 void kv_table_release(struct kv_reader_slot *slot);
-
-#endif /* KV_TABLE_H */

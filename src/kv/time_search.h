@@ -15,8 +15,7 @@
  * enough. If that batch's matching records have been deleted or compacted away, the search
  * continues with later batches.
  */
-#ifndef KV_TIME_SEARCH_H
-#define KV_TIME_SEARCH_H
+#pragma once
 
 #include "partition/log/partition.h"
 
@@ -53,5 +52,3 @@ bool time_search_next(struct time_search *search);
 
 /** Scan the part of the log that time_search_next() chose. May run on any thread. Blocks. */
 void time_search_scan(struct time_search *search);
-
-#endif /* KV_TIME_SEARCH_H */

@@ -25,8 +25,7 @@
  *
  * Reference: G. Einziger et al., "TinyLFU: a highly efficient cache admission policy", 2017.
  */
-#ifndef KV_VALUES_H
-#define KV_VALUES_H
+#pragma once
 
 #include "kv/field.h"
 #include "kv/table.h"
@@ -74,5 +73,3 @@ void kv_values_make_space(struct kv_table *table, uint64_t bytes);
 /** If @table, which is larger than memory, exceeds its lowered limit, evict some values.
  * Return whether to call this again. Otherwise like kv_values_admit. */
 bool kv_values_shrink(struct kv_table *table);
-
-#endif /* KV_VALUES_H */

@@ -22,8 +22,7 @@
  *
  * Not thread-safe.
  */
-#ifndef LOAD_ACK_LOG_H
-#define LOAD_ACK_LOG_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -124,5 +123,3 @@ MUST_CHECK enum pyr_err acks_check(struct acks *acks,
 
 /** Return how many acknowledged records of @stream at or after @offset_start were not read. */
 uint64_t acks_missing(const struct ack_stream *stream, int64_t offset_start);
-
-#endif /* LOAD_ACK_LOG_H */

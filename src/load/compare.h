@@ -9,8 +9,7 @@
  *   KPT-1  When two benchmark results are compared, only throughput, p50 latency and p99 latency
  *          can fail the comparison, because higher percentiles vary too much between runs.
  */
-#ifndef LOAD_COMPARE_H
-#define LOAD_COMPARE_H
+#pragma once
 
 #include <stdio.h>
 
@@ -53,5 +52,3 @@ int saved_result_count_regressions(const struct saved_result *before,
                                    double worse_max,
                                    char *text,
                                    size_t text_bytes);
-
-#endif /* LOAD_COMPARE_H */

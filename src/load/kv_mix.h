@@ -9,8 +9,7 @@
  * References: B. Cooper et al., "Benchmarking cloud serving systems with YCSB", 2010; J. Gray et
  * al., "Quickly generating billion-record synthetic databases", 1994.
  */
-#ifndef LOAD_KV_MIX_H
-#define LOAD_KV_MIX_H
+#pragma once
 
 #include "base/prng.h"
 
@@ -66,5 +65,3 @@ uint64_t load_next_key(struct load_generator *generator, uint64_t keys);
 
 /** Write the key of @number to @out. */
 void load_key_put(uint64_t number, char out[LOAD_KEY_BYTES]);
-
-#endif /* LOAD_KV_MIX_H */

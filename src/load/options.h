@@ -2,8 +2,7 @@
 /*
  * The command-line options of pyralog-load. They are read-only once the threads have started.
  */
-#ifndef LOAD_OPTIONS_H
-#define LOAD_OPTIONS_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -130,5 +129,3 @@ MUST_CHECK enum pyr_err load_connect(const struct load_options *options,
                                      uint32_t connections,
                                      struct pyr_client **ret_client,
                                      struct pyr_error *reterr);
-
-#endif /* LOAD_OPTIONS_H */

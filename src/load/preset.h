@@ -5,8 +5,7 @@
  * The file is JSON with comments: {"store": {...}, "table": {...}}. Its keys are fields of struct
  * pyr_store_options and struct pyr_kv_options, so an application can copy the same settings.
  */
-#ifndef LOAD_PRESET_H
-#define LOAD_PRESET_H
+#pragma once
 
 #include <pyralog/kv.h>
 
@@ -19,5 +18,3 @@ MUST_CHECK enum pyr_err load_preset_read(const char *path,
                                          struct pyr_store_options *store,
                                          struct pyr_kv_options *table,
                                          struct pyr_error *reterr);
-
-#endif /* LOAD_PRESET_H */

@@ -5,8 +5,7 @@
  * Signals are blocked in all threads and read from a signalfd, so no handler or global state is
  * needed. The first signal stops the run, and a second one ends the program immediately.
  */
-#ifndef LOAD_PROGRESS_H
-#define LOAD_PROGRESS_H
+#pragma once
 
 #include "load/ack_log.h"
 #include "load/stats.h"
@@ -46,5 +45,3 @@ enum watch_end watch_run(const struct load_watch *watch, int *ret_signal, struct
 
 /** Read watch->fd until end of file. */
 MUST_CHECK enum pyr_err watch_drain(const struct load_watch *watch, struct pyr_error *reterr);
-
-#endif /* LOAD_PROGRESS_H */

@@ -18,8 +18,7 @@
  *   LDR-1  A record value written by the load generator fails verification if one of its bytes is
  *          changed.
  */
-#ifndef LOAD_RECORD_H
-#define LOAD_RECORD_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -44,5 +43,3 @@ void load_record_put(struct bytes_mut data, const struct load_record *record);
 
 /** Parse the value @data. @ret_record is set only if the result is LOAD_RECORD_GOOD. */
 enum load_record_kind load_record_get(struct bytes data, struct load_record *ret_record);
-
-#endif /* LOAD_RECORD_H */

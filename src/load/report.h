@@ -5,8 +5,7 @@
  * The JSON format is stable: "format" is 1, and fields are only added. Times are in nanoseconds if
  * the name ends in _ns, and otherwise in seconds. See docs/reference/load-results.md.
  */
-#ifndef LOAD_REPORT_H
-#define LOAD_REPORT_H
+#pragma once
 
 #include <stdio.h>
 
@@ -46,5 +45,3 @@ void report_verify(const struct verify_report *verify);
 
 /** Print a description of the workload and its target. */
 void report_workload(const struct load_options *options, const struct target_description *words);
-
-#endif /* LOAD_REPORT_H */

@@ -5,8 +5,7 @@
  * The HTML report is report.html, which is embedded in the program. The results are inserted as
  * JSON and drawn by an inline script, so the file is self-contained.
  */
-#ifndef LOAD_REPORT_FILES_H
-#define LOAD_REPORT_FILES_H
+#pragma once
 
 #include "base/embedded.h"
 #include "load/report.h"
@@ -34,5 +33,3 @@ MUST_CHECK enum pyr_err results_check_baseline(const struct load_report *report,
 
 /** Compare the two results that --compare names. */
 MUST_CHECK enum pyr_err results_compare(struct cli_session *session, struct pyr_error *reterr);
-
-#endif /* LOAD_REPORT_FILES_H */

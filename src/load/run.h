@@ -2,8 +2,7 @@
 /*
  * The top-level flows of pyralog-load. They run on the main thread.
  */
-#ifndef LOAD_RUN_H
-#define LOAD_RUN_H
+#pragma once
 
 #include "load/options.h"
 
@@ -19,5 +18,3 @@ MUST_CHECK enum pyr_err load_table(struct cli_session *session, struct pyr_error
 
 /** Run the crash demo: append in a child process, kill it, recover and verify. */
 MUST_CHECK enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr);
-
-#endif /* LOAD_RUN_H */

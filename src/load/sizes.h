@@ -9,8 +9,7 @@
  * Invariants:
  *   SIZ-1  A generated size lies within one of the given parts.
  */
-#ifndef LOAD_SIZES_H
-#define LOAD_SIZES_H
+#pragma once
 
 #include "base/parse.h"
 #include "base/prng.h"
@@ -36,5 +35,3 @@ MUST_CHECK enum pyr_err load_sizes_parse(const char *text,
 
 /** Return a random record size. */
 int64_t load_sizes_sample(const struct load_sizes *sizes, struct prng *prng);
-
-#endif /* LOAD_SIZES_H */

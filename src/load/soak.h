@@ -6,8 +6,7 @@
  * them during the run, and samples the memory of each node. The first quarter of the run is a
  * warm-up; a trend compares the median of the second quarter with that of the last.
  */
-#ifndef LOAD_SOAK_H
-#define LOAD_SOAK_H
+#pragma once
 
 #include "base/limits.h"
 #include "load/stats.h"
@@ -56,5 +55,3 @@ void soak_destroy(struct soak *soak);
 
 /** Return "passed", "failed", "too short to tell", or "inconclusive" if a trend lacks samples. */
 const char *soak_verdict(const struct soak *soak);
-
-#endif /* LOAD_SOAK_H */

@@ -10,8 +10,7 @@
  * statistics are in shared memory with robust locks, so they survive when a demonstration of crash
  * recovery kills the child process that runs the workers.
  */
-#ifndef LOAD_STATS_H
-#define LOAD_STATS_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -137,5 +136,3 @@ double tally_seconds(const struct load_totals *tally);
 
 /** Return the monotonic clock in nanoseconds. */
 uint64_t load_now_ns(void);
-
-#endif /* LOAD_STATS_H */

@@ -6,8 +6,7 @@
  * operations have the same meaning as their counterparts in include/pyralog.h. Each lane (writer)
  * and each reader is used by one thread.
  */
-#ifndef LOAD_TARGET_H
-#define LOAD_TARGET_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -127,5 +126,3 @@ MUST_CHECK enum pyr_err target_cluster_open(struct load_options *options,
 MUST_CHECK enum pyr_err target_open(struct load_options *options,
                                     struct load_target **ret_target,
                                     struct pyr_error *reterr);
-
-#endif /* LOAD_TARGET_H */

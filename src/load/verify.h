@@ -7,8 +7,7 @@
  *          was written by pyralog-load, is intact and in sequence, and is at its acknowledged
  *          offset.
  */
-#ifndef LOAD_VERIFY_H
-#define LOAD_VERIFY_H
+#pragma once
 
 #include "load/ack_log.h"
 #include "load/target.h"
@@ -68,5 +67,3 @@ MUST_CHECK enum pyr_err verify_target(const struct load_options *options,
 
 /** Return whether the verification completed and found no problem. */
 bool verify_has_passed(const struct verify_report *report);
-
-#endif /* LOAD_VERIFY_H */

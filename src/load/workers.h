@@ -12,8 +12,7 @@
  *
  * If an operation fails, the first error is recorded in the shared statistics and all workers stop.
  */
-#ifndef LOAD_WORKERS_H
-#define LOAD_WORKERS_H
+#pragma once
 
 #include "base/prng.h"
 #include "load/ack_log.h"
@@ -119,5 +118,3 @@ enum {
     FILLER_STEP = 64,
     FILLER_STEPS = 1024,
 };
-
-#endif /* LOAD_WORKERS_H */

@@ -2,8 +2,7 @@
 /*
  * The controller operation that changes users, quotas and ACLs (security/access.h).
  */
-#ifndef METADATA_ACCESS_H
-#define METADATA_ACCESS_H
+#pragma once
 
 #include "metadata/topics.h"
 #include "security/access.h"
@@ -15,5 +14,3 @@ MUST_CHECK enum pyr_err cluster_access_alter(const struct controller_ctx *ctx,
                                              struct access_table changes,
                                              struct controller_result *ret_result,
                                              struct pyr_error *reterr);
-
-#endif /* METADATA_ACCESS_H */

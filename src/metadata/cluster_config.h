@@ -9,8 +9,7 @@
  *
  * Threads: pure functions.
  */
-#ifndef METADATA_CLUSTER_CONFIG_H
-#define METADATA_CLUSTER_CONFIG_H
+#pragma once
 
 #include "config/keys.h"
 #include "metadata/topics.h"
@@ -69,5 +68,3 @@ MUST_CHECK enum pyr_err cluster_config_alter(const struct controller_ctx *ctx,
                                              struct topic_config_changes changes,
                                              struct controller_result *ret_result,
                                              struct pyr_error *reterr);
-
-#endif /* METADATA_CLUSTER_CONFIG_H */

@@ -20,8 +20,7 @@
  *
  * Threads: the controller's thread. Pure functions.
  */
-#ifndef METADATA_DECOMMISSION_H
-#define METADATA_DECOMMISSION_H
+#pragma once
 
 #include "metadata/reassignment.h"
 
@@ -68,5 +67,3 @@ MUST_CHECK enum pyr_err cluster_topic_replace_lost_replicas(const struct control
                                                             const struct cluster_topic *topic,
                                                             struct controller_result *result,
                                                             struct pyr_error *reterr);
-
-#endif /* METADATA_DECOMMISSION_H */

@@ -30,8 +30,7 @@
  *
  * Threads: one owner.   Memory: at most CLUSTER_META_BYTES_MAX.
  */
-#ifndef METADATA_IMAGE_H
-#define METADATA_IMAGE_H
+#pragma once
 
 #include "io/io.h"
 #include "metadata/metadata_limits.h"
@@ -269,5 +268,3 @@ bool metadata_image_next_copyset(const struct metadata_image *meta,
  */
 MUST_CHECK enum pyr_err metadata_image_check(const struct metadata_image *meta,
                                              struct pyr_error *reterr);
-
-#endif /* METADATA_IMAGE_H */

@@ -2,8 +2,7 @@
 /*
  * The fields of the metadata image, shared by its source files.
  */
-#ifndef METADATA_IMAGE_INTERNAL_H
-#define METADATA_IMAGE_INTERNAL_H
+#pragma once
 
 #include "kv/local_table.h"
 #include "kv/skiplist.h"
@@ -26,5 +25,3 @@ struct metadata_image {
 /** Decode a stored record. This cannot fail, because the record was validated when it was
  * applied. */
 struct metadata_record metadata_image_decode_entry(const struct kv_entry *entry);
-
-#endif /* METADATA_IMAGE_INTERNAL_H */

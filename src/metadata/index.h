@@ -17,8 +17,7 @@
  *
  * Threads: only the thread that owns the in-memory metadata.   Memory: allocated by the map.
  */
-#ifndef METADATA_INDEX_H
-#define METADATA_INDEX_H
+#pragma once
 
 #include "kv/skiplist.h"
 #include "metadata/records.h"
@@ -66,5 +65,3 @@ MUST_CHECK enum pyr_err index_put(struct kv_map *index,
 
 /** Remove the index entries for @record from @index. */
 void index_delete(struct kv_map *index, const struct metadata_record *record);
-
-#endif /* METADATA_INDEX_H */

@@ -19,8 +19,7 @@
  *
  * Threads: one owner. Reads no clock.   Memory: one timestamp per node.
  */
-#ifndef METADATA_LEADER_BALANCE_H
-#define METADATA_LEADER_BALANCE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -81,5 +80,3 @@ size_t balance_choose(struct balance *balance,
                       size_t row_count,
                       uint64_t now_ns,
                       size_t *ret_indexes);
-
-#endif /* METADATA_LEADER_BALANCE_H */

@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/metadata, with the reasons for their values.
  */
-#ifndef METADATA_METADATA_LIMITS_H
-#define METADATA_METADATA_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -34,5 +33,3 @@
 /* Recent metadata changes that are kept individually. A reader that is further behind rescans
  * everything. */
 #define CLUSTER_CHANGES_MAX 16384
-
-#endif /* METADATA_METADATA_LIMITS_H */

@@ -12,8 +12,7 @@
  *
  * Threads: the controller's thread.
  */
-#ifndef METADATA_NODES_H
-#define METADATA_NODES_H
+#pragma once
 
 #include "metadata/topics.h"
 
@@ -45,5 +44,3 @@ MUST_CHECK enum pyr_err cluster_allocate_producer_ids(const struct controller_ct
                                                       int64_t wall_ms,
                                                       struct controller_result *ret_result,
                                                       struct pyr_error *reterr);
-
-#endif /* METADATA_NODES_H */

@@ -12,8 +12,7 @@
  *
  * Threads: the controller's thread.   Memory: records go into the caller's controller_result.
  */
-#ifndef METADATA_PARTITIONS_H
-#define METADATA_PARTITIONS_H
+#pragma once
 
 #include "metadata/topics.h"
 
@@ -38,5 +37,3 @@ MUST_CHECK enum pyr_err cluster_partitions_reassign(const struct controller_ctx 
                                                     const struct cluster_assignment *assignment,
                                                     struct controller_result *result,
                                                     struct pyr_error *reterr);
-
-#endif /* METADATA_PARTITIONS_H */

@@ -27,8 +27,7 @@
  * Reference: A. Cidon and others, "Copysets: reducing the frequency of data loss in cloud storage",
  * 2013.
  */
-#ifndef METADATA_PLACEMENT_H
-#define METADATA_PLACEMENT_H
+#pragma once
 
 #include "base/prng.h"
 #include "metadata/image.h"
@@ -73,5 +72,3 @@ MUST_CHECK enum pyr_err placement_choose(struct placement *placement,
 
 /** Return the number of copysets. */
 uint32_t placement_copyset_count(const struct placement *placement);
-
-#endif /* METADATA_PLACEMENT_H */

@@ -28,8 +28,7 @@
  *
  * Threads: the controller's thread. Pure functions.
  */
-#ifndef METADATA_REASSIGNMENT_H
-#define METADATA_REASSIGNMENT_H
+#pragma once
 
 #include "metadata/topics.h"
 
@@ -98,5 +97,3 @@ MUST_CHECK enum pyr_err cluster_complete_reassignments(
 const struct replica_id *cluster_partition_replica_on(const struct cluster_partition *partition,
                                                       struct node_id self,
                                                       bool *ret_is_obsolete);
-
-#endif /* METADATA_REASSIGNMENT_H */

@@ -32,8 +32,7 @@
  *
  * Threads: pure functions.   Memory: plain values owned by the caller.
  */
-#ifndef METADATA_RECORDS_H
-#define METADATA_RECORDS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -268,5 +267,3 @@ MUST_CHECK enum pyr_err metadata_record_decode(struct bytes key,
                                                struct bytes value,
                                                struct metadata_record *ret_record,
                                                struct pyr_error *reterr);
-
-#endif /* METADATA_RECORDS_H */

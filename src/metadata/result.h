@@ -29,8 +29,7 @@
  *
  * Threads: the controller's thread.   Memory: the caller's buffer, until the batch is appended.
  */
-#ifndef METADATA_RESULT_H
-#define METADATA_RESULT_H
+#pragma once
 
 #include "metadata/image.h"
 #include "record/builder.h"
@@ -70,5 +69,3 @@ MUST_CHECK enum pyr_err controller_result_add(struct controller_result *result,
 
 /** Seal the batch of @result. It stays empty if no record was added. */
 void controller_result_finish(struct controller_result *result);
-
-#endif /* METADATA_RESULT_H */

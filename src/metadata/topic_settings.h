@@ -17,8 +17,7 @@
  *
  * Threads: pure functions.
  */
-#ifndef METADATA_TOPIC_SETTINGS_H
-#define METADATA_TOPIC_SETTINGS_H
+#pragma once
 
 #include "metadata/records.h"
 
@@ -66,5 +65,3 @@ struct topic_edit {
 MUST_CHECK enum pyr_err topic_settings_change(struct cluster_topic *topic,
                                               const struct topic_edit *edit,
                                               struct pyr_error *reterr);
-
-#endif /* METADATA_TOPIC_SETTINGS_H */

@@ -27,8 +27,7 @@
  * Threads: the controller's thread. The functions are pure: the same image, request, time and
  * random generator produce the same batch.
  */
-#ifndef METADATA_TOPICS_H
-#define METADATA_TOPICS_H
+#pragma once
 
 #include "base/prng.h"
 #include "metadata/result.h"
@@ -194,5 +193,3 @@ MUST_CHECK enum pyr_err cluster_begin_alteration(const struct controller_ctx *ct
                                                  const struct request_id *id,
                                                  struct controller_result *ret_result,
                                                  struct pyr_error *reterr);
-
-#endif /* METADATA_TOPICS_H */

@@ -7,8 +7,7 @@
  *
  * Threads: the shard's thread only.
  */
-#ifndef NODE_APPLIER_H
-#define NODE_APPLIER_H
+#pragma once
 
 #include "node/internal.h"
 
@@ -41,5 +40,3 @@ void applier_step(struct applier *applier);
 /** Log @error and pause for APPLIER_RETRY_NS, so that a failing disk, or a record that `apply`
  * cannot get past, is not retried in a tight loop. */
 void applier_fail(struct applier *applier, const struct pyr_error *error);
-
-#endif /* NODE_APPLIER_H */

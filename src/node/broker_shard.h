@@ -31,8 +31,7 @@
  * Threads: one owner thread. Memory: bounded by node_limits.h; frame buffers belong to the server
  * or simulator. See docs/internals/node.md.
  */
-#ifndef NODE_BROKER_SHARD_H
-#define NODE_BROKER_SHARD_H
+#pragma once
 
 #include "metadata/cluster_config.h"
 #include "metadata/topic_settings.h"
@@ -250,5 +249,3 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot);
 
 /** Return PYR_OK, or the failure (usually of an fsync) that requires the process to exit. */
 enum pyr_err broker_health(const struct broker_shard *broker, struct pyr_error *reterr);
-
-#endif /* NODE_BROKER_SHARD_H */

@@ -15,8 +15,7 @@
  * Threads: each shard calls these functions on its own thread. See
  * docs/internals/node.md.
  */
-#ifndef NODE_DISK_SPACE_H
-#define NODE_DISK_SPACE_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -105,5 +104,3 @@ MUST_CHECK enum pyr_err disk_space_check_produce(const struct hosted_partition *
 
 /** Return whether @hosted must drop the untrusted replication @message to protect the reserve. */
 bool disk_space_rejects(struct hosted_partition *hosted, const struct wire_message *message);
-
-#endif /* NODE_DISK_SPACE_H */

@@ -13,8 +13,7 @@
  *
  * Threads: the shard's thread. Memory: fixed, so that a lack of memory can be reported too.
  */
-#ifndef NODE_HEALTH_H
-#define NODE_HEALTH_H
+#pragma once
 
 #include "base/json.h"
 #include "node/service/service.h"
@@ -65,5 +64,3 @@ uint32_t health_problem_count(const struct broker_shard *broker, bool of_request
 
 /** Write the array "problems" into the open object of @json. */
 void health_put_json(struct broker_shard *broker, struct json *json);
-
-#endif /* NODE_HEALTH_H */

@@ -6,8 +6,7 @@
  * for cache space or commit, and fetches waiting for records. Any event marks the partition active,
  * and each step polls only the active partitions.
  */
-#ifndef NODE_HOSTED_PARTITION_H
-#define NODE_HOSTED_PARTITION_H
+#pragma once
 
 #include "node/peer/leaders.h"
 #include "node/service/op.h"
@@ -190,5 +189,3 @@ bool hosted_is_unconfirmed(const struct hosted_partition *hosted);
 
 /** Advance the requests that are waiting on @hosted. Return whether it must be polled again. */
 bool hosted_poll(struct hosted_partition *hosted);
-
-#endif /* NODE_HOSTED_PARTITION_H */

@@ -20,8 +20,7 @@
  * Threads: one writer. Other threads may read the atomic fields, and all fields once the cluster is
  * formed. See docs/reference/formats/node.md.
  */
-#ifndef NODE_IDENTITY_H
-#define NODE_IDENTITY_H
+#pragma once
 
 #include "metadata/records.h"
 #include "node/node_limits.h"
@@ -83,5 +82,3 @@ MUST_CHECK enum pyr_err identity_start(const struct dir *dir,
                                        uint32_t nodes,
                                        struct identity *ret_identity,
                                        struct pyr_error *reterr);
-
-#endif /* NODE_IDENTITY_H */

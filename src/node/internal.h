@@ -3,8 +3,7 @@
  * The state of a broker shard. Each part is declared in the header of the file that owns it.
  * See README.md for the file list and broker_shard.h for threading.
  */
-#ifndef NODE_INTERNAL_H
-#define NODE_INTERNAL_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -164,5 +163,3 @@ void log_usage_start(struct broker_shard *broker, struct op *op);
 /** Run OP_NODE_STATUS, which reports this shard's status in pages. The operation's cursor says
  * where the page starts: it is a bucket number in the shard's hash table of partitions. */
 void node_status_start(struct broker_shard *broker, struct op *op);
-
-#endif /* NODE_INTERNAL_H */

@@ -7,8 +7,7 @@
  *
  * Threads: the shard's thread only.
  */
-#ifndef NODE_LEADER_CHANGES_H
-#define NODE_LEADER_CHANGES_H
+#pragma once
 
 #include <stdint.h>
 
@@ -35,5 +34,3 @@ void leader_changes_add(struct hosted_partition *hosted);
 
 /** Log the changes that were only counted so far. */
 void leader_changes_flush(struct broker_shard *broker);
-
-#endif /* NODE_LEADER_CHANGES_H */

@@ -7,8 +7,7 @@
  * (metadata/leader_balance.h). That happens only after LEADERSHIP_MIN_NS of leadership, so a manual
  * transfer lasts at least that long.
  */
-#ifndef NODE_LEADERSHIP_H
-#define NODE_LEADERSHIP_H
+#pragma once
 
 #include "node/hosted_partition.h"
 #include "wire/messages.h"
@@ -37,5 +36,3 @@ int32_t hosted_live_voter_count(const struct hosted_partition *hosted);
 
 /** Run OP_FORCE_RECONFIGURE. */
 void force_reconfigure_start(struct hosted_partition *hosted, struct op *op);
-
-#endif /* NODE_LEADERSHIP_H */

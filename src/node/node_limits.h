@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/node, with the reasons for their values.
  */
-#ifndef NODE_NODE_LIMITS_H
-#define NODE_NODE_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -91,5 +90,3 @@
 
 /* Memory for the table of partition leaders that serves metadata requests. */
 #define LEADER_TABLE_BYTES_MAX ((uint64_t)(32 * MIB))
-
-#endif /* NODE_NODE_LIMITS_H */

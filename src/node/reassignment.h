@@ -20,8 +20,7 @@
  *
  * Threads: the shard's thread only.
  */
-#ifndef NODE_REASSIGNMENT_H
-#define NODE_REASSIGNMENT_H
+#pragma once
 
 #include "node/controller/metadata_manager.h"
 
@@ -39,5 +38,3 @@ void reassignment_step(struct broker_shard *broker);
 
 /** Update the target replica set of the metadata log, if this node leads it. */
 void reassignment_update_metadata_log(struct metadata_manager *manager);
-
-#endif /* NODE_REASSIGNMENT_H */

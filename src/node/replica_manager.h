@@ -17,8 +17,7 @@
  * Operations that cannot run yet are retried in the next event loop iteration, in order for each
  * log. At shutdown, a leader is closed once another node has taken over, or after a timeout.
  */
-#ifndef NODE_REPLICA_MANAGER_H
-#define NODE_REPLICA_MANAGER_H
+#pragma once
 
 #include "node/internal.h"
 #include "node/shard_msg.h"
@@ -31,5 +30,3 @@ void replica_manager_stop(struct broker_shard *broker);
 
 /** Close all remaining replicas and drop the queued operations. Blocks. */
 void replica_manager_close(struct broker_shard *broker);
-
-#endif /* NODE_REPLICA_MANAGER_H */

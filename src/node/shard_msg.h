@@ -7,8 +7,7 @@
  * shard 0, and ask it whether a local log is still needed. Messages are allocated with io_alloc,
  * passed through the receiver's queue, and freed by the receiver.
  */
-#ifndef NODE_SHARD_MSG_H
-#define NODE_SHARD_MSG_H
+#pragma once
 
 #include "node/internal.h"
 
@@ -56,5 +55,3 @@ struct shard_msg {
 
 /** Pass a copy of @contents to shard 0, which may be this shard. Return false on failure. */
 bool shard_msg_send(struct broker_shard *broker, const struct shard_msg *contents);
-
-#endif /* NODE_SHARD_MSG_H */

@@ -3,8 +3,7 @@
  * Collects the statistics of the storage engine, which nodes and embedded stores have in common.
  * The functions read only values in memory, and run on the thread that drives the shard.
  */
-#ifndef PARTITION_COLLECT_STATS_H
-#define PARTITION_COLLECT_STATS_H
+#pragma once
 
 #include "partition/shard/shard.h"
 #include "stats/snapshot.h"
@@ -21,5 +20,3 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
 
 /** Call partition_collect_stats for every log of the embedded @shard. */
 void shard_collect_logs(const struct shard *shard, struct stats_rows *rows);
-
-#endif /* PARTITION_COLLECT_STATS_H */

@@ -5,8 +5,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef PARTITION_LIFECYCLE_H
-#define PARTITION_LIFECYCLE_H
+#pragma once
 
 #include "partition/cleanup/cleanup.h"
 #include "partition/log/partition.h"
@@ -148,5 +147,3 @@ bool partition_protect_metadata(struct partition *partition);
 void shard_set_rates(struct shard *shard,
                      uint64_t compaction_bytes_per_s,
                      uint64_t scrub_bytes_per_s);
-
-#endif /* PARTITION_LIFECYCLE_H */

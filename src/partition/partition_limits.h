@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/partition, with the reasons for their values.
  */
-#ifndef PARTITION_PARTITION_LIMITS_H
-#define PARTITION_PARTITION_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -178,5 +177,3 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 
 /* Logs opened concurrently at startup; enough to keep the job threads busy. */
 #define SHARD_LOADS_MAX 16
-
-#endif /* PARTITION_PARTITION_LIMITS_H */

@@ -28,8 +28,7 @@
  * Threads: the opening thread, which must be the only one running the event loop. Memory: the
  * checkpoint entries of all logs, plus one shard at a time. See docs/reference/formats/datadir.md.
  */
-#ifndef PARTITION_RESHARD_H
-#define PARTITION_RESHARD_H
+#pragma once
 
 #include "partition/lifecycle.h"
 
@@ -51,5 +50,3 @@ MUST_CHECK enum pyr_err reshard_run(struct io_loop *loop,
 /** Remove WALs left over from an earlier reshard, on a best-effort basis. Call only after all
  * current WALs have been opened. Blocks. */
 void reshard_remove_old_wals(struct dir *dir);
-
-#endif /* PARTITION_RESHARD_H */

@@ -5,8 +5,7 @@
  * All three are made from one report: a copy of the table in which addresses are replaced by
  * function names, and stacks are sorted and merged. Reading the output needs no binary.
  */
-#ifndef PROFILE_REPORT_H
-#define PROFILE_REPORT_H
+#pragma once
 
 #include "base/err.h"
 #include "profile/stacks.h"
@@ -55,5 +54,3 @@ bool profile_write_pprof(const struct profile_report *report, FILE *out);
 
 /** Write @report as an SVG flame graph, which has no scripts and refers to no other file. */
 void profile_write_svg(const struct profile_report *report, FILE *out);
-
-#endif /* PROFILE_REPORT_H */

@@ -5,8 +5,7 @@
  * A profile covers either the time since startup, or the difference between two readings of the
  * counters. Nothing is ever reset, so any number of profiles can run at the same time.
  */
-#ifndef PROFILE_RESOURCES_H
-#define PROFILE_RESOURCES_H
+#pragma once
 
 #include "base/err.h"
 #include "io/io.h"
@@ -42,5 +41,3 @@ void profile_write_heat_map(const struct usage *before, const struct usage *afte
 
 /** Write the lock waits of @io as a graph in the DOT language. */
 void profile_write_wait_graph(struct io *io, FILE *out);
-
-#endif /* PROFILE_RESOURCES_H */

@@ -9,8 +9,7 @@
  *
  * Threads: one thread at a time may use a sampler.
  */
-#ifndef PROFILE_SAMPLER_H
-#define PROFILE_SAMPLER_H
+#pragma once
 
 #include <time.h>
 
@@ -46,5 +45,3 @@ void sampler_set_table(const struct sampler *sampler, struct profile_table *tabl
 
 /** Stop sampling. The caller may then free the table. */
 void sampler_close(struct sampler *sampler);
-
-#endif /* PROFILE_SAMPLER_H */

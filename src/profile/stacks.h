@@ -9,8 +9,7 @@
  * Threads: walks and profile_table_find() take no lock and do not allocate. Any thread may call
  * them at any time, also from a signal handler.
  */
-#ifndef PROFILE_STACKS_H
-#define PROFILE_STACKS_H
+#pragma once
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -54,5 +53,3 @@ void profile_table_destroy(struct profile_table *table);
  * as long as the table is. */
 struct profile_row *profile_table_find(struct profile_table *table,
                                        const struct profile_stack *stack);
-
-#endif /* PROFILE_STACKS_H */

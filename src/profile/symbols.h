@@ -5,8 +5,7 @@
  * A stripped file still names the functions that it exports. Any other address is named after its
  * file, such as "[libc.so.6]". Nothing is cached, so symbols take up no memory between reports.
  */
-#ifndef PROFILE_SYMBOLS_H
-#define PROFILE_SYMBOLS_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -21,5 +20,3 @@ size_t profile_symbols_find(const struct profile_symbol *symbols, size_t count, 
 
 /** Name those @symbols, sorted by address, that lie in loaded code. Others keep their name. */
 void profile_symbols_resolve(struct profile_symbol *symbols, size_t count);
-
-#endif /* PROFILE_SYMBOLS_H */

@@ -18,8 +18,7 @@
  *
  * Threads: everything runs on the thread of the shard that owns the connection.
  */
-#ifndef PROTOCOL_PROTOCOL_H
-#define PROTOCOL_PROTOCOL_H
+#pragma once
 
 #include "node/broker_shard.h"
 
@@ -126,5 +125,3 @@ struct protocol {
 
 extern const struct protocol protocol_native;
 extern const struct protocol protocol_kafka;
-
-#endif /* PROTOCOL_PROTOCOL_H */

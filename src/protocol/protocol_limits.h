@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/protocol, with the reasons for their values.
  */
-#ifndef PROTOCOL_PROTOCOL_LIMITS_H
-#define PROTOCOL_PROTOCOL_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -35,5 +34,3 @@
  * 10,000 partitions take 8 MiB. */
 #define HTTP_PAGE_BYTES_MIN  ((size_t)(32 * KIB))
 #define HTTP_PAGES_BYTES_MAX ((size_t)(32 * MIB))
-
-#endif /* PROTOCOL_PROTOCOL_LIMITS_H */

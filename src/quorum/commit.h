@@ -54,8 +54,7 @@
  * Reference: D. Ongaro, J. Ousterhout, "In search of an understandable consensus algorithm", 2014,
  * figure 8 and section 5.4.2.
  */
-#ifndef QUORUM_COMMIT_H
-#define QUORUM_COMMIT_H
+#pragma once
 
 #include <stdint.h>
 
@@ -81,5 +80,3 @@ int64_t quorum_commit_offset(const struct quorum_set *set,
                              const int64_t *durable_ends,
                              int64_t epoch_start_offset,
                              int64_t commit_offset);
-
-#endif /* QUORUM_COMMIT_H */

@@ -20,8 +20,7 @@
  *
  * Threads: pure functions.   Memory: plain values owned by the caller.
  */
-#ifndef QUORUM_CONFIG_H
-#define QUORUM_CONFIG_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -61,5 +60,3 @@ static inline bool replica_id_equal(const struct replica_id *left, const struct 
  */
 MUST_CHECK enum pyr_err quorum_config_check(const struct quorum_config *config,
                                             struct pyr_error *reterr);
-
-#endif /* QUORUM_CONFIG_H */

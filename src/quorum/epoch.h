@@ -30,8 +30,7 @@
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016, on why quorums of the
  * same phase need not intersect.
  */
-#ifndef QUORUM_EPOCH_H
-#define QUORUM_EPOCH_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -89,5 +88,3 @@ bool epoch_is_plausible(int32_t epoch, int32_t own);
 /** Append @epoch to @text as its election round and its leader's node id, such as "7.3", or "none"
  * for no epoch. An invalid epoch is printed as a plain number. */
 void epoch_put_text(struct strbuf *text, int32_t epoch);
-
-#endif /* QUORUM_EPOCH_H */

@@ -30,8 +30,7 @@
  * Threads: one owner; read-only after initialization.   Memory: a plain value owned by the caller.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 4.3.
  */
-#ifndef QUORUM_JOINT_H
-#define QUORUM_JOINT_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -109,5 +108,3 @@ bool quorum_set_exclude_voters(struct quorum_set *set, uint32_t excluded);
 
 /** Return whether every configuration of @set allows quorum reads. */
 bool quorum_set_reads_allowed(const struct quorum_set *set);
-
-#endif /* QUORUM_JOINT_H */

@@ -34,8 +34,7 @@
  * Threads: pure functions. They read no clock.
  * Reference: D. Ongaro, "Consensus: bridging theory and practice", 2014, section 6.4.1.
  */
-#ifndef QUORUM_LEASE_H
-#define QUORUM_LEASE_H
+#pragma once
 
 #include <stdint.h>
 
@@ -53,5 +52,3 @@ uint64_t quorum_lease_since_ns(const struct quorum_set *set, const uint64_t *con
  * 0 if never. @confirmed_ns holds each voter's time of last contact: when the leader sent the last
  * heartbeat that the voter confirmed. */
 uint64_t quorum_last_contact_ns(const struct quorum_set *set, const uint64_t *confirmed_ns);
-
-#endif /* QUORUM_LEASE_H */

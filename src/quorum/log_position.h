@@ -25,8 +25,7 @@
  *
  * Threads: pure functions.
  */
-#ifndef QUORUM_LOG_POSITION_H
-#define QUORUM_LOG_POSITION_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -70,5 +69,3 @@ static inline struct quorum_position quorum_position_max(struct quorum_position 
 {
     return quorum_position_compare(left, right) > 0 ? left : right;
 }
-
-#endif /* QUORUM_LOG_POSITION_H */

@@ -10,8 +10,7 @@
  *
  * Threads: pure function.
  */
-#ifndef QUORUM_RANK_H
-#define QUORUM_RANK_H
+#pragma once
 
 #include <stdint.h>
 
@@ -36,5 +35,3 @@ static inline uint64_t quorum_kth_largest(const uint64_t *values, int32_t count,
     }
     return highest;
 }
-
-#endif /* QUORUM_RANK_H */

@@ -46,8 +46,7 @@
  * Threads: pure functions.
  * Reference: H. Howard, D. Malkhi, A. Spiegelman, "Flexible Paxos", 2016; docs/internals/quorum.md.
  */
-#ifndef QUORUM_SIZES_H
-#define QUORUM_SIZES_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -106,5 +105,3 @@ int32_t quorum_lease(const struct quorum_rules *rules);
 /** Return how many voters, including itself, a leader must be in contact with to keep leading
  * (check-quorum). */
 int32_t quorum_voters_to_keep_leading(const struct quorum_rules *rules);
-
-#endif /* QUORUM_SIZES_H */

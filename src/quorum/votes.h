@@ -35,8 +35,7 @@
  *
  * Threads: pure functions.   Memory: arrays owned by the caller, indexed by voter.
  */
-#ifndef QUORUM_VOTES_H
-#define QUORUM_VOTES_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -85,5 +84,3 @@ bool quorum_all_responded(const struct quorum_set *set, const enum quorum_respon
  * counts itself as a responder, but that alone is enough only if it is the only voter.
  */
 bool quorum_enough_responded(const struct quorum_set *set, const enum quorum_response *responses);
-
-#endif /* QUORUM_VOTES_H */

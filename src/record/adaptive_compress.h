@@ -14,8 +14,7 @@
  *          keeps failing to compress, compression is tried less often, but always on at least one
  *          batch in 64.
  */
-#ifndef RECORD_ADAPTIVE_COMPRESS_H
-#define RECORD_ADAPTIVE_COMPRESS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -63,5 +62,3 @@ bool adaptive_record_attempt(struct adaptive *adaptive,
                              size_t bytes,
                              size_t compressed_bytes,
                              uint64_t duration_ns);
-
-#endif /* RECORD_ADAPTIVE_COMPRESS_H */

@@ -33,8 +33,7 @@
  *          its CRC was computed. Its counts and offsets are also consistent and cannot overflow.
  *   REC-2  Setting the offset and epoch changes no byte that the CRC covers.
  */
-#ifndef RECORD_BATCH_H
-#define RECORD_BATCH_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -247,5 +246,3 @@ void batch_seal(struct bytes_mut data, const struct batch_header *header);
 /** Shorten @batches, which must be valid, to the whole batches that fit in @bytes_max, but keep at
  * least one. Returns the end offset of the last batch kept. */
 int64_t batches_limit(struct bytes *batches, size_t bytes_max);
-
-#endif /* RECORD_BATCH_H */

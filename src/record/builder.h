@@ -21,8 +21,7 @@
  *   REC-5  Iterating over a sealed batch returns exactly the records that were added, and preserves
  *          the difference between null and empty. A rejected record leaves the builder unchanged.
  */
-#ifndef RECORD_BUILDER_H
-#define RECORD_BUILDER_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -147,5 +146,3 @@ void builder_seal_compressed(const struct builder *builder,
                              const struct batch_identity *identity,
                              enum batch_codec codec,
                              struct bytes_mut compressed);
-
-#endif /* RECORD_BUILDER_H */

@@ -5,8 +5,7 @@
  * A codec that is excluded from the build is replaced by a stub file with NULL functions, which
  * avoids #ifdefs.
  */
-#ifndef RECORD_CODEC_TABLE_H
-#define RECORD_CODEC_TABLE_H
+#pragma once
 
 #include <stddef.h>
 
@@ -43,5 +42,3 @@ extern const struct codec_ops codec_ops_gzip;
 extern const struct codec_ops codec_ops_snappy;
 extern const struct codec_ops codec_ops_lz4;
 extern const struct codec_ops codec_ops_zstd;
-
-#endif /* RECORD_CODEC_TABLE_H */

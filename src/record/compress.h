@@ -28,8 +28,7 @@
  *
  * References: docs/reference/formats/batch.md; LZ4 frame format 1.6.
  */
-#ifndef RECORD_COMPRESS_H
-#define RECORD_COMPRESS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -97,5 +96,3 @@ size_t compress_records(enum batch_codec codec,
                         struct bytes records,
                         struct bytes_mut workspace,
                         struct bytes_mut out);
-
-#endif /* RECORD_COMPRESS_H */

@@ -13,8 +13,7 @@
  *
  * The functions are pure and do not allocate.
  */
-#ifndef RECORD_CONSUMER_PROTOCOL_H
-#define RECORD_CONSUMER_PROTOCOL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -72,5 +71,3 @@ void assignment_begin(struct subscription_walk *walk, struct bytes data);
 
 /** Read the next partition. Return false at the end. */
 bool subscription_part(struct subscription_walk *walk, struct subscription_part *ret_part);
-
-#endif /* RECORD_CONSUMER_PROTOCOL_H */

@@ -26,8 +26,7 @@
  * Invariants:
  *   REC-9  control_read returns exactly what control_build encoded.
  */
-#ifndef RECORD_CONTROL_H
-#define RECORD_CONTROL_H
+#pragma once
 
 #include "record/builder.h"
 #include "record/offset.h"
@@ -102,5 +101,3 @@ struct bytes_mut control_build(struct bytes_mut memory,
 bool control_read(struct bytes batch,
                   const struct batch_header *header,
                   struct control *ret_control);
-
-#endif /* RECORD_CONTROL_H */

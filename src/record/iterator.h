@@ -25,8 +25,7 @@
  *   REC-4  An iteration that ends without error has seen exactly the header's number of records,
  *          with increasing offsets inside the header's range, and has left no trailing bytes.
  */
-#ifndef RECORD_ITERATOR_H
-#define RECORD_ITERATOR_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -121,5 +120,3 @@ bool record_header_find(const struct record_view *view,
 
 /** Return whether @view has a well-formed TTL header, and if so store its value in @ret_ttl_ms. */
 bool record_ttl_ms(const struct record_view *view, int64_t *ret_ttl_ms);
-
-#endif /* RECORD_ITERATOR_H */

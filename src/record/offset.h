@@ -4,8 +4,7 @@
  * int64_t, also counts a log's internal entries; partition/log/offsets.h converts between the two.
  * The struct keeps one kind from being assigned to, passed as, or compared with the other.
  */
-#ifndef RECORD_OFFSET_H
-#define RECORD_OFFSET_H
+#pragma once
 
 #include <stdint.h>
 
@@ -32,5 +31,3 @@ static inline struct record_offset record_offset_max(struct record_offset left,
 {
     return left.value > right.value ? left : right;
 }
-
-#endif /* RECORD_OFFSET_H */

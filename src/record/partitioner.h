@@ -9,8 +9,7 @@
  * Invariants:
  *   REC-8  A key maps to the same partition as in Kafka's Java client.
  */
-#ifndef RECORD_PARTITIONER_H
-#define RECORD_PARTITIONER_H
+#pragma once
 #include <stdint.h>
 
 #include "base/bytes.h"
@@ -40,5 +39,3 @@ struct bytes partitioner_tag(struct bytes key);
 int32_t partitioner_table_partition(enum pyr_table_partitioner partitioner,
                                     struct bytes key,
                                     int32_t partition_count);
-
-#endif /* RECORD_PARTITIONER_H */

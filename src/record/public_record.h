@@ -5,8 +5,7 @@
  * The embedded log and the cluster client share this code, so they apply the same checks and report
  * the same errors. All functions are pure.
  */
-#ifndef RECORD_PUBLIC_RECORD_H
-#define RECORD_PUBLIC_RECORD_H
+#pragma once
 
 #include "base/limits.h"
 #include "record/builder.h"
@@ -43,5 +42,3 @@ MUST_CHECK enum pyr_err public_record_add(struct builder *builder,
 struct pyr_record public_record_from_view(const struct record_view *view,
                                           struct pyr_header *headers,
                                           size_t headers_max);
-
-#endif /* RECORD_PUBLIC_RECORD_H */

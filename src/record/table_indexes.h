@@ -8,8 +8,7 @@
  * Each definition is NAME:text[:FIELD], NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT. FIELD
  * defaults to NAME.
  */
-#ifndef RECORD_TABLE_INDEXES_H
-#define RECORD_TABLE_INDEXES_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -31,5 +30,3 @@ struct table_indexes {
 MUST_CHECK enum pyr_err table_indexes_parse(struct bytes text,
                                             struct table_indexes *indexes,
                                             struct pyr_error *reterr);
-
-#endif /* RECORD_TABLE_INDEXES_H */

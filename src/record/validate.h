@@ -14,8 +14,7 @@
  *   REC-10  If a batch passes both validation steps, a reader in the same build can decompress it
  *          and decode all its records, and their offsets have no gaps unless it is restored.
  */
-#ifndef RECORD_VALIDATE_H
-#define RECORD_VALIDATE_H
+#pragma once
 
 #include "record/iterator.h"
 #include "record/partitioner.h"
@@ -97,5 +96,3 @@ int64_t batch_build_gap(struct bytes_mut batch, int64_t offset, int64_t offset_e
 MUST_CHECK enum pyr_err batch_validate_records(struct batch_validation *validation,
                                                uint8_t *scratch,
                                                struct pyr_error *reterr);
-
-#endif /* RECORD_VALIDATE_H */

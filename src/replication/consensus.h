@@ -60,8 +60,7 @@
  * which the replicas of a thread share, and the per-peer progress array.
  * Reference: docs/internals/replication.md.
  */
-#ifndef REPLICATION_CONSENSUS_H
-#define REPLICATION_CONSENSUS_H
+#pragma once
 
 #include "base/limits.h"
 #include "base/prng.h"
@@ -571,5 +570,3 @@ bool consensus_has_lease(const struct consensus *consensus, uint64_t now_ns);
  * may have been sent before the read, and does not count.
  */
 bool consensus_read_barrier_passed(const struct consensus *consensus, uint64_t since_ns);
-
-#endif /* REPLICATION_CONSENSUS_H */

@@ -22,8 +22,7 @@
  *
  * Threads: pure functions.   Memory: the rows belong to the caller.
  */
-#ifndef REPLICATION_EPOCH_CACHE_H
-#define REPLICATION_EPOCH_CACHE_H
+#pragma once
 
 #include "base/assert.h"
 #include "quorum/epoch.h"
@@ -139,5 +138,3 @@ static inline bool epochs_contain(const struct epoch_table *table, struct quorum
     return position.end <= table->offset_end &&
            epochs_before(table, position.end) == position.epoch;
 }
-
-#endif /* REPLICATION_EPOCH_CACHE_H */

@@ -4,8 +4,7 @@
  *
  * Threads: see consensus.h.
  */
-#ifndef REPLICATION_INTERNAL_H
-#define REPLICATION_INTERNAL_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -465,5 +464,3 @@ bool quorum_read_is_own_response(const struct consensus *consensus,
 void quorum_read_on_get_log_end(struct consensus *consensus,
                                 const struct consensus_event *event,
                                 int32_t member);
-
-#endif /* REPLICATION_INTERNAL_H */

@@ -23,8 +23,7 @@
  *
  * Threads: plain values.
  */
-#ifndef REPLICATION_MESSAGE_H
-#define REPLICATION_MESSAGE_H
+#pragma once
 
 #include "base/log_id.h"
 #include "quorum/config.h"
@@ -191,5 +190,3 @@ struct consensus_envelope {
     uint64_t incarnation; /* Number of times that the sender's node has started. */
     uint64_t boot_id;     /* Random id chosen at the node's latest start. */
 };
-
-#endif /* REPLICATION_MESSAGE_H */

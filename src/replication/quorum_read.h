@@ -37,8 +37,7 @@
  * Threads: the replica's owner.   Memory: the caller provides one struct per read in progress.
  * Reference: quorum/log_position.h, docs/internals/replication.md.
  */
-#ifndef REPLICATION_QUORUM_READ_H
-#define REPLICATION_QUORUM_READ_H
+#pragma once
 
 #include "replication/consensus.h"
 
@@ -84,5 +83,3 @@ void quorum_read_on_response(struct quorum_read *read,
  * committed before the read began. */
 enum quorum_read_state quorum_read_state(const struct quorum_read *read,
                                          const struct consensus *consensus);
-
-#endif /* REPLICATION_QUORUM_READ_H */

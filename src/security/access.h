@@ -8,8 +8,7 @@
  *
  * Threads: pure functions.
  */
-#ifndef SECURITY_ACCESS_H
-#define SECURITY_ACCESS_H
+#pragma once
 
 #include "wire/messages.h"
 
@@ -98,5 +97,3 @@ size_t access_text_bytes(struct wire_access entry);
 
 /** Return @entry with its strings copied to *@memory, which is advanced past them. */
 struct wire_access access_copy(struct wire_access entry, uint8_t **memory);
-
-#endif /* SECURITY_ACCESS_H */

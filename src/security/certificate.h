@@ -3,8 +3,7 @@
  * Creates private keys and certificates, for `pyralog cluster init`. Keys use the curve P-256.
  * Everything is passed as PEM text. The functions are thread-safe.
  */
-#ifndef SECURITY_CERTIFICATE_H
-#define SECURITY_CERTIFICATE_H
+#pragma once
 
 #include "base/err.h"
 #include "base/strbuf.h"
@@ -27,5 +26,3 @@ MUST_CHECK enum pyr_err certificate_create_key(struct strbuf *pem, struct pyr_er
 MUST_CHECK enum pyr_err certificate_issue(const struct certificate_request *request,
                                           struct strbuf *pem,
                                           struct pyr_error *reterr);
-
-#endif /* SECURITY_CERTIFICATE_H */

@@ -6,8 +6,7 @@
  * Functions that return bool return false if OpenSSL fails. Those that take a password spend a few
  * milliseconds on hashing it. All are thread-safe.
  */
-#ifndef SECURITY_CREDENTIAL_H
-#define SECURITY_CREDENTIAL_H
+#pragma once
 
 #include "security/access.h"
 
@@ -71,5 +70,3 @@ MUST_CHECK enum pyr_err secret_read_file(const char *path,
 
 /** Overwrite the @bytes at @secret, in a way that the compiler cannot optimize away. */
 void secret_erase(void *secret, size_t bytes);
-
-#endif /* SECURITY_CREDENTIAL_H */

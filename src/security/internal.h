@@ -2,8 +2,7 @@
 /*
  * What the files of this module provide to each other.
  */
-#ifndef SECURITY_INTERNAL_H
-#define SECURITY_INTERNAL_H
+#pragma once
 
 #include <openssl/ssl.h>
 
@@ -60,5 +59,3 @@ const char *tls_take_error(void);
 /** Return a BIO method that moves the bytes of a session, or NULL if out of memory. The caller must
  * free it with BIO_meth_free. */
 BIO_METHOD *tls_bio_method_create(void);
-
-#endif /* SECURITY_INTERNAL_H */

@@ -17,8 +17,7 @@
  *
  * Thread-safe. An address is text of the form "host:port"; the port is ignored.
  */
-#ifndef SECURITY_PACER_H
-#define SECURITY_PACER_H
+#pragma once
 
 #include <pthread.h>
 #include <stdbool.h>
@@ -72,5 +71,3 @@ void pacer_count_work(struct pacer *pacer, const char *address, uint64_t work_ns
 
 /** Take back one connection from @address, whose handshake has taken @work_ns in all. */
 void pacer_refund(struct pacer *pacer, const char *address, uint64_t work_ns);
-
-#endif /* SECURITY_PACER_H */

@@ -14,8 +14,7 @@
  *
  * Threads: one at a time for each exchange.
  */
-#ifndef SECURITY_SCRAM_H
-#define SECURITY_SCRAM_H
+#pragma once
 
 #include "security/credential.h"
 
@@ -53,5 +52,3 @@ MUST_CHECK bool scram_client_prove(struct scram *scram, const char *password, st
 
 /** Verify the server's final @message. If this succeeds, the server has the user's credential. */
 MUST_CHECK bool scram_client_finish(struct scram *scram, struct bytes message);
-
-#endif /* SECURITY_SCRAM_H */

@@ -7,8 +7,7 @@
  *
  * Thread-safe. Memory comes from OpenSSL's allocator.
  */
-#ifndef SECURITY_TLS_CONTEXT_H
-#define SECURITY_TLS_CONTEXT_H
+#pragma once
 
 #include <stdint.h>
 
@@ -60,5 +59,3 @@ struct tls_context *tls_context_retain(struct tls_context *context);
 /** Drop a reference to @context (NULL does nothing). Its sessions must be closed before the last
  * reference is dropped. */
 void tls_context_release(struct tls_context *context);
-
-#endif /* SECURITY_TLS_CONTEXT_H */

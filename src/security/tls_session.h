@@ -13,8 +13,7 @@
  *
  * Threads: one at a time. Memory comes from OpenSSL's allocator; an idle session has no buffers.
  */
-#ifndef SECURITY_TLS_SESSION_H
-#define SECURITY_TLS_SESSION_H
+#pragma once
 
 #include <sys/uio.h>
 
@@ -112,5 +111,3 @@ bool tls_is_node(const struct tls_session *session);
 MUST_CHECK enum pyr_err tls_check_node(const struct tls_session *session,
                                        int32_t node,
                                        struct pyr_error *reterr);
-
-#endif /* SECURITY_TLS_SESSION_H */

@@ -11,8 +11,7 @@
  *   SEG-18  An append never rewrites a block that bypassed the WAL, and no such block is cut off
  *           the file, until the truncation of its batch is durable.
  */
-#ifndef SEGMENT_BYPASS_H
-#define SEGMENT_BYPASS_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -62,5 +61,3 @@ void segment_bypass_settle(struct segment_log *log);
 
 /** Return the bytes that the active segment can still take, or 0 if there is none. */
 int64_t segment_bypass_space(const struct segment_log *log);
-
-#endif /* SEGMENT_BYPASS_H */

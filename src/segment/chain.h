@@ -12,8 +12,7 @@
  *   SEG-4  Each batch starts at the offset where the previous batch ends; in a compacted segment it
  *          may start later. Its epoch is never lower than the previous batch's.
  */
-#ifndef SEGMENT_CHAIN_H
-#define SEGMENT_CHAIN_H
+#pragma once
 
 #include "segment/segment.h"
 
@@ -70,5 +69,3 @@ bool segment_info_count_entry(struct segment_info *info, const struct digest_ent
 /** Return the END entry for the segment that @info describes. It is the last entry in the segment's
  * checksum index (.digest file). */
 struct digest_entry segment_info_end_entry(const struct segment_info *info);
-
-#endif /* SEGMENT_CHAIN_H */

@@ -19,8 +19,7 @@
  * Every segment stores running hashes of its batches. A compacted segment gets new hashes, and also
  * keeps those from before compaction, which replicas use to compare their logs.
  */
-#ifndef SEGMENT_COMPACT_H
-#define SEGMENT_COMPACT_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -102,5 +101,3 @@ enum pyr_err segment_compact_error(const struct segment_compact *compact, struct
 /** Free @compact (may be NULL) between steps, whether finished or not. Partial output is deleted
  * now or when the log is next opened. */
 void segment_compact_destroy(struct segment_compact *compact);
-
-#endif /* SEGMENT_COMPACT_H */

@@ -20,8 +20,7 @@
  *           a tombstone that lies past the part of the log that it scanned for keys. It also keeps
  *           a tombstone if it left an earlier batch unfiltered.
  */
-#ifndef SEGMENT_COMPACT_FILTER_H
-#define SEGMENT_COMPACT_FILTER_H
+#pragma once
 
 #include "record/iterator.h"
 #include "segment/offset_map.h"
@@ -58,5 +57,3 @@ MUST_CHECK enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
 
 /** Free the key-to-offset map and the buffers of @rewrite, which may be all zeros. */
 void segment_rewrite_deinit(struct segment_rewrite *rewrite);
-
-#endif /* SEGMENT_COMPACT_FILTER_H */

@@ -19,8 +19,7 @@
  *           written data.
  *   SEG-16  Less than SEGMENT_WRITE_BACK_BYTES of written data is left without writeback.
  */
-#ifndef SEGMENT_DATA_WRITER_H
-#define SEGMENT_DATA_WRITER_H
+#pragma once
 
 #include "io/full_io.h"
 
@@ -64,5 +63,3 @@ struct data_writer {
 enum segment_step data_writer_step(struct data_writer *writer,
                                    struct io_transfer *transfer,
                                    bool may_block);
-
-#endif /* SEGMENT_DATA_WRITER_H */

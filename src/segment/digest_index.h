@@ -7,8 +7,7 @@
  * of them. A corrupt entry is skipped; the reader then scans the log from the entry before it. May
  * be called from any thread.
  */
-#ifndef SEGMENT_DIGEST_INDEX_H
-#define SEGMENT_DIGEST_INDEX_H
+#pragma once
 
 #include "segment/chain.h"
 
@@ -96,5 +95,3 @@ MUST_CHECK int digest_entry_read(struct io *io,
                                  const struct segment_identity *identity,
                                  uint32_t slot,
                                  struct digest_entry *ret_entry);
-
-#endif /* SEGMENT_DIGEST_INDEX_H */

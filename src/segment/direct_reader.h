@@ -10,8 +10,7 @@
  * The buffer stays valid between calls because it holds only data below the segment's end, which
  * never changes. Not thread-safe.
  */
-#ifndef SEGMENT_DIRECT_READER_H
-#define SEGMENT_DIRECT_READER_H
+#pragma once
 
 #include "segment/read.h"
 
@@ -53,5 +52,3 @@ MUST_CHECK int segment_view_read_raw(const struct segment_view *view,
                                      struct bytes_mut span,
                                      int64_t position,
                                      size_t *ret_count);
-
-#endif /* SEGMENT_DIRECT_READER_H */

@@ -13,8 +13,7 @@
  *   SEG-5  The cache of open segment files never exceeds its capacity, and never keeps a file of a
  *          deleted segment open.
  */
-#ifndef SEGMENT_FILE_CACHE_H
-#define SEGMENT_FILE_CACHE_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -102,5 +101,3 @@ void file_cache_put(struct file_cache *files,
 
 /** Evict the handle of @segment, if cached. */
 void file_cache_evict(struct file_cache *files, struct segment *segment);
-
-#endif /* SEGMENT_FILE_CACHE_H */

@@ -5,8 +5,7 @@
  *
  * Threads: the loop's thread.
  */
-#ifndef SEGMENT_FILE_WRITE_H
-#define SEGMENT_FILE_WRITE_H
+#pragma once
 
 #include "base/limits.h"
 #include "io/turn.h"
@@ -47,5 +46,3 @@ static inline bool file_write_is_running(const struct file_write *write)
 
 /** Free the write in *@slot, if any. Waits for it if it is in progress. */
 void file_write_free(struct file_write **slot);
-
-#endif /* SEGMENT_FILE_WRITE_H */

@@ -47,8 +47,7 @@
  *          its checksum matches. The checksum is seeded with the log id, the segment's base offset
  *          and the entry's number, so an entry from another file or position is rejected.
  */
-#ifndef SEGMENT_FORMAT_H
-#define SEGMENT_FORMAT_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -270,5 +269,3 @@ size_t segment_epochs_put(char *text,
                           size_t text_bytes,
                           const struct segment_epoch *rows,
                           size_t count);
-
-#endif /* SEGMENT_FORMAT_H */

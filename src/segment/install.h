@@ -21,8 +21,7 @@
  *   SEG-17  After a crash during an install, a log has either all of its old segments or all of the
  *           new ones.
  */
-#ifndef SEGMENT_INSTALL_H
-#define SEGMENT_INSTALL_H
+#pragma once
 
 #include "segment/log.h"
 #include "segment/writer.h"
@@ -132,5 +131,3 @@ MUST_CHECK enum pyr_err segment_install_finish(struct io *io,
 MUST_CHECK enum pyr_err segment_install_forget(struct io *io,
                                                const char *dir,
                                                struct pyr_error *reterr);
-
-#endif /* SEGMENT_INSTALL_H */

@@ -2,8 +2,7 @@
 /*
  * Internals of struct segment_log, private to this module. Use only on the log owner's thread.
  */
-#ifndef SEGMENT_INTERNAL_H
-#define SEGMENT_INTERNAL_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -154,5 +153,3 @@ static inline void segment_copy_error(struct pyr_error *reterr, const struct pyr
         *reterr = *error;
     }
 }
-
-#endif /* SEGMENT_INTERNAL_H */

@@ -30,8 +30,7 @@
  *   SEG-8  The offset up to which a log's segments count as synced is never beyond the log end. It
  *          also never moves past a full segment until that segment is sealed.
  */
-#ifndef SEGMENT_LOG_H
-#define SEGMENT_LOG_H
+#pragma once
 
 #include "io/io.h"
 #include "record/offset.h"
@@ -435,5 +434,3 @@ bool segment_view_is_stale(const struct segment_view *view);
 /** Release @view, a reader's reference to a segment, and put any files that it opened in the file
  * cache. Results already read stay valid, because they hold their own references to the files. */
 void segment_log_view_release(struct segment_log *log, struct segment_view *view);
-
-#endif /* SEGMENT_LOG_H */

@@ -6,8 +6,7 @@
  * collisions are negligible. The table accepts no new keys once it is three quarters full. Not
  * thread-safe.
  */
-#ifndef SEGMENT_OFFSET_MAP_H
-#define SEGMENT_OFFSET_MAP_H
+#pragma once
 
 #include "io/io.h"
 
@@ -51,5 +50,3 @@ void offset_map_put(struct offset_map *map,
 
 /** Return the highest offset of @key, or -1 if it is not in @map. */
 int64_t offset_map_get(const struct offset_map *map, enum offset_map_kind kind, struct bytes key);
-
-#endif /* SEGMENT_OFFSET_MAP_H */

@@ -14,8 +14,7 @@
  *
  * A view or cursor must be used by one thread at a time.
  */
-#ifndef SEGMENT_READ_H
-#define SEGMENT_READ_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -103,5 +102,3 @@ MUST_CHECK enum pyr_err segment_view_read_into(struct segment_view *view,
                                                struct bytes_mut *buffer,
                                                struct segment_run *ret_run,
                                                struct pyr_error *reterr);
-
-#endif /* SEGMENT_READ_H */

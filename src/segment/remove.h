@@ -6,8 +6,7 @@
  * recovery just removes the leftover indexes. In the opposite order, it would have to scan the .log
  * file to rebuild them.
  */
-#ifndef SEGMENT_REMOVE_H
-#define SEGMENT_REMOVE_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -116,5 +115,3 @@ void segment_removal_run(struct segment_removal *job);
 MUST_CHECK enum pyr_err segment_removal_apply(struct segment_log *log,
                                               struct segment_removal *job,
                                               struct pyr_error *reterr);
-
-#endif /* SEGMENT_REMOVE_H */

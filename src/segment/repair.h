@@ -15,8 +15,7 @@
  *           there. The hashes in the segment's checksummed offset index (.digest) prove that the
  *           copy is exact.
  */
-#ifndef SEGMENT_REPAIR_H
-#define SEGMENT_REPAIR_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -54,5 +53,3 @@ bool segment_tail_is_intact(struct io *io,
                             const char *dir,
                             const struct segment_identity *identity,
                             const struct digest_entry *end);
-
-#endif /* SEGMENT_REPAIR_H */

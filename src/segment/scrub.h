@@ -7,8 +7,7 @@
  * is covered, and segments being compacted or deleted are skipped. The caller sets the pace. The
  * scrubber reports corruption but modifies nothing.
  */
-#ifndef SEGMENT_SCRUB_H
-#define SEGMENT_SCRUB_H
+#pragma once
 
 #include "segment/direct_reader.h"
 #include "segment/log.h"
@@ -64,5 +63,3 @@ void segment_scrub_run(struct segment_scrub *scrub);
 MUST_CHECK enum pyr_err segment_scrub_apply(struct segment_scrub *scrub,
                                             struct segment_log *log,
                                             struct pyr_error *reterr);
-
-#endif /* SEGMENT_SCRUB_H */

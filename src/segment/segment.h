@@ -19,8 +19,7 @@
  *   SEG-3  A segment's files are not replaced while a read in progress still needs to
  *          open them.
  */
-#ifndef SEGMENT_SEGMENT_H
-#define SEGMENT_SEGMENT_H
+#pragma once
 
 #include "base/list.h"
 #include "io/io.h"
@@ -97,5 +96,3 @@ void segment_destroy(struct io *io, struct segment *segment);
 struct segment_info segment_info_after(const struct log_id *log,
                                        const struct digest_entry *end,
                                        int64_t clock_ms);
-
-#endif /* SEGMENT_SEGMENT_H */

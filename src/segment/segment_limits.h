@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/segment, with the reasons for their values.
  */
-#ifndef SEGMENT_SEGMENT_LIMITS_H
-#define SEGMENT_SEGMENT_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -69,5 +68,3 @@
 
 /* Retry interval for a write that failed on a full disk. */
 #define DISK_FULL_RETRY_NS UINT64_C(100000000)
-
-#endif /* SEGMENT_SEGMENT_LIMITS_H */

@@ -10,8 +10,7 @@
  * Slot layout, little-endian: "PYRTAIL1", then four bytes each for the block position, length,
  * sequence number and CRC32C (seeded with the segment identity). The data follows at byte 4096.
  */
-#ifndef SEGMENT_TAIL_H
-#define SEGMENT_TAIL_H
+#pragma once
 
 #include "io/io.h"
 #include "segment/segment.h"
@@ -42,5 +41,3 @@ MUST_CHECK enum pyr_err segment_tail_last_sequence(struct io *io,
                                                    const struct segment_identity *identity,
                                                    uint32_t *ret_sequence,
                                                    struct pyr_error *reterr);
-
-#endif /* SEGMENT_TAIL_H */

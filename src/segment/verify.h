@@ -5,8 +5,7 @@
  * It uses the normal read path, modifies nothing, and reports every problem. For an open log, see
  * scrub.h.
  */
-#ifndef SEGMENT_VERIFY_H
-#define SEGMENT_VERIFY_H
+#pragma once
 
 #include "segment/log.h"
 
@@ -49,5 +48,3 @@ MUST_CHECK enum pyr_err segment_verify_dir(struct io *io,
                                            const struct recovery_point *expected,
                                            struct segment_verify_result *ret_result,
                                            struct pyr_error *reterr);
-
-#endif /* SEGMENT_VERIFY_H */

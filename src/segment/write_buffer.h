@@ -6,8 +6,7 @@
  * failed write, the contents of that range are unknown. A failed writeback returns EIO and is
  * permanent, like a failed fsync. Not thread-safe.
  */
-#ifndef SEGMENT_WRITE_BUFFER_H
-#define SEGMENT_WRITE_BUFFER_H
+#pragma once
 
 #include "io/io.h"
 
@@ -34,5 +33,3 @@ MUST_CHECK int write_buffer_flush(struct write_buffer *stream);
 
 /** Free the buffer, discarding unwritten data. A zeroed @stream is allowed. */
 void write_buffer_deinit(struct write_buffer *stream);
-
-#endif /* SEGMENT_WRITE_BUFFER_H */

@@ -5,8 +5,7 @@
  * Used by append, compaction and recovery. Recovery and append write only the indexes with it; see
  * segment/data_writer.h for the batches of an append. Not thread-safe.
  */
-#ifndef SEGMENT_WRITER_H
-#define SEGMENT_WRITER_H
+#pragma once
 
 #include "segment/chain.h"
 #include "segment/write_buffer.h"
@@ -122,5 +121,3 @@ MUST_CHECK enum pyr_err segment_epochs_write(struct io *io,
                                              const struct segment_epoch *rows,
                                              size_t count,
                                              struct pyr_error *reterr);
-
-#endif /* SEGMENT_WRITER_H */

@@ -2,8 +2,7 @@
 /*
  * Sets up a node's access control from its configuration, and writes its audit log.
  */
-#ifndef SERVER_ACCESS_SETUP_H
-#define SERVER_ACCESS_SETUP_H
+#pragma once
 
 #include "config/keys.h"
 #include "node/service/access_ops.h"
@@ -21,5 +20,3 @@ MUST_CHECK enum pyr_err server_access_open(struct server_access *access,
                                            const struct config_node *config,
                                            struct logger *logger,
                                            struct pyr_error *reterr);
-
-#endif /* SERVER_ACCESS_SETUP_H */

@@ -17,8 +17,7 @@
  *       +--- bad input, timeout, connection limit ---> REJECTING <-+      |
  *                                                          +--------------+
  */
-#ifndef SERVER_CHANNEL_H
-#define SERVER_CHANNEL_H
+#pragma once
 
 #include "base/list.h"
 #include "server/channel_stream.h"
@@ -195,5 +194,3 @@ void channel_reject(struct channel *channel, const struct pyr_error *error);
 
 /** Advance the timeouts of @channel by CHANNEL_TICK_MS, and send a keepalive if one is due. */
 void channel_tick(struct channel *channel, uint64_t now_ns);
-
-#endif /* SERVER_CHANNEL_H */

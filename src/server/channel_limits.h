@@ -3,8 +3,7 @@
  * The limits on client connections, in addition to those in server_limits.h.
  * docs/guides/operations.md describes their effect.
  */
-#ifndef SERVER_CHANNEL_LIMITS_H
-#define SERVER_CHANNEL_LIMITS_H
+#pragma once
 
 #include "client/client_limits.h"
 
@@ -76,5 +75,3 @@
  * fixed number per node, plus a number per shard. */
 #define SERVER_FILES_RESERVED 512
 #define SHARD_FILES_RESERVED  256
-
-#endif /* SERVER_CHANNEL_LIMITS_H */

@@ -5,8 +5,7 @@
  * Sockets are nonblocking and edge-triggered. The event loop sets `is_readable` and `is_writable`,
  * and only the stream clears them, because only the stream knows whether it has buffered bytes.
  */
-#ifndef SERVER_CHANNEL_STREAM_H
-#define SERVER_CHANNEL_STREAM_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -40,5 +39,3 @@ int channel_stream_write(struct channel_stream *stream,
 
 /** Tell a TLS client that nothing more will be written. */
 void channel_stream_end_tls(struct channel_stream *stream);
-
-#endif /* SERVER_CHANNEL_STREAM_H */

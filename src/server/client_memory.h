@@ -18,8 +18,7 @@
  *
  * Threads: struct client_memory is shared by all shards, and struct request_pool belongs to one.
  */
-#ifndef SERVER_CLIENT_MEMORY_H
-#define SERVER_CLIENT_MEMORY_H
+#pragma once
 
 #include <stdalign.h>
 #include <stdatomic.h>
@@ -102,5 +101,3 @@ void request_release(struct request_pool *pool, struct request_buffer *buffer);
 
 /** Free the buffers that @pool keeps for reuse. */
 void request_pool_trim(struct request_pool *pool);
-
-#endif /* SERVER_CLIENT_MEMORY_H */

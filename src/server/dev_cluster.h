@@ -9,8 +9,7 @@
  *
  * Threads: start and stop from one thread.
  */
-#ifndef SERVER_DEV_CLUSTER_H
-#define SERVER_DEV_CLUSTER_H
+#pragma once
 
 #include "base/err.h"
 #include "config/keys.h"
@@ -65,5 +64,3 @@ const char *dev_cluster_kafka_address(const struct dev_cluster *dev_cluster, int
 
 /** Return the HTTP address of node @index. */
 const char *dev_cluster_http_address(const struct dev_cluster *dev_cluster, int64_t index);
-
-#endif /* SERVER_DEV_CLUSTER_H */

@@ -24,8 +24,7 @@
  * Threads: transport callbacks run on transport threads, and the broker_env callbacks on shard
  * threads.
  */
-#ifndef SERVER_DISPATCH_H
-#define SERVER_DISPATCH_H
+#pragma once
 
 #include "config/keys.h"
 #include "server/logger.h"
@@ -84,5 +83,3 @@ MUST_CHECK enum pyr_err network_start(struct network *network, struct pyr_error 
 /** Return the callbacks through which shard @index sends frames, posts messages and logs
  * events. They are valid as long as @network. */
 struct broker_env network_broker_env(struct network *network, uint32_t index);
-
-#endif /* SERVER_DISPATCH_H */

@@ -8,8 +8,7 @@
  *
  * Threads: the main thread only.
  */
-#ifndef SERVER_FREE_PORT_H
-#define SERVER_FREE_PORT_H
+#pragma once
 
 #include "base/err.h"
 #include "base/limits.h"
@@ -27,5 +26,3 @@ MUST_CHECK enum pyr_err port_hold(const char *address,
 
 /** Close the reserving socket once the listener is open. The address stays valid. */
 void port_release(struct port *port);
-
-#endif /* SERVER_FREE_PORT_H */

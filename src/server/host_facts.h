@@ -3,13 +3,10 @@
  * The kernel's counters for /debug/host: what `pyralog doctor` needs to know about a node's machine
  * and cannot learn from the node's own metrics.
  */
-#ifndef SERVER_HOST_FACTS_H
-#define SERVER_HOST_FACTS_H
+#pragma once
 
 #include "base/json.h"
 
 /** Write each fact into the open object of @json. The value is null if the host does not offer
  * it. @root is prepended to the /proc and /sys paths; pass "" for the real ones. Blocks briefly. */
 void host_put_facts(const char *root, struct json *json);
-
-#endif /* SERVER_HOST_FACTS_H */

@@ -12,8 +12,7 @@
  *
  * Threads: open and close from one thread.
  */
-#ifndef SERVER_HTTP_H
-#define SERVER_HTTP_H
+#pragma once
 
 #include "io/io.h"
 #include "protocol/http/route.h"
@@ -52,5 +51,3 @@ const char *http_address(const struct http *http);
 
 /** Stop serving, wait for the handlers, and free @http, which may be NULL. */
 void http_close(struct http *http);
-
-#endif /* SERVER_HTTP_H */

@@ -2,8 +2,7 @@
 /*
  * Loads a node's configuration from the file, the environment and --set options.
  */
-#ifndef SERVER_LOAD_CONFIG_H
-#define SERVER_LOAD_CONFIG_H
+#pragma once
 
 #include "config/errors.h"
 #include "config/keys.h"
@@ -51,5 +50,3 @@ void settings_describe(const struct config *config, struct settings_notes *ret_n
 
 /** Free @settings. NULL does nothing. */
 void settings_free(struct settings *settings);
-
-#endif /* SERVER_LOAD_CONFIG_H */

@@ -19,8 +19,7 @@
  *
  * Threads: open and close from one thread; the rest from any.
  */
-#ifndef SERVER_LOGGER_H
-#define SERVER_LOGGER_H
+#pragma once
 
 #include "base/err.h"
 #include "io/io.h"
@@ -115,5 +114,3 @@ void logger_override_level(struct logger *logger, int level);
 
 /** Set the minimum level. Thread-safe. */
 void logger_set_level(struct logger *logger, enum logger_level level);
-
-#endif /* SERVER_LOGGER_H */

@@ -6,13 +6,10 @@
  * a truncated file. A node touches mapped pages only to copy them, so the handler can jump out of
  * the copy without leaking anything. Any other SIGBUS still ends the process.
  */
-#ifndef SERVER_MAP_GUARD_H
-#define SERVER_MAP_GUARD_H
+#pragma once
 
 #include "segment/log.h"
 
 /** Install the process's SIGBUS handler. Return an object whose `copy` function uses that handler
  * to survive I/O errors in memory-mapped files. May be called repeatedly and from any thread. */
 const struct segment_guard *map_guard_install(void);
-
-#endif /* SERVER_MAP_GUARD_H */

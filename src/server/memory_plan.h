@@ -10,8 +10,7 @@
  *   PLN-1  A node's planned memory use is the sum of its memory pools, and the node never starts if
  *          that sum exceeds the memory limit.
  */
-#ifndef SERVER_MEMORY_PLAN_H
-#define SERVER_MEMORY_PLAN_H
+#pragma once
 
 #include "base/err.h"
 #include "config/keys.h"
@@ -47,5 +46,3 @@ MUST_CHECK enum pyr_err memory_plan_check(const struct memory_plan *plan,
 
 /** Write the pools of @plan as "cache 256 MiB + wal 25 MiB + ...". */
 void memory_plan_put(const struct memory_plan *plan, struct strbuf *text);
-
-#endif /* SERVER_MEMORY_PLAN_H */

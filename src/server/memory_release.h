@@ -9,8 +9,7 @@
  *
  * Threads: the shard's thread.
  */
-#ifndef SERVER_MEMORY_RELEASE_H
-#define SERVER_MEMORY_RELEASE_H
+#pragma once
 
 #include "partition/shard/shard.h"
 #include "server/socket_server.h"
@@ -38,5 +37,3 @@ void memory_release_step(struct memory_release *release,
                          struct shard *shard,
                          struct processor *processor,
                          uint64_t now_ns);
-
-#endif /* SERVER_MEMORY_RELEASE_H */

@@ -5,8 +5,7 @@
  *
  * Threads: the handlers and the callbacks run concurrently, on the HTTP server's threads.
  */
-#ifndef SERVER_PAGES_H
-#define SERVER_PAGES_H
+#pragma once
 
 #include <pthread.h>
 #include <semaphore.h>
@@ -46,5 +45,3 @@ MUST_CHECK enum pyr_err pages_start_history(struct pages *pages, struct pyr_erro
 
 /** Stop that thread, if it was started. No handler may still run. */
 void pages_stop_history(struct pages *pages);
-
-#endif /* SERVER_PAGES_H */

@@ -3,8 +3,7 @@
  * A node's CPU profiles (pyralog/profile.h): on request over HTTP, and continuously if
  * profiling.directory or profiling.url is set. A profile covers the whole process.
  */
-#ifndef SERVER_PROFILER_H
-#define SERVER_PROFILER_H
+#pragma once
 
 #include "protocol/http/route.h"
 #include "pyralog/profile.h"
@@ -29,5 +28,3 @@ enum pyr_err profiler_get_cpu(struct http_request *request, struct pyr_error *re
 
 /** Serve the pages about memory, locks, file I/O and caches (profile/resources.h). */
 enum pyr_err profiler_get_resources(struct http_request *request, struct pyr_error *reterr);
-
-#endif /* SERVER_PROFILER_H */

@@ -6,8 +6,7 @@
  * that is physical memory, the limits of the cgroup and its ancestors (v1 and v2), and RLIMIT_AS.
  * For cores, it is the affinity mask and the cgroup CPU quota.
  */
-#ifndef SERVER_RESOURCES_H
-#define SERVER_RESOURCES_H
+#pragma once
 
 #include "base/limits.h"
 #include "base/strbuf.h"
@@ -45,5 +44,3 @@ uint64_t host_anonymous_bytes(void);
 
 /** Return a description of @source for error messages. */
 const char *host_source_name(enum host_source source);
-
-#endif /* SERVER_RESOURCES_H */

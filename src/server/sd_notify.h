@@ -3,8 +3,7 @@
  * Sends readiness and watchdog notifications to systemd, without libsystemd. The node sends
  * "WATCHDOG=1" only while all shards make progress. Thread-safe. See sd_notify(3).
  */
-#ifndef SERVER_SD_NOTIFY_H
-#define SERVER_SD_NOTIFY_H
+#pragma once
 
 #include "base/err.h"
 
@@ -16,5 +15,3 @@ MUST_CHECK enum pyr_err notify_send(const char *address,
 
 /** Return the watchdog ping interval in ms: half of WATCHDOG_USEC, or 0 if it is not set. */
 uint64_t notify_watchdog_ms(const char *watchdog_usec);
-
-#endif /* SERVER_SD_NOTIFY_H */

@@ -10,8 +10,7 @@
  *
  * Threads: start and stop from one thread. Memory: see server/memory_plan.h.
  */
-#ifndef SERVER_SERVER_H
-#define SERVER_SERVER_H
+#pragma once
 
 #include "config/keys.h"
 #include "server/logger.h"
@@ -53,5 +52,3 @@ const char *server_http_address(const struct server *server);
 
 /** Return NULL if all shards are making progress, or else the reason. Thread-safe. */
 const char *server_health(const struct server *server);
-
-#endif /* SERVER_SERVER_H */

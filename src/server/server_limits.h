@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/server, with the reasons for their values.
  */
-#ifndef SERVER_SERVER_LIMITS_H
-#define SERVER_SERVER_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -29,5 +28,3 @@
 /* By default, the write cache has this much per core, unless that is less than CACHE_BYTES_DEFAULT
  * or more than an eighth of the memory. */
 #define SERVER_CACHE_BYTES_PER_CORE (64 * MIB)
-
-#endif /* SERVER_SERVER_LIMITS_H */

@@ -23,8 +23,7 @@
  *
  * Threads: post from any thread; call the rest from the server's thread.
  */
-#ifndef SERVER_SHARD_THREAD_H
-#define SERVER_SHARD_THREAD_H
+#pragma once
 
 #include <pthread.h>
 #include <semaphore.h>
@@ -112,5 +111,3 @@ bool worker_post_peer(struct worker *worker, struct transport_buffer *frame);
 
 /** Post @msg. If the mailbox is full, return false; the caller keeps it. Thread-safe. */
 MUST_CHECK bool worker_post_shard_msg(struct worker *worker, struct shard_msg *msg);
-
-#endif /* SERVER_SHARD_THREAD_H */

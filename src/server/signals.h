@@ -9,8 +9,7 @@
  * These signals have no handlers. The main thread blocks them before it starts any other
  * thread, and reads them from a signalfd. Only signals_wake may be called from other threads.
  */
-#ifndef SERVER_SIGNALS_H
-#define SERVER_SIGNALS_H
+#pragma once
 
 #include "base/err.h"
 
@@ -39,5 +38,3 @@ enum signals_event signals_wait(struct signals *signals, int timeout_ms);
 
 /** Make signals_wait return. Thread-safe. */
 void signals_wake(const struct signals *signals);
-
-#endif /* SERVER_SIGNALS_H */

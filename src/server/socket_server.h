@@ -24,8 +24,7 @@
  * Threads: a processor belongs to its shard's thread. Call the other functions from the server's
  * thread, unless noted.
  */
-#ifndef SERVER_SOCKET_SERVER_H
-#define SERVER_SOCKET_SERVER_H
+#pragma once
 
 #include "protocol/protocol.h"
 #include "security/pacer.h"
@@ -122,5 +121,3 @@ bool processor_is_empty(const struct processor *processor);
 void socket_server_set_limits(struct socket_server *server,
                               uint32_t connections_max,
                               uint32_t host_connections_max);
-
-#endif /* SERVER_SOCKET_SERVER_H */

@@ -9,8 +9,7 @@
  *
  * Threads: open and close from one thread. `on_accept` runs on the relay's thread.
  */
-#ifndef SERVER_TLS_RELAY_H
-#define SERVER_TLS_RELAY_H
+#pragma once
 
 #include "io/io.h"
 #include "security/tls_context.h"
@@ -47,5 +46,3 @@ void tls_relay_refund(struct tls_relay *relay, int fd);
 
 /** Close the listener and all connections, and free @relay (NULL does nothing). */
 void tls_relay_close(struct tls_relay *relay);
-
-#endif /* SERVER_TLS_RELAY_H */

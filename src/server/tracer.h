@@ -4,8 +4,7 @@
  * to a bounded queue, from which a thread posts them to the OTLP collector. While the queue is
  * full, new traces are dropped, so a collector that is down never delays a shard.
  */
-#ifndef SERVER_TRACER_H
-#define SERVER_TRACER_H
+#pragma once
 
 #include "config/keys.h"
 #include "node/broker_shard.h"
@@ -32,5 +31,3 @@ extern const struct http_route tracer_routes[];
 
 /** Change the threshold of the slow log. Any thread may call this. */
 void tracer_set_slow_ms(struct tracer *tracer, int64_t slow_ms);
-
-#endif /* SERVER_TRACER_H */

@@ -5,8 +5,7 @@
  *
  * Threads: the shard's thread.
  */
-#ifndef SERVER_TURN_MONITOR_H
-#define SERVER_TURN_MONITOR_H
+#pragma once
 
 #include "io/turn.h"
 #include "server/logger.h"
@@ -30,5 +29,3 @@ void turn_monitor_begin(struct turn_monitor *monitor, const struct io_turn *turn
 
 /** Call after the last phase of @turn. */
 void turn_monitor_end(struct turn_monitor *monitor, const struct io_turn *turn);
-
-#endif /* SERVER_TURN_MONITOR_H */

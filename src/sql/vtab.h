@@ -12,8 +12,7 @@
  *
  * Memory comes from SQLite's allocator.
  */
-#ifndef SQL_VTAB_H
-#define SQL_VTAB_H
+#pragma once
 
 #include <sqlite3ext.h>
 
@@ -186,5 +185,3 @@ bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int co
 
 /** Return PYR_ERR_NO_MEMORY, with a message in @reterr. */
 enum pyr_err sql_no_memory(struct pyr_error *reterr);
-
-#endif /* SQL_VTAB_H */

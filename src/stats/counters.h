@@ -3,8 +3,7 @@
  * The counters of a WAL and of a shard's storage engine, since they were opened. The statistics
  * embed both structs whole, so no code copies a single counter.
  */
-#ifndef STATS_COUNTERS_H
-#define STATS_COUNTERS_H
+#pragma once
 
 #include <stdint.h>
 
@@ -27,5 +26,3 @@ struct shard_counters {
 #define STORAGE_METRIC(member, ...) uint64_t member;
 #include "stats/metrics.def"
 };
-
-#endif /* STATS_COUNTERS_H */

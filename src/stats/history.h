@@ -6,8 +6,7 @@
  *
  * Threads: one at a time.
  */
-#ifndef STATS_HISTORY_H
-#define STATS_HISTORY_H
+#pragma once
 
 #include "base/json.h"
 #include "stats/report.h"
@@ -43,5 +42,3 @@ void history_write(const struct history *history,
                    int64_t since_ms,
                    struct json *json,
                    const char *name);
-
-#endif /* STATS_HISTORY_H */

@@ -9,8 +9,7 @@
  * A name that ends in _total is a counter. Times are stored in nanoseconds, and are converted to
  * the unit in the name: _seconds, _ms or _us.
  */
-#ifndef STATS_METRICS_H
-#define STATS_METRICS_H
+#pragma once
 
 #include "io/usage.h"
 #include "stats/report.h"
@@ -68,5 +67,3 @@ extern const struct metric metric_follower_table[];
 
 /** Return the Prometheus type of @metric, such as "counter". */
 const char *metric_type(const struct metric *metric);
-
-#endif /* STATS_METRICS_H */

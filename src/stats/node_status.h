@@ -6,8 +6,7 @@
  * reads the JSON back into the same structs, through the same tables. A member that an older node
  * does not send stays zero.
  */
-#ifndef STATS_NODE_STATUS_H
-#define STATS_NODE_STATUS_H
+#pragma once
 
 #include "base/json.h"
 #include "base/node_id.h"
@@ -76,5 +75,3 @@ void reported_put(struct json *json, const struct reported_field *fields, const 
 
 /** Write @times. A bucket is [upper bound, count], with eight buckets per power of two. */
 void reported_put_histogram(struct json *json, const char *name, const struct histogram *times);
-
-#endif /* STATS_NODE_STATUS_H */

@@ -5,8 +5,7 @@
  * Both formats come from the table in stats/metrics.h. Errors of the output stream are left in its
  * error indicator, for the caller to check.
  */
-#ifndef STATS_REPORT_H
-#define STATS_REPORT_H
+#pragma once
 
 #include <stdio.h>
 
@@ -58,5 +57,3 @@ MUST_CHECK enum pyr_err stats_write_metrics(const struct stats_report *report,
 MUST_CHECK enum pyr_err stats_write_status(const struct stats_report *report,
                                            FILE *out,
                                            struct pyr_error *reterr);
-
-#endif /* STATS_REPORT_H */

@@ -16,8 +16,7 @@
  *
  * Threads: only the shard's thread writes to its slot; one reader at a time calls stats_read.
  */
-#ifndef STATS_SNAPSHOT_H
-#define STATS_SNAPSHOT_H
+#pragma once
 
 #include "base/err.h"
 #include "base/histogram.h"
@@ -235,5 +234,3 @@ struct stats_snapshot stats_read(struct stats *stats, size_t index);
 
 /** Return the name of @kind, such as "produce". */
 const char *stats_request_name(enum stats_request kind);
-
-#endif /* STATS_SNAPSHOT_H */

@@ -4,8 +4,7 @@
  *
  * Threads: any. The lock is held only to copy memory, so a slow reader cannot block a shard.
  */
-#ifndef TRACE_SLOW_LOG_H
-#define TRACE_SLOW_LOG_H
+#pragma once
 
 #include "io/io.h"
 #include "trace/trace.h"
@@ -27,5 +26,3 @@ void slow_log_add(struct slow_log *log, const struct trace *trace);
 
 /** Write @log to @out as JSON. Fails with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err slow_log_write(struct slow_log *log, FILE *out, struct pyr_error *reterr);
-
-#endif /* TRACE_SLOW_LOG_H */

@@ -8,8 +8,7 @@
  *
  * Threads: plain values. See docs/guides/tracing.md and docs/internals/observability.md.
  */
-#ifndef TRACE_TRACE_H
-#define TRACE_TRACE_H
+#pragma once
 
 #include <stdio.h>
 
@@ -107,5 +106,3 @@ void trace_write_otlp(FILE *out,
                       const struct trace_source *source,
                       const struct trace *traces,
                       size_t count);
-
-#endif /* TRACE_TRACE_H */

@@ -11,8 +11,7 @@
  * A host name is resolved again on every attempt, first for IPv4 and then for IPv6. The functions
  * here are pure.
  */
-#ifndef TRANSPORT_ADDRESS_H
-#define TRANSPORT_ADDRESS_H
+#pragma once
 
 #include "transport/transport.h"
 
@@ -36,5 +35,3 @@ struct bytes address_host(const struct address *address);
 
 /** Replace the port in the text of @address with the @port that a listener bound. */
 void address_set_port(struct address *address, uint16_t port);
-
-#endif /* TRANSPORT_ADDRESS_H */

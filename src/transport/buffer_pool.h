@@ -20,8 +20,7 @@
  *
  * Thread-safe. Each class has its own lock, and no other lock is taken under it.
  */
-#ifndef TRANSPORT_BUFFER_POOL_H
-#define TRANSPORT_BUFFER_POOL_H
+#pragma once
 
 #include <pthread.h>
 #include <stdalign.h>
@@ -124,5 +123,3 @@ static inline struct pool_buffer *pool_buffer_of(struct transport_buffer *buffer
  * pool's limit, and return the connection that received the buffer, if any. Otherwise return
  * NULL. */
 struct connection *pool_release(struct transport_buffer *buffer, uint32_t *ret_bytes);
-
-#endif /* TRANSPORT_BUFFER_POOL_H */

@@ -30,8 +30,7 @@
  * Thread-safe. `lock` guards the fields after it. While it is held, only the pool's locks are taken
  * and no callback runs.
  */
-#ifndef TRANSPORT_CONNECTION_H
-#define TRANSPORT_CONNECTION_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -177,5 +176,3 @@ const char *connection_check_timeouts(struct connection *connection, uint64_t no
  * it if closed, resume reading if it was waiting for memory, apply timeouts and send heartbeats.
  * May run callbacks. Return how long it has been waiting for memory. */
 uint64_t connection_check(struct connection *connection, uint64_t now_ns);
-
-#endif /* TRANSPORT_CONNECTION_H */

@@ -18,8 +18,7 @@
  *
  * Used only by the connection's current reading thread.
  */
-#ifndef TRANSPORT_FRAME_READER_H
-#define TRANSPORT_FRAME_READER_H
+#pragma once
 
 #include "base/limits.h"
 #include "transport/transport.h"
@@ -69,5 +68,3 @@ enum frame_reader_result frame_reader_next(struct frame_reader *frame_reader,
                                            uint32_t bytes_max,
                                            struct transport_buffer **ret_frame,
                                            uint64_t *ret_bytes);
-
-#endif /* TRANSPORT_FRAME_READER_H */

@@ -5,8 +5,7 @@
  *
  * Threads: any number of calls may run concurrently.
  */
-#ifndef TRANSPORT_HTTP_CLIENT_H
-#define TRANSPORT_HTTP_CLIENT_H
+#pragma once
 
 #include <stdio.h>
 
@@ -50,5 +49,3 @@ static inline const char *http_scheme(const struct tls_context *tls)
 {
     return tls ? "https" : "http";
 }
-
-#endif /* TRANSPORT_HTTP_CLIENT_H */

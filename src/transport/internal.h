@@ -12,8 +12,7 @@
  * Invariants:
  *   KEEP-1  only the housekeeper starts and ends attempts to connect to a peer
  */
-#ifndef TRANSPORT_INTERNAL_H
-#define TRANSPORT_INTERNAL_H
+#pragma once
 
 #include "base/limits.h"
 #include "base/prng.h"
@@ -206,5 +205,3 @@ void listener_stop(struct transport *transport);
 
 /** Restart accepting if it has failed. Only the housekeeper may call this. */
 void listener_resume(struct transport *transport);
-
-#endif /* TRANSPORT_INTERNAL_H */

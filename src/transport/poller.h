@@ -25,8 +25,7 @@
  * Thread-safe. A watch must stay allocated until the poller has stopped, because a stale event can
  * still point to it. It may be reopened in the meantime.
  */
-#ifndef TRANSPORT_POLLER_H
-#define TRANSPORT_POLLER_H
+#pragma once
 
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -103,5 +102,3 @@ void watch_tried(struct watch *watch,
                  enum watch_direction direction,
                  uint32_t previous_state,
                  bool is_all);
-
-#endif /* TRANSPORT_POLLER_H */

@@ -20,8 +20,7 @@
  * the lock. Frames must not be released under the lock, because releasing a frame that arrived on
  * the same connection takes that lock. Each queued frame holds one reference.
  */
-#ifndef TRANSPORT_SEND_QUEUE_H
-#define TRANSPORT_SEND_QUEUE_H
+#pragma once
 
 #include "transport/transport.h"
 
@@ -92,5 +91,3 @@ bool batch_written(struct batch *batch, size_t count);
 
 /** Discard everything in @send_queue and @batch, and return the number of lost frames. */
 uint64_t send_queue_drop(struct send_queue *send_queue, struct batch *batch);
-
-#endif /* TRANSPORT_SEND_QUEUE_H */

@@ -8,8 +8,7 @@
  *
  * Thread-safe. Name resolution blocks.
  */
-#ifndef TRANSPORT_SOCKET_ADDRESS_H
-#define TRANSPORT_SOCKET_ADDRESS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -63,5 +62,3 @@ void socket_address_text(const struct socket_address *address, char *text, size_
 
 /** Return the text for @error: an errno value, or a getaddrinfo error if negative. */
 const char *socket_error_text(int error);
-
-#endif /* TRANSPORT_SOCKET_ADDRESS_H */

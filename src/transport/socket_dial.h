@@ -5,8 +5,7 @@
  * Name resolution can block for many seconds and cannot be canceled, so each attempt has its own
  * thread and memory. An abandoned attempt finishes on its own.
  */
-#ifndef TRANSPORT_SOCKET_DIAL_H
-#define TRANSPORT_SOCKET_DIAL_H
+#pragma once
 
 #include "transport/stream.h"
 
@@ -18,5 +17,3 @@ void socket_dial_abort(struct stream_dialer *dialer);
 
 /** Implement stream_ops.dialer_close. */
 void socket_dial_close(struct stream_dialer *dialer);
-
-#endif /* TRANSPORT_SOCKET_DIAL_H */

@@ -11,8 +11,7 @@
  * stream_write_now writes on the calling thread without blocking; stream_write completes on a
  * backend thread. Buffers passed to a read or write must stay untouched until its callback runs.
  */
-#ifndef TRANSPORT_STREAM_H
-#define TRANSPORT_STREAM_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -162,5 +161,3 @@ const char *stream_error_text(const struct stream *stream, int error);
 
 /** Close and free @stream_socket, which is not attached to a stream. Callable from any thread. */
 void stream_socket_free(struct stream_socket stream_socket);
-
-#endif /* TRANSPORT_STREAM_H */

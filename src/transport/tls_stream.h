@@ -13,8 +13,7 @@
  * Threads: a lock keeps the reading and the writing thread from using OpenSSL at the same time. It
  * may be taken under a connection's lock, and no callback runs while it is held.
  */
-#ifndef TRANSPORT_TLS_STREAM_H
-#define TRANSPORT_TLS_STREAM_H
+#pragma once
 
 #include "security/tls_session.h"
 #include "transport/stream.h"
@@ -51,5 +50,3 @@ void tls_stream_close(struct tls_stream *tls);
 
 /** Remove and free the filter. No operation may be pending. */
 void tls_stream_end(struct tls_stream *tls);
-
-#endif /* TRANSPORT_TLS_STREAM_H */

@@ -48,8 +48,7 @@
  * that called transport_enable_inline_poll, and must not block. They may send, close connections
  * and use buffers.
  */
-#ifndef TRANSPORT_TRANSPORT_H
-#define TRANSPORT_TRANSPORT_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -405,5 +404,3 @@ bool transport_read_peer_counters(struct transport *transport,
 
 /** Return the totals over all connections. */
 struct transport_counters transport_read_counters(struct transport *transport);
-
-#endif /* TRANSPORT_TRANSPORT_H */

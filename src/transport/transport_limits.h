@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/transport, with the reasons for their values.
  */
-#ifndef TRANSPORT_TRANSPORT_LIMITS_H
-#define TRANSPORT_TRANSPORT_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -59,5 +58,3 @@
 /* Maximum socket writes that a sending thread performs, for its own frames and those of other
  * threads, before it leaves the rest to an I/O thread. */
 #define TRANSPORT_WRITES_MAX 16
-
-#endif /* TRANSPORT_TRANSPORT_LIMITS_H */

@@ -32,8 +32,7 @@
  *
  * Threads: the WAL's owner; the job touches only its own struct.
  */
-#ifndef WAL_CHECKPOINT_H
-#define WAL_CHECKPOINT_H
+#pragma once
 
 #include "io/io.h"
 #include "wal/dual_copy_file.h"
@@ -108,5 +107,3 @@ MUST_CHECK enum pyr_err wal_checkpoint_read(struct io *io,
                                             struct wal_checkpoint *ret_checkpoint,
                                             struct wal_dual_file *ret_file,
                                             struct pyr_error *reterr);
-
-#endif /* WAL_CHECKPOINT_H */

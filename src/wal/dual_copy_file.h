@@ -28,8 +28,7 @@
  *
  * Threads: any; blocks.
  */
-#ifndef WAL_DUAL_COPY_FILE_H
-#define WAL_DUAL_COPY_FILE_H
+#pragma once
 
 #include "wal/format.h"
 
@@ -85,5 +84,3 @@ MUST_CHECK enum pyr_err wal_dual_file_read(struct io *io,
 
 /** Free the result of wal_dual_file_read(). Accepts a zeroed @loaded. */
 void wal_dual_file_free(struct io *io, struct wal_dual_file *loaded);
-
-#endif /* WAL_DUAL_COPY_FILE_H */

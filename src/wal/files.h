@@ -29,8 +29,7 @@
  *
  * Threads: the WAL's owner. wal_prepare_run() and wal_prepare_grow() run on a pool thread.
  */
-#ifndef WAL_FILES_H
-#define WAL_FILES_H
+#pragma once
 
 #include "io/io.h"
 #include "wal/format.h"
@@ -182,5 +181,3 @@ void wal_prepare_end(struct wal_files *files, struct wal_prepare *prepare);
  * PYR_ERR_NO_MEMORY the file is still usable at its old length. Modifies no memory outside
  * @prepare. Blocks; may be called from any thread. */
 void wal_prepare_grow(struct wal_prepare *prepare);
-
-#endif /* WAL_FILES_H */

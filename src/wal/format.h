@@ -54,8 +54,7 @@
  * When you change a field, also update docs/reference/formats/wal.md, the golden test and the
  * version.
  */
-#ifndef WAL_FORMAT_H
-#define WAL_FORMAT_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/limits.h"
@@ -243,5 +242,3 @@ void wal_mark_encode(const struct wal_mark *mark, uint8_t data[WAL_MARK_BYTES]);
 /** Decode the @payload of the WAL entry that records a checkpoint. Return false if its length is
  * wrong. */
 bool wal_mark_decode(struct bytes payload, struct wal_mark *ret_mark);
-
-#endif /* WAL_FORMAT_H */

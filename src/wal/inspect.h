@@ -28,8 +28,7 @@
  *
  * Threads: one; blocks.
  */
-#ifndef WAL_INSPECT_H
-#define WAL_INSPECT_H
+#pragma once
 
 #include "wal/format.h"
 
@@ -123,5 +122,3 @@ MUST_CHECK enum pyr_err wal_inspect_next_lost(struct wal_inspect *inspect,
  * must call wal_inspect_flush() repeatedly until it reports the end of the WAL or corruption. Does
  * nothing if startup would accept the WAL as it is. Blocks. */
 MUST_CHECK enum pyr_err wal_inspect_repair(struct wal_inspect *inspect, struct pyr_error *reterr);
-
-#endif /* WAL_INSPECT_H */

@@ -12,8 +12,7 @@
  *
  * Threads: used only by the thread that owns the WAL.
  */
-#ifndef WAL_INTERNAL_H
-#define WAL_INTERNAL_H
+#pragma once
 
 #include "io/full_io.h"
 #include "wal/checkpoint.h"
@@ -328,5 +327,3 @@ void wal_growth_start(struct wal *wal);
 
 /** Callback of growth.retry_timer. */
 void wal_growth_retry(struct io_timer *timer);
-
-#endif /* WAL_INTERNAL_H */

@@ -40,8 +40,7 @@
  *
  * Threads: the caller's; blocks.
  */
-#ifndef WAL_REPLAY_H
-#define WAL_REPLAY_H
+#pragma once
 
 #include "wal/replay_reader.h"
 
@@ -135,5 +134,3 @@ MUST_CHECK enum pyr_err wal_replay_scan_next(struct wal_replay *replay,
  * that write's entries, up to the first corrupt one. Blocks. */
 MUST_CHECK enum pyr_err wal_replay_scan_entries(struct wal_replay *replay,
                                                 struct pyr_error *reterr);
-
-#endif /* WAL_REPLAY_H */

@@ -29,8 +29,7 @@
  *
  * Threads: the caller's; blocks. Memory: two buffers, enlarged for a long flush.
  */
-#ifndef WAL_REPLAY_READER_H
-#define WAL_REPLAY_READER_H
+#pragma once
 
 #include "wal/files.h"
 
@@ -101,5 +100,3 @@ void wal_window_bypass_cache(struct wal_window *window);
 
 /** Undo wal_window_bypass_cache(), so that @window reads through the page cache again. */
 void wal_window_allow_cache(struct wal_window *window);
-
-#endif /* WAL_REPLAY_READER_H */

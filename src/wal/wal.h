@@ -64,8 +64,7 @@
  * Threads: the loop's owner makes every call. Memory: allocated in wal_open(), except for a
  * checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
  */
-#ifndef WAL_WAL_H
-#define WAL_WAL_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/bytes.h"
@@ -403,5 +402,3 @@ bool wal_is_stopped(const struct wal *wal);
 /** Close the files and free @wal, which may be NULL. Either wal_start() has not succeeded yet, or
  * wal_is_stopped() must be true. Blocks. */
 void wal_destroy(struct wal *wal);
-
-#endif /* WAL_WAL_H */

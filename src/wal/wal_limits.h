@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/wal, with the reasons for their values.
  */
-#ifndef WAL_WAL_LIMITS_H
-#define WAL_WAL_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -39,5 +38,3 @@
 /* After this idle time the WAL writes a block with no new entries, which proves to recovery that
  * the previous write completed. */
 #define WAL_IDLE_MS_DEFAULT 10
-
-#endif /* WAL_WAL_LIMITS_H */

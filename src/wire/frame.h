@@ -24,8 +24,7 @@
  *
  * The functions are pure, and their results point into the frame.
  */
-#ifndef WIRE_FRAME_H
-#define WIRE_FRAME_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -98,5 +97,3 @@ MUST_CHECK enum pyr_err frame_open(struct bytes data,
  * checksum. The message fields must already be in @data, at offset frame_fields_at(). The payload
  * is counted in the header's frame size, but is not copied to @data. */
 void frame_seal(const struct frame *frame, uint8_t *data);
-
-#endif /* WIRE_FRAME_H */

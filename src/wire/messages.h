@@ -21,8 +21,7 @@
  *          original bytes.
  *   WIR-4  Decoding any input yields a message or an error, and uses only the memory provided
  */
-#ifndef WIRE_MESSAGES_H
-#define WIRE_MESSAGES_H
+#pragma once
 
 #include "base/err.h"
 #include "base/log_id.h"
@@ -204,5 +203,3 @@ MUST_CHECK enum pyr_err wire_decode(struct bytes data,
                                     struct wire_arena *arena,
                                     struct wire_message *ret_message,
                                     struct pyr_error *reterr);
-
-#endif /* WIRE_MESSAGES_H */

@@ -3,8 +3,7 @@
  * The columns of ops.def that clients and nodes share: which request starts each operation, and
  * where a client sends that request.
  */
-#ifndef WIRE_OPS_H
-#define WIRE_OPS_H
+#pragma once
 
 #include "wire/messages.h"
 
@@ -35,5 +34,3 @@ extern const struct wire_op wire_ops[OP_KIND_COUNT];
 
 /** Return the operation that a message of @kind requests, or NULL. */
 const struct wire_op *wire_op_of(enum wire_kind kind);
-
-#endif /* WIRE_OPS_H */

@@ -11,8 +11,7 @@
  *   WIR-2  Lists in a message nest at most WIRE_DEPTH_MAX deep, so traversing one needs fixed
  *          memory
  */
-#ifndef WIRE_SCHEMA_H
-#define WIRE_SCHEMA_H
+#pragma once
 
 #include "wire/messages.h"
 
@@ -163,5 +162,3 @@ void *wire_rows_alloc(struct wire_arena *arena, const struct wire_body *body, ui
 
 /** Set the array field @field, stored at address @value, to the @count elements at @rows. */
 void wire_rows_set(const struct wire_field *field, char *value, const void *rows, uint32_t count);
-
-#endif /* WIRE_SCHEMA_H */

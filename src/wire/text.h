@@ -4,8 +4,7 @@
  *
  *     METADATA v5 #9 shard=0 topics=2 topics[0].name="a" topics[1].name="b"
  */
-#ifndef WIRE_TEXT_H
-#define WIRE_TEXT_H
+#pragma once
 
 #include "base/json.h"
 #include "wire/messages.h"
@@ -39,5 +38,3 @@ MUST_CHECK enum pyr_err wire_parse(struct wire_arguments *arguments,
                                    struct wire_arena *arena,
                                    struct wire_message *message,
                                    struct pyr_error *reterr);
-
-#endif /* WIRE_TEXT_H */

@@ -12,8 +12,7 @@
  *
  * Threads: pure functions.
  */
-#ifndef WIRE_TOPIC_CONFIG_H
-#define WIRE_TOPIC_CONFIG_H
+#pragma once
 
 #include "base/parse.h"
 #include "wire/messages.h"
@@ -135,5 +134,3 @@ MUST_CHECK enum pyr_err topic_config_edit(enum topic_config key,
                                           const struct wire_config_change *change,
                                           struct topic_config_value *value,
                                           struct pyr_error *reterr);
-
-#endif /* WIRE_TOPIC_CONFIG_H */

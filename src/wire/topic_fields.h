@@ -8,8 +8,7 @@
  *
  * Threads: pure functions.
  */
-#ifndef WIRE_TOPIC_FIELDS_H
-#define WIRE_TOPIC_FIELDS_H
+#pragma once
 
 #include "wire/topic_config.h"
 
@@ -50,5 +49,3 @@ struct topic_setting {
 
 /** Return the setting @key of @topic, a row of a METADATA response. */
 struct topic_setting topic_setting_of(const struct wire_topic *topic, enum topic_config key);
-
-#endif /* WIRE_TOPIC_FIELDS_H */

@@ -2,8 +2,7 @@
 /*
  * The limits and tuning constants of src/wire, with the reasons for their values.
  */
-#ifndef WIRE_WIRE_LIMITS_H
-#define WIRE_WIRE_LIMITS_H
+#pragma once
 
 #include "base/limits.h"
 
@@ -34,5 +33,3 @@
 
 ASSERT_STATIC(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
               "the native protocol can describe every member that a Kafka client has added");
-
-#endif /* WIRE_WIRE_LIMITS_H */

@@ -2,8 +2,7 @@
 /*
  * Helpers that run the real executables and capture their output.
  */
-#ifndef CLI_PROGRAM_H
-#define CLI_PROGRAM_H
+#pragma once
 
 #include <stddef.h>
 #include <sys/types.h>
@@ -43,5 +42,3 @@ char *file_read(const char *path);
 
 /** Replace the file @path with @text. */
 void file_write(const char *path, const char *text);
-
-#endif /* CLI_PROGRAM_H */

@@ -5,8 +5,7 @@
  * The fixture is a global singleton. It keeps the replicas' clocks in step and delivers their
  * messages and heartbeats, except to replicas that are isolated or down.
  */
-#ifndef FAULT_REPLICA_CASE_H
-#define FAULT_REPLICA_CASE_H
+#pragma once
 
 #include "fault/shard_case.h"
 #include "partition/replica/replica.h"
@@ -126,5 +125,3 @@ void trio_append_many(int leader, uint64_t first, uint64_t count);
 
 /** Run @ticks ticks. */
 void trio_run(int ticks);
-
-#endif /* FAULT_REPLICA_CASE_H */

@@ -13,8 +13,7 @@
  * Limits are small (64 KiB WAL files, segments of about 16 KiB, a 256 KiB cache), so that a few
  * hundred appends roll segments, recycle WAL files, write checkpoints and delete segments.
  */
-#ifndef FAULT_SHARD_CASE_H
-#define FAULT_SHARD_CASE_H
+#pragma once
 
 #include "partition/lifecycle.h"
 #include "sim/io/io.h"
@@ -151,5 +150,3 @@ void shard_case_open_logs(struct shard_fixture *fixture,
                           struct sim_disk *disk,
                           uint64_t seed,
                           uint32_t mask);
-
-#endif /* FAULT_SHARD_CASE_H */

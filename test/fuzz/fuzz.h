@@ -5,8 +5,7 @@
  * Each target is built with libFuzzer (-Dfuzz=true, clang only), and in every build with replay.c,
  * which runs the corpus and seeded mutations of it as part of the normal test suite.
  */
-#ifndef FUZZ_FUZZ_H
-#define FUZZ_FUZZ_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -14,5 +13,3 @@
 /** Run the target on @data. Returns 0, or aborts if a check fails. */
 /* NOLINTNEXTLINE(readability-identifier-naming): libFuzzer's name. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
-
-#endif /* FUZZ_FUZZ_H */

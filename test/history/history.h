@@ -12,8 +12,7 @@
  *
  * The checks share no code with the server. A history is not thread-safe.
  */
-#ifndef HISTORY_HISTORY_H
-#define HISTORY_HISTORY_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -107,5 +106,3 @@ MUST_CHECK enum pyr_err history_check_versions(const struct history_op *ops,
                                                size_t count,
                                                bool is_compacted,
                                                struct pyr_error *reterr);
-
-#endif /* HISTORY_HISTORY_H */

@@ -6,8 +6,7 @@
  * counter. The value of any other key holds its number from the history, the two bytes that
  * WORKLOAD_INDEXES covers, and padding that depends on the number.
  */
-#ifndef HISTORY_WORKLOAD_H
-#define HISTORY_WORKLOAD_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/prng.h"
@@ -81,5 +80,3 @@ bool workload_set_entry(struct history_op *op,
                         struct bytes name,
                         struct bytes value,
                         int64_t version);
-
-#endif /* HISTORY_WORKLOAD_H */

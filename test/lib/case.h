@@ -12,8 +12,7 @@
  *
  * Use the CHECK macros only on the test's main thread.
  */
-#ifndef LIB_CASE_H
-#define LIB_CASE_H
+#pragma once
 
 /* cmocka requires this include order. */
 /* clang-format off */
@@ -74,5 +73,3 @@ _Noreturn void case_skip(const char *reason);
 #define CHECK_INT(actual, expected)          assert_int_equal(actual, expected)
 #define CHECK_TEXT(actual, expected)         assert_string_equal(actual, expected)
 #define CHECK_BYTES(actual, expected, count) assert_memory_equal(actual, expected, count)
-
-#endif /* LIB_CASE_H */

@@ -2,8 +2,7 @@
 /*
  * An I/O environment for tests that need one only for memory, clocks or plain files.
  */
-#ifndef LIB_IO_CASE_H
-#define LIB_IO_CASE_H
+#pragma once
 
 #include "io/io.h"
 #include "lib/case.h"
@@ -16,5 +15,3 @@ static inline struct io *case_io(void)
     CHECK_INT(io_create(&options, &io, NULL), PYR_OK);
     return io;
 }
-
-#endif /* LIB_IO_CASE_H */

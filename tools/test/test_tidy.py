@@ -17,15 +17,12 @@ HEADER = SPDX + """/*
  *   WAL-1  there is never more than one thing, which
  *          takes two lines to say
  */
-#ifndef WAL_RING_H
-#define WAL_RING_H
+#pragma once
 
 #include <stdint.h>
 
 /** Return the number of things in @ring. Borrows. */
 uint32_t ring_count(const void *ring);
-
-#endif /* WAL_RING_H */
 """
 CODE = SPDX + """/*
  * wal/ring - a ring of things.
@@ -58,10 +55,7 @@ TEST(ring_count, is_zero)
 BASE = SPDX + """/*
  * base/assert - assertions.
  */
-#ifndef BASE_ASSERT_H
-#define BASE_ASSERT_H
-
-#endif /* BASE_ASSERT_H */
+#pragma once
 """
 
 
@@ -276,9 +270,9 @@ class Planted(unittest.TestCase):
         self.finds("R47", "imperative")
 
     def test_guard(self):
-        """a header guard of another name"""
-        self.put("src/wal/ring.h", HEADER.replace("WAL_RING_H", "RING_H"))
-        self.finds("R47", "WAL_RING_H")
+        """a header without a guard"""
+        self.put("src/wal/ring.h", HEADER.replace("#pragma once", ""))
+        self.finds("R47", "#pragma once")
 
     def test_readmes(self):
         """a README that is missing, too long, or omits a file"""

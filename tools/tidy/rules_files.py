@@ -82,16 +82,13 @@ def columns(tree):
 
 
 def header_guard(tree):
-    """R47: a header's guard is DIRECTORY_FILE_H."""
+    """R47: an internal header is guarded by #pragma once."""
     for source in tree.sources.values():
         path = Path(source.path)
         if path.suffix != ".h" or path.parts[0] == "include":
             continue
-        guard = re.sub(r"\W", "_", f"{path.parent.name}_{path.stem}_h").upper()
-        if source.path.startswith("test/sim/"):  # Its directories share their names with src/.
-            guard = "SIM_" + guard
-        if not re.search(rf"^#ifndef {guard}\n#define {guard}\n", source.text, re.M):
-            yield Problem(source.path, 1, "R47", f"the guard is not {guard}, name it so")
+        if "\n#pragma once\n" not in source.text:
+            yield Problem(source.path, 1, "R47", "add #pragma once after the opening comment")
 
 
 def readmes(tree):

@@ -15,8 +15,7 @@
  *
  * Threads: the main thread only.
  */
-#ifndef BACKUP_BACKUP_H
-#define BACKUP_BACKUP_H
+#pragma once
 
 #include <cjson/cJSON.h>
 
@@ -181,5 +180,3 @@ MUST_CHECK enum pyr_err backup_file_read(const struct backup *backup,
 
 /** Remove the data files that the manifest does not name. */
 MUST_CHECK enum pyr_err backup_remove_unused(const struct backup *backup, struct pyr_error *reterr);
-
-#endif /* BACKUP_BACKUP_H */

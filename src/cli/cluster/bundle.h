@@ -3,8 +3,7 @@
  * The support archive of `pyralog doctor --bundle`. It takes no page that holds keys or values of
  * records. A page that cannot be read is replaced with NAME.error, which has the reason.
  */
-#ifndef CLUSTER_BUNDLE_H
-#define CLUSTER_BUNDLE_H
+#pragma once
 
 #include "admin/doctor.h"
 
@@ -14,5 +13,3 @@ MUST_CHECK enum pyr_err bundle_write(const char *path,
                                      const struct doctor *doctor,
                                      int64_t seconds,
                                      struct pyr_error *reterr);
-
-#endif /* CLUSTER_BUNDLE_H */

@@ -9,8 +9,7 @@
  *
  * Threads: no shared state. Memory: heap.
  */
-#ifndef CLUSTER_REBALANCE_PLAN_H
-#define CLUSTER_REBALANCE_PLAN_H
+#pragma once
 
 #include "admin/snapshot.h"
 
@@ -51,5 +50,3 @@ void plan_cancel(const struct view *view, struct plan *ret_plan);
 
 /** Free the rows of @plan. */
 void plan_free(struct plan *plan);
-
-#endif /* CLUSTER_REBALANCE_PLAN_H */

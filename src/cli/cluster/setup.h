@@ -11,8 +11,7 @@
  *
  * Threads: blocks the calling thread.
  */
-#ifndef CLUSTER_SETUP_H
-#define CLUSTER_SETUP_H
+#pragma once
 
 #include "base/err.h"
 #include "base/strbuf.h"
@@ -62,5 +61,3 @@ bool setup_is_local(const char *host);
 
 /** Return how many nodes before node @index (zero-based) run on the same machine. */
 size_t setup_place(const struct setup *setup, size_t index);
-
-#endif /* CLUSTER_SETUP_H */

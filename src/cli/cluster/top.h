@@ -6,8 +6,7 @@
  *
  * Threads: no shared state.
  */
-#ifndef CLUSTER_TOP_H
-#define CLUSTER_TOP_H
+#pragma once
 
 #include "cli/cluster/view.h"
 
@@ -16,5 +15,3 @@ void top_print(const struct diagnosis *top, FILE *out);
 
 /** Print the same data as one line of JSON. */
 void top_print_json(const struct diagnosis *top);
-
-#endif /* CLUSTER_TOP_H */

@@ -2,8 +2,7 @@
 /*
  * Helpers for the commands that print a cluster snapshot (admin/snapshot.h).
  */
-#ifndef CLUSTER_VIEW_H
-#define CLUSTER_VIEW_H
+#pragma once
 
 #include "admin/describe.h"
 #include "cli/common/session.h"
@@ -21,5 +20,3 @@ void view_report_wait(struct client *client, const char *what, uint64_t *due_ns)
 /** Print how many damaged or unexpected files have been set aside (quarantined), for each node and
  * for each of the @count partitions starting at @first. */
 void view_print_quarantine(const struct view *view, uint32_t first, uint32_t count);
-
-#endif /* CLUSTER_VIEW_H */

@@ -16,8 +16,7 @@
  *
  * Threads: no shared state.
  */
-#ifndef COMMON_ARGS_H
-#define COMMON_ARGS_H
+#pragma once
 
 #include <stdio.h>
 
@@ -173,5 +172,3 @@ void args_version(const struct args_command *command);
 
 /** Flush stdout and return @status. If writing failed, print an error and return 1. */
 int args_finish(const struct args_command *command, int status);
-
-#endif /* COMMON_ARGS_H */

@@ -4,8 +4,7 @@
  *
  * Each program prints its own scripts. The build runs the programs to produce the installed files.
  */
-#ifndef COMMON_COMPLETION_H
-#define COMMON_COMPLETION_H
+#pragma once
 
 #include "cli/common/args.h"
 
@@ -35,5 +34,3 @@ void completion_zsh_quote(const char *text, const char *escaped, FILE *out);
 /** Print the _arguments call for @command. @operands has one word for each operand, and the last
  * one repeats: "topic" or "group" for a name, "-f" for a file, "-d" for a directory. */
 void completion_zsh_arguments(const struct args_command *command, const char *operands, FILE *out);
-
-#endif /* COMMON_COMPLETION_H */

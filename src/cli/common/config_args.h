@@ -2,8 +2,7 @@
 /*
  * Loads a node's configuration for a command, from a file, the environment and --set options.
  */
-#ifndef COMMON_CONFIG_ARGS_H
-#define COMMON_CONFIG_ARGS_H
+#pragma once
 
 #include "cli/common/args.h"
 #include "server/load_config.h"
@@ -22,5 +21,3 @@ MUST_CHECK enum pyr_err config_args_load(const struct args_command *command,
 
 /** Print what an acknowledgement guarantees under @config. Warnings about @config go to stderr. */
 void config_args_describe(const struct config *config);
-
-#endif /* COMMON_CONFIG_ARGS_H */

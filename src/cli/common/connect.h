@@ -8,8 +8,7 @@
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
-#ifndef COMMON_CONNECT_H
-#define COMMON_CONNECT_H
+#pragma once
 
 #include "admin/snapshot.h"
 #include "cli/common/args.h"
@@ -87,5 +86,3 @@ void connect_add_hint(const struct client_profile *given, struct pyr_error *erro
 
 /** Return whether @error says that the cluster is waiting for nodes before its first start. */
 bool connect_is_not_formed(const struct pyr_error *error);
-
-#endif /* COMMON_CONNECT_H */

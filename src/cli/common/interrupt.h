@@ -6,8 +6,7 @@
  * Threads: the main thread calls interrupt_begin before starting other threads. A helper thread
  * waits for signals.
  */
-#ifndef COMMON_INTERRUPT_H
-#define COMMON_INTERRUPT_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -61,5 +60,3 @@ bool interrupt_is_requested(const struct interrupt *interrupt);
 /** Wait until @file (-1 for none) is readable, a signal arrives, or @timeout_ms passes (negative
  * for no limit). */
 void interrupt_wait(const struct interrupt *interrupt, int file, int timeout_ms);
-
-#endif /* COMMON_INTERRUPT_H */

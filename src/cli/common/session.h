@@ -7,8 +7,7 @@
  *
  * Threads: the main thread only.
  */
-#ifndef COMMON_SESSION_H
-#define COMMON_SESSION_H
+#pragma once
 
 #include "admin/diagnosis.h"
 #include "base/json.h"
@@ -81,5 +80,3 @@ MUST_CHECK enum pyr_err cli_get_metadata(struct cli_session *session,
 MUST_CHECK enum pyr_err cli_open_topic(struct cli_session *session,
                                        const char *name,
                                        struct pyr_error *reterr);
-
-#endif /* COMMON_SESSION_H */

@@ -5,8 +5,7 @@
  * The previous screen is restored on close. While the terminal is open, Ctrl-C arrives as a key,
  * and the caller must make sure that no signal ends the process before terminal_close.
  */
-#ifndef COMMON_TERMINAL_H
-#define COMMON_TERMINAL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdio.h>
@@ -52,5 +51,3 @@ bool terminal_read_password(const char *prompt,
 
 /** Return whether @out is a terminal that can redraw a line. */
 bool terminal_can_redraw(FILE *out);
-
-#endif /* COMMON_TERMINAL_H */

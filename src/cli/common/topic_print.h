@@ -2,8 +2,7 @@
 /*
  * Prints a topic's settings as text.
  */
-#ifndef COMMON_TOPIC_PRINT_H
-#define COMMON_TOPIC_PRINT_H
+#pragma once
 
 #include "admin/describe.h"
 
@@ -12,5 +11,3 @@ void topic_put_text(const struct wire_topic *topic);
 
 /** Print every setting of @topic as a line NAME=VALUE. */
 void topic_put_all_settings(const struct wire_topic *topic);
-
-#endif /* COMMON_TOPIC_PRINT_H */

@@ -3,8 +3,7 @@
  * The options and the output formats of `pyralog consume`, and its syntax for positions in a
  * partition, which other commands accept too.
  */
-#ifndef DATA_CONSUME_H
-#define DATA_CONSUME_H
+#pragma once
 
 #include "cli/common/session.h"
 
@@ -61,5 +60,3 @@ MUST_CHECK enum pyr_err format_check(const char *format, struct pyr_error *reter
 
 /** Report the deleted offsets that @batch describes. */
 void gap_print(const struct cli_session *session, const struct pyr_batch *batch);
-
-#endif /* DATA_CONSUME_H */

@@ -7,8 +7,7 @@
  *
  * Threads: single-threaded.
  */
-#ifndef DATA_PRODUCE_INPUT_H
-#define DATA_PRODUCE_INPUT_H
+#pragma once
 
 #include "cli/common/session.h"
 #include "io/io.h"
@@ -63,5 +62,3 @@ uint64_t input_throttle_ns(const struct input *input, int64_t rate);
 
 /** Update the progress line and sleep for @ns. */
 void input_sleep(struct input *input, uint64_t ns);
-
-#endif /* DATA_PRODUCE_INPUT_H */

@@ -2,8 +2,7 @@
 /*
  * Compares the replicas in two data directories.
  */
-#ifndef LOG_COMPARE_H
-#define LOG_COMPARE_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -22,5 +21,3 @@ MUST_CHECK enum pyr_err log_compare_keys(struct cursor *const *cursors,
                                          char *ret_finding,
                                          size_t finding_bytes,
                                          struct pyr_error *reterr);
-
-#endif /* LOG_COMPARE_H */

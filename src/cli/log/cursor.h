@@ -11,8 +11,7 @@
  * The cursor skips the rest of a segment that it cannot parse. segment/verify.h reports such
  * damage.
  */
-#ifndef LOG_CURSOR_H
-#define LOG_CURSOR_H
+#pragma once
 
 #include "cli/log/datadir.h"
 
@@ -62,5 +61,3 @@ bool cursor_next(struct cursor *cursor, struct cursor_batch *ret_batch);
 
 /** Close @cursor. A zeroed cursor is accepted. */
 void cursor_close(struct cursor *cursor);
-
-#endif /* LOG_CURSOR_H */

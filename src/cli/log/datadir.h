@@ -12,8 +12,7 @@
  *
  * Threads: blocks the calling thread. Memory: heap.
  */
-#ifndef LOG_DATADIR_H
-#define LOG_DATADIR_H
+#pragma once
 
 #include "partition/datadir/checkpoint_format.h"
 #include "partition/datadir/datadir.h"
@@ -184,5 +183,3 @@ MUST_CHECK enum pyr_err offline_log_verify(const struct offline *offline,
                                            const struct offline_log *log,
                                            struct segment_verify_result *ret_result,
                                            struct pyr_error *reterr);
-
-#endif /* LOG_DATADIR_H */

@@ -2,8 +2,7 @@
 /*
  * Internal declarations of `pyralog log dump`, which prints batches, records and WAL entries.
  */
-#ifndef LOG_DUMP_H
-#define LOG_DUMP_H
+#pragma once
 
 #include "cli/log/datadir.h"
 #include "record/batch.h"
@@ -49,5 +48,3 @@ MUST_CHECK enum pyr_err dump_records_decompress(uint8_t **memory,
 
 /** Print the column headings for @file. */
 void dump_heading(const struct dump *dump, const char *log, const char *file);
-
-#endif /* LOG_DUMP_H */

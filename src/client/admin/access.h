@@ -2,8 +2,7 @@
 /*
  * Reads and changes the users, quotas and ACLs of a cluster (security/access.h). All calls block.
  */
-#ifndef ADMIN_ACCESS_H
-#define ADMIN_ACCESS_H
+#pragma once
 
 #include "client/client.h"
 
@@ -22,5 +21,3 @@ MUST_CHECK enum pyr_err client_access_alter(struct client *client,
                                             const struct wire_access *entries,
                                             uint32_t count,
                                             struct pyr_error *reterr);
-
-#endif /* ADMIN_ACCESS_H */

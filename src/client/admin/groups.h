@@ -6,8 +6,7 @@
  * Listing queries every coordinator. All functions are thread-safe and block. Each result is a
  * single malloc allocation.
  */
-#ifndef ADMIN_GROUPS_H
-#define ADMIN_GROUPS_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -27,5 +26,3 @@ MUST_CHECK enum pyr_err client_group_reset(struct client *client,
                                            const char *name,
                                            const struct client_group_offsets *targets,
                                            struct pyr_error *reterr);
-
-#endif /* ADMIN_GROUPS_H */

@@ -3,8 +3,7 @@
  * Replica status, partition reassignment and leadership transfer. All functions are thread-safe and
  * block.
  */
-#ifndef ADMIN_REPLICAS_H
-#define ADMIN_REPLICAS_H
+#pragma once
 
 #include "client/client.h"
 
@@ -28,5 +27,3 @@ MUST_CHECK enum pyr_err client_transfer_leadership(struct client *client,
                                                    struct node_id leader,
                                                    struct node_id node,
                                                    struct pyr_error *reterr);
-
-#endif /* ADMIN_REPLICAS_H */

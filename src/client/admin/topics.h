@@ -3,8 +3,7 @@
  * Creates and alters topics, for the public API, the CLI and the HTTP API. The functions are
  * thread-safe, and block.
  */
-#ifndef ADMIN_TOPICS_H
-#define ADMIN_TOPICS_H
+#pragma once
 
 #include "client/client.h"
 #include "wire/topic_fields.h"
@@ -52,5 +51,3 @@ MUST_CHECK enum pyr_err client_topic_create(struct client *client,
 MUST_CHECK enum pyr_err client_topic_alter(struct client *client,
                                            const struct client_topic_change *change,
                                            struct pyr_error *reterr);
-
-#endif /* ADMIN_TOPICS_H */

@@ -16,8 +16,7 @@
  *   ASG-1  each partition of a subscribed topic has exactly one owner, which subscribes to that
  *          topic
  */
-#ifndef CONSUMER_ASSIGNORS_H
-#define CONSUMER_ASSIGNORS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -58,5 +57,3 @@ void assign_round_robin(struct assign *assign);
 
 /** Balance the assignment while moving as few partitions as possible. */
 void assign_sticky(struct assign *assign);
-
-#endif /* CONSUMER_ASSIGNORS_H */

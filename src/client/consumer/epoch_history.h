@@ -12,8 +12,7 @@
  * eliminates at least one epoch, and one is usually enough. Only the newest epochs are kept, so
  * truncation of older reads is not detected. Not thread-safe.
  */
-#ifndef CONSUMER_EPOCH_HISTORY_H
-#define CONSUMER_EPOCH_HISTORY_H
+#pragma once
 
 #include <stdint.h>
 
@@ -42,5 +41,3 @@ int64_t epoch_history_truncate(struct epoch_history *epoch_history,
                                int64_t offset,
                                int32_t epoch,
                                int64_t end);
-
-#endif /* CONSUMER_EPOCH_HISTORY_H */

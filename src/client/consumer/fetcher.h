@@ -12,8 +12,7 @@
  *
  * One thread at a time may use a reader. It holds at most two responses and one decompressed batch.
  */
-#ifndef CONSUMER_FETCHER_H
-#define CONSUMER_FETCHER_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -146,5 +145,3 @@ int64_t client_reader_start(const struct client_reader *reader);
 
 /** Return the high watermark from the last response, or -1. */
 int64_t client_reader_committed(const struct client_reader *reader);
-
-#endif /* CONSUMER_FETCHER_H */

@@ -2,8 +2,7 @@
 /*
  * State of a consumer group member, shared by group_member.c, group_rebalance.c and group_commit.c.
  */
-#ifndef CONSUMER_GROUP_INTERNAL_H
-#define CONSUMER_GROUP_INTERNAL_H
+#pragma once
 
 #include "client/consumer/group_leader.h"
 #include "client/consumer/group_member.h"
@@ -94,5 +93,3 @@ MUST_CHECK enum pyr_err group_fetch_offsets(struct client_group *group,
                                             struct client_assignment *assignments,
                                             uint32_t count,
                                             struct pyr_error *reterr);
-
-#endif /* CONSUMER_GROUP_INTERNAL_H */

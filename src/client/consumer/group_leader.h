@@ -6,8 +6,7 @@
  * Members may subscribe to different topics. A topic that does not exist counts as having no
  * partitions. Thread-safe; blocks for the metadata of topics that are not open yet.
  */
-#ifndef CONSUMER_GROUP_LEADER_H
-#define CONSUMER_GROUP_LEADER_H
+#pragma once
 
 #include "client/client.h"
 
@@ -31,5 +30,3 @@ MUST_CHECK enum pyr_err group_assignments_compute(struct client *client,
 
 /** Free the contents of @group_assignments, which may be zeroed. */
 void group_assignments_free(struct client *client, struct group_assignments *group_assignments);
-
-#endif /* CONSUMER_GROUP_LEADER_H */

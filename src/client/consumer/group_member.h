@@ -27,8 +27,7 @@
  *
  * One thread at a time may use a member. See src/group/README.md for the coordinator.
  */
-#ifndef CONSUMER_GROUP_MEMBER_H
-#define CONSUMER_GROUP_MEMBER_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -162,5 +161,3 @@ MUST_CHECK enum pyr_err client_find_coordinator(struct client *client,
                                                 uint32_t timeout_ms,
                                                 struct client_coordinator *ret_coordinator,
                                                 struct pyr_error *reterr);
-
-#endif /* CONSUMER_GROUP_MEMBER_H */

@@ -2,8 +2,7 @@
 /*
  * State of a pyr_consumer, shared by consumer.c, poll.c and consumer_group.c.
  */
-#ifndef CONSUMER_INTERNAL_H
-#define CONSUMER_INTERNAL_H
+#pragma once
 
 #include <pthread.h>
 
@@ -110,5 +109,3 @@ MUST_CHECK enum pyr_err consumer_group_commit_start_offset(struct pyr_consumer *
 
 /** Leave the group of @consumer, if it is in one. */
 void consumer_group_close(struct pyr_consumer *consumer);
-
-#endif /* CONSUMER_INTERNAL_H */

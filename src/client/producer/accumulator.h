@@ -19,8 +19,7 @@
  * and is never held during callbacks. Memory is bounded by options.memory_bytes_max, plus one entry
  * per callback.
  */
-#ifndef PRODUCER_ACCUMULATOR_H
-#define PRODUCER_ACCUMULATOR_H
+#pragma once
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -139,5 +138,3 @@ void accumulator_flush(struct pyr_producer *producer);
 
 /** Run the producer's timer: report failed batches and send those whose linger has expired. */
 void accumulator_on_timer(struct client_timer *timer);
-
-#endif /* PRODUCER_ACCUMULATOR_H */

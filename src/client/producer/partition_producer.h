@@ -18,8 +18,7 @@
  *
  * All functions are thread-safe. Batch memory counts against the client's limit.
  */
-#ifndef PRODUCER_PARTITION_PRODUCER_H
-#define PRODUCER_PARTITION_PRODUCER_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -117,5 +116,3 @@ MUST_CHECK enum pyr_err client_produce(struct client_producer *producer,
                                        struct client_batch *batch,
                                        struct pyr_receipt *ret_receipt,
                                        struct pyr_error *reterr);
-
-#endif /* PRODUCER_PARTITION_PRODUCER_H */

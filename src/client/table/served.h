@@ -17,8 +17,7 @@
  *   CLI-5  a read through a table handle sees every version that the handle has written or seen
  *          before
  */
-#ifndef TABLE_SERVED_H
-#define TABLE_SERVED_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -205,5 +204,3 @@ MUST_CHECK enum pyr_err served_watch_next(struct served_watch *watch,
                                           struct pyr_record *ret_change,
                                           uint32_t *ret_partition,
                                           struct pyr_error *reterr);
-
-#endif /* TABLE_SERVED_H */

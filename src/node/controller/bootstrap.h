@@ -48,8 +48,7 @@
  *
  * Threads: shard 0's thread only. See docs/internals/node.md.
  */
-#ifndef CONTROLLER_BOOTSTRAP_H
-#define CONTROLLER_BOOTSTRAP_H
+#pragma once
 
 #include "node/internal.h"
 
@@ -84,5 +83,3 @@ struct pyr_error bootstrap_pending_error(const struct broker_shard *shard);
 /** Handle a BOOTSTRAP, BOOTSTRAP_RESPONSE or BOOTSTRAP_DONE message. Blocks while writing the
  * identity file. */
 void bootstrap_on_message(struct bootstrap *bootstrap, const struct wire_message *message);
-
-#endif /* CONTROLLER_BOOTSTRAP_H */

@@ -22,8 +22,7 @@
  *
  * Threads: shard 0's thread only.
  */
-#ifndef CONTROLLER_FORWARDER_H
-#define CONTROLLER_FORWARDER_H
+#pragma once
 
 #include "node/internal.h"
 
@@ -51,5 +50,3 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end);
 
 /** Fail all waiting operations, because the node is stopping. */
 void forwarder_fail_all(struct broker_shard *broker);
-
-#endif /* CONTROLLER_FORWARDER_H */

@@ -16,8 +16,7 @@
  *
  * Threads: shard 0's thread only.
  */
-#ifndef CONTROLLER_METADATA_MANAGER_H
-#define CONTROLLER_METADATA_MANAGER_H
+#pragma once
 
 #include "metadata/decommission.h"
 #include "metadata/nodes.h"
@@ -183,5 +182,3 @@ void topic_op_set_result(struct topic_op *op, const struct cluster_topic *topic)
 
 /** Advance the controller. */
 void controller_step(struct metadata_manager *manager);
-
-#endif /* CONTROLLER_METADATA_MANAGER_H */

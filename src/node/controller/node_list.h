@@ -13,8 +13,7 @@
  *
  * Threads: shard 0's thread only.
  */
-#ifndef CONTROLLER_NODE_LIST_H
-#define CONTROLLER_NODE_LIST_H
+#pragma once
 
 #include "metadata/topics.h"
 #include "node/internal.h"
@@ -55,5 +54,3 @@ controller_op_fn node_list_decommission;
 MUST_CHECK enum pyr_err node_list_remove_drained(struct metadata_manager *manager,
                                                  const struct controller_ctx *ctx,
                                                  struct pyr_error *reterr);
-
-#endif /* CONTROLLER_NODE_LIST_H */

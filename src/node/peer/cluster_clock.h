@@ -7,8 +7,7 @@
  * node's monotonic clock, so a later jump of the local wall clock cannot pass for the agreed time.
  * Shard 0 compares the clocks, and publishes the result with the cluster metadata.
  */
-#ifndef PEER_CLUSTER_CLOCK_H
-#define PEER_CLUSTER_CLOCK_H
+#pragma once
 
 #include "node/broker_shard.h"
 
@@ -26,5 +25,3 @@ void cluster_clock_on_peer(struct broker_shard *broker, struct peer *peer, int64
 /** Compare the clocks if that is due, pass the result to the shard's logs, and log a warning when
  * their retention is delayed. */
 void cluster_clock_step(struct broker_shard *broker);
-
-#endif /* PEER_CLUSTER_CLOCK_H */

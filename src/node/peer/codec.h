@@ -9,8 +9,7 @@
  *
  * The functions are pure, and their results point into their arguments.
  */
-#ifndef PEER_CODEC_H
-#define PEER_CODEC_H
+#pragma once
 
 #include "partition/replica/replica.h"
 #include "wire/messages.h"
@@ -22,5 +21,3 @@ void peer_msg_to_wire(const struct peer_msg *msg, struct wire_message *ret_messa
 /** Convert @message to @ret_msg. Return false if it is not a valid replication message. The
  * sender and the batches are checked later, by replica_receive. */
 bool peer_msg_from_wire(const struct wire_message *message, struct peer_msg *ret_msg);
-
-#endif /* PEER_CODEC_H */

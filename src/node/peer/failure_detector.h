@@ -11,8 +11,7 @@
  *
  * Threads: one owner. The caller passes in the time.
  */
-#ifndef PEER_FAILURE_DETECTOR_H
-#define PEER_FAILURE_DETECTOR_H
+#pragma once
 
 #include <stdint.h>
 
@@ -33,5 +32,3 @@ void failure_detector_poll(struct failure_detector *detector, uint64_t now_ns);
 
 /** Return how long the peer has been silent at @now_ns, excluding local stalls. */
 uint64_t failure_detector_silence_ns(const struct failure_detector *detector, uint64_t now_ns);
-
-#endif /* PEER_FAILURE_DETECTOR_H */

@@ -30,8 +30,7 @@
  *
  * Threads: the shard's thread only. Memory: one list entry per log in each direction.
  */
-#ifndef PEER_HEARTBEAT_H
-#define PEER_HEARTBEAT_H
+#pragma once
 
 #include "node/internal.h"
 #include "node/peer/failure_detector.h"
@@ -100,5 +99,3 @@ bool peer_refuses_connections(const struct broker_shard *broker, struct node_id 
 /** Return whether heartbeats are arriving within the timeout from every shard of @peer with which
  * this shard shares a log or, if there is none, whether the node is up. */
 bool peer_is_alive(const struct peer *peer);
-
-#endif /* PEER_HEARTBEAT_H */

@@ -39,8 +39,7 @@
  *
  * Threads: the shard's thread only. Memory: up to SHARD_PARTITIONS_MAX rows.
  */
-#ifndef PEER_HEARTBEAT_LIST_H
-#define PEER_HEARTBEAT_LIST_H
+#pragma once
 
 #include "base/log_id.h"
 #include "kv/skiplist.h"
@@ -215,5 +214,3 @@ bool heartbeats_in_is_empty(const struct heartbeats_in *in);
 bool heartbeats_in_heard(const struct heartbeats_in *in,
                          const struct log_id *log,
                          struct heartbeats_heard *ret_heard);
-
-#endif /* PEER_HEARTBEAT_LIST_H */

@@ -35,8 +35,7 @@
  * Threads: the table belongs to shard 0. The functions that take a hosted partition run on its
  * shard. Memory: at most LEADER_TABLE_BYTES_MAX.
  */
-#ifndef PEER_LEADERS_H
-#define PEER_LEADERS_H
+#pragma once
 
 #include "node/broker_shard.h"
 #include "node/service/metadata_view.h"
@@ -115,5 +114,3 @@ void in_sync_close(struct hosted_partition *hosted);
 
 /** Update the in-sync replicas of the partitions that @broker leads, if that is due. */
 void in_sync_step(struct broker_shard *broker);
-
-#endif /* PEER_LEADERS_H */

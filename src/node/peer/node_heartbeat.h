@@ -16,8 +16,7 @@
  *
  * Threads: any shard; the outbox is lock-free. Memory: the parts of one heartbeat interval.
  */
-#ifndef PEER_NODE_HEARTBEAT_H
-#define PEER_NODE_HEARTBEAT_H
+#pragma once
 
 #include "node/internal.h"
 
@@ -50,5 +49,3 @@ MUST_CHECK enum pyr_err node_heartbeat_split(struct bytes frame,
                                                              struct bytes part),
                                              void *ctx,
                                              struct pyr_error *reterr);
-
-#endif /* PEER_NODE_HEARTBEAT_H */

@@ -4,8 +4,7 @@
  * has no cache space, the message and those after it wait in a bounded queue. Overflow is dropped,
  * which the protocol tolerates.
  */
-#ifndef PEER_RPC_H
-#define PEER_RPC_H
+#pragma once
 
 #include "node/hosted_partition.h"
 #include "wire/messages.h"
@@ -29,5 +28,3 @@ void rpc_retry_deferred(struct hosted_partition *hosted);
 
 /** Drop the replication messages that are waiting for cache space. */
 void rpc_drop_deferred(struct hosted_partition *hosted);
-
-#endif /* PEER_RPC_H */

@@ -16,8 +16,7 @@
  *
  * Threads: the session's shard, unless noted.
  */
-#ifndef SERVICE_ACCESS_OPS_H
-#define SERVICE_ACCESS_OPS_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -149,5 +148,3 @@ bool session_has_quotas(const struct session *session);
 
 /** Return for how long the server must not read from the client of @session, or 0. */
 uint32_t session_throttle_ms(const struct session *session);
-
-#endif /* SERVICE_ACCESS_OPS_H */

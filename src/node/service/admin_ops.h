@@ -4,8 +4,7 @@
  * topics, replica assignments and nodes. Any node accepts a struct topic_op and forwards it there;
  * see controller/forwarder.h. See service.h for the life cycle of an operation.
  */
-#ifndef SERVICE_ADMIN_OPS_H
-#define SERVICE_ADMIN_OPS_H
+#pragma once
 
 #include "metadata/topics.h"
 #include "node/service/service.h"
@@ -61,5 +60,3 @@ struct metadata_op {
     struct op op;
     void (*read)(struct metadata_op *op, struct broker_shard *broker); /* May set op.status. */
 };
-
-#endif /* SERVICE_ADMIN_OPS_H */

@@ -10,8 +10,7 @@
  * Further reads wait in the backlog, a set of queues that are served round-robin. Each client
  * session is hashed to one queue, so a client that floods the shard mostly delays its own requests.
  */
-#ifndef SERVICE_BACKLOG_H
-#define SERVICE_BACKLOG_H
+#pragma once
 
 #include "node/service/op.h"
 
@@ -42,5 +41,3 @@ void backlog_refuse(struct broker_shard *broker, struct op *op);
 
 /** Fail the requests in the backlog and the waiting timestamp lookups, because the shard closes. */
 void backlog_close(struct broker_shard *broker);
-
-#endif /* SERVICE_BACKLOG_H */

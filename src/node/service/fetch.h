@@ -9,8 +9,7 @@
  * records, or no memory for them, the fetch waits until that changes or it times out. A fetch that
  * hits corruption waits briefly for a repair from another replica.
  */
-#ifndef SERVICE_FETCH_H
-#define SERVICE_FETCH_H
+#pragma once
 
 #include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
@@ -38,5 +37,3 @@ bool fetch_poll(struct hosted_partition *hosted);
 
 /** Fail all parked fetches with @error. */
 void fetch_drop(struct hosted_partition *hosted, const struct pyr_error *error);
-
-#endif /* SERVICE_FETCH_H */

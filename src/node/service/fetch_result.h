@@ -18,8 +18,7 @@
  *
  * Threads: the partition's shard. Any thread may read the buffers.
  */
-#ifndef SERVICE_FETCH_RESULT_H
-#define SERVICE_FETCH_RESULT_H
+#pragma once
 
 #include "node/service/partition_ops.h"
 #include "partition/log/reader.h"
@@ -79,5 +78,3 @@ struct fetch_result *fetch_result_reserve(struct broker_shard *broker,
 
 /** Free @result. Its partition may have been closed. */
 void fetch_result_free(struct broker_shard *broker, struct fetch_result *result);
-
-#endif /* SERVICE_FETCH_RESULT_H */

@@ -13,8 +13,7 @@
  *
  * Threads: the shard's thread only. See src/group/README.md.
  */
-#ifndef SERVICE_GROUP_HOST_H
-#define SERVICE_GROUP_HOST_H
+#pragma once
 
 #include "group/offsets.h"
 #include "node/applier.h"
@@ -120,5 +119,3 @@ bool groups_describe(struct groups *groups, struct group_op *op);
 
 /** Delete a group that has no members, and its offsets. */
 bool groups_delete(struct groups *groups, struct group_op *op);
-
-#endif /* SERVICE_GROUP_HOST_H */

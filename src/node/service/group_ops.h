@@ -4,8 +4,7 @@
  * `op.shard_key` name the partition of `__offsets` that stores the group, and only the leader of
  * that partition serves them. See service.h for the life cycle of an operation.
  */
-#ifndef SERVICE_GROUP_OPS_H
-#define SERVICE_GROUP_OPS_H
+#pragma once
 
 #include "group/coordinator.h"
 #include "group/offsets.h"
@@ -61,5 +60,3 @@ struct group_op {
     struct group_wait wait;
     struct replica_response response; /* Tracks the append of this request's records. */
 };
-
-#endif /* SERVICE_GROUP_OPS_H */

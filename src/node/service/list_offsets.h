@@ -11,8 +11,7 @@
  * The largest timestamp is found by bisection, with one such search for each guess. The maximum
  * that a segment's index stores would not do, because its record may have been deleted.
  */
-#ifndef SERVICE_LIST_OFFSETS_H
-#define SERVICE_LIST_OFFSETS_H
+#pragma once
 
 #include "kv/time_search.h"
 #include "node/hosted_partition.h"
@@ -36,5 +35,3 @@ void list_offsets_start(struct hosted_partition *hosted, struct op *op);
 /** Return the newest epoch of the log that is not above @epoch, and the record offset at which it
  * ends. */
 struct epoch_end hosted_epoch_end(const struct hosted_partition *hosted, int32_t epoch);
-
-#endif /* SERVICE_LIST_OFFSETS_H */

@@ -9,8 +9,7 @@
  * Hashing a PLAIN password takes a job of about 20 ms. The logins of an address take turns, and the
  * shard remembers recent results, so that many clients with the same password cost one job.
  */
-#ifndef SERVICE_LOGIN_H
-#define SERVICE_LOGIN_H
+#pragma once
 
 #include "node/service/op.h"
 
@@ -28,5 +27,3 @@ struct login_bucket {
 
 /** Run OP_LOGIN. */
 void login_start(struct broker_shard *broker, struct op *op);
-
-#endif /* SERVICE_LOGIN_H */

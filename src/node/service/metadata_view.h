@@ -21,8 +21,7 @@
  *
  * Threads: any shard.
  */
-#ifndef SERVICE_METADATA_VIEW_H
-#define SERVICE_METADATA_VIEW_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -139,5 +138,3 @@ const struct cluster_node *view_node(const struct metadata_view *view, struct no
 
 /** Return whether @id is this node or a node that it has recently heard from. */
 bool view_node_is_alive(const struct metadata_view *view, struct node_id id);
-
-#endif /* SERVICE_METADATA_VIEW_H */

@@ -3,8 +3,7 @@
  * The life of an operation inside the node: its rules, authorization, queuing and completion.
  * Front ends use service.h instead.
  */
-#ifndef SERVICE_OP_H
-#define SERVICE_OP_H
+#pragma once
 
 #include "node/service/access_ops.h"
 
@@ -132,5 +131,3 @@ struct bytes session_host(const struct session *session);
 
 /** Run OP_ACCESS_LIST. */
 void access_list_start(struct broker_shard *broker, struct op *op);
-
-#endif /* SERVICE_OP_H */

@@ -3,8 +3,7 @@
  * The service operations that write and read partitions. See service.h for the life cycle of an
  * operation.
  */
-#ifndef SERVICE_PARTITION_OPS_H
-#define SERVICE_PARTITION_OPS_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -163,5 +162,3 @@ struct find_offset_op {
      * epoch query returns -1 if the requested epoch is newer than the current one. */
     struct record_offset offset;
 };
-
-#endif /* SERVICE_PARTITION_OPS_H */

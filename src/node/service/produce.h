@@ -7,8 +7,7 @@
  * commit. A request that times out in the first queue was not appended. One that times out in the
  * second gets STATUS_TIMEOUT and may still commit; an idempotent producer can safely resend it.
  */
-#ifndef SERVICE_PRODUCE_H
-#define SERVICE_PRODUCE_H
+#pragma once
 
 #include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
@@ -36,5 +35,3 @@ bool produce_poll(struct hosted_partition *hosted);
 
 /** Respond to all appended but uncommitted requests that their outcome is unknown. */
 void produce_abandon(struct hosted_partition *hosted);
-
-#endif /* SERVICE_PRODUCE_H */

@@ -10,8 +10,7 @@
  * shard therefore echoes every cancellation, and a canceled operation completes only when both its
  * result and the echo have arrived. No shard can thus see a freed operation.
  */
-#ifndef SERVICE_ROUTING_H
-#define SERVICE_ROUTING_H
+#pragma once
 
 #include "node/service/login.h"
 
@@ -57,5 +56,3 @@ void routing_step(struct broker_shard *broker);
 
 /** Return when routing_step must run next, or UINT64_MAX. */
 uint64_t routing_deadline_ns(const struct broker_shard *broker);
-
-#endif /* SERVICE_ROUTING_H */

@@ -22,8 +22,7 @@
  * Threads: call these functions on the session's shard. Between service_submit and `done`, the
  * operation and everything it points to belong to the service.
  */
-#ifndef SERVICE_SERVICE_H
-#define SERVICE_SERVICE_H
+#pragma once
 
 #include "base/list.h"
 #include "base/log_id.h"
@@ -184,5 +183,3 @@ struct op *service_op_create(struct broker_shard *broker);
 
 /** Release @op and return it to its pool. */
 void service_op_destroy(struct op *op);
-
-#endif /* SERVICE_SERVICE_H */

@@ -4,8 +4,7 @@
  *
  * Threads: the shard's thread.
  */
-#ifndef SERVICE_SETTINGS_H
-#define SERVICE_SETTINGS_H
+#pragma once
 
 #include "metadata/cluster_config.h"
 #include "node/service/service.h"
@@ -21,5 +20,3 @@ void service_apply_settings(struct broker_shard *broker);
 
 /** Run OP_CONFIG_LIST. */
 void settings_list_start(struct broker_shard *broker, struct op *op);
-
-#endif /* SERVICE_SETTINGS_H */

@@ -24,8 +24,7 @@
  *
  * Threads: the shard's thread only.
  */
-#ifndef SERVICE_TABLE_HOST_H
-#define SERVICE_TABLE_HOST_H
+#pragma once
 
 #include "kv/engine.h"
 #include "kv/values.h"
@@ -204,5 +203,3 @@ void table_write_complete(struct hosted_partition *hosted,
 
 /** If this node leads @table and it is time, append tombstones for some expired keys. */
 void table_sweep(struct table_host *table);
-
-#endif /* SERVICE_TABLE_HOST_H */

@@ -13,8 +13,7 @@
  * Reference: A. Choudhury and E. Hahne, "Dynamic queue length thresholds for shared-memory packet
  * switches", 1998.
  */
-#ifndef SERVICE_TABLE_MEMORY_H
-#define SERVICE_TABLE_MEMORY_H
+#pragma once
 
 #include "kv/table.h"
 
@@ -60,5 +59,3 @@ MUST_CHECK enum pyr_err table_memory_limit_change(const struct table_memory *mem
 
 /** Let @keys grow for changes that cannot be refused (TBL-5). */
 void table_memory_lift_limit(const struct table_memory *memory, struct kv_table *keys);
-
-#endif /* SERVICE_TABLE_MEMORY_H */

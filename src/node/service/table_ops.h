@@ -4,8 +4,7 @@
  * and results are the structs of its messages, which wire/messages.def documents. See service.h for
  * the life cycle of an operation.
  */
-#ifndef SERVICE_TABLE_OPS_H
-#define SERVICE_TABLE_OPS_H
+#pragma once
 
 #include "node/service/partition_ops.h"
 #include "wire/messages.h"
@@ -74,5 +73,3 @@ static inline bool op_has_records(const struct op *op)
 {
     return op->kind == OP_PRODUCE || op->kind == OP_TABLE_WRITE;
 }
-
-#endif /* SERVICE_TABLE_OPS_H */

@@ -6,8 +6,7 @@
  * that the shard has read anyway. The shard that runs an operation decides whether to sample it;
  * the session's shard reports it once the response has been sent.
  */
-#ifndef SERVICE_TRACING_H
-#define SERVICE_TRACING_H
+#pragma once
 
 #include "base/prng.h"
 #include "node/hosted_partition.h"
@@ -54,5 +53,3 @@ void tracing_on_complete(struct broker_shard *broker, struct op *op);
 
 /** Report @op, whose response has been sent, if it was slow or is sampled. */
 void tracing_on_release(struct op *op);
-
-#endif /* SERVICE_TRACING_H */

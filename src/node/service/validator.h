@@ -12,8 +12,7 @@
  *
  * Only the first request in a partition's queue is validated, so appends keep their order.
  */
-#ifndef SERVICE_VALIDATOR_H
-#define SERVICE_VALIDATOR_H
+#pragma once
 
 #include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
@@ -57,5 +56,3 @@ enum status validator_status(enum pyr_err err);
  * step to validate produced batches. If a batch that exceeded this limit is waiting, starts a
  * background job to validate it. */
 void validator_step(struct broker_shard *broker);
-
-#endif /* SERVICE_VALIDATOR_H */

@@ -12,8 +12,7 @@
  *
  * Threads: shard 0, unless a function says otherwise.
  */
-#ifndef SERVICE_VIEW_PUBLISHER_H
-#define SERVICE_VIEW_PUBLISHER_H
+#pragma once
 
 #include "node/service/metadata_view.h"
 
@@ -53,5 +52,3 @@ bool view_publish(struct broker_shard *broker, bool is_complete);
 /** Store the leader and in-sync replicas from @report in the cluster metadata that all shards read.
  * Does nothing if that metadata does not list the partition. */
 void view_set_leader(struct broker_shard *broker, const struct leader_report *report);
-
-#endif /* SERVICE_VIEW_PUBLISHER_H */

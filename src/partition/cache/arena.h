@@ -29,8 +29,7 @@
  * Threads: the shard's thread; a prefault job touches only its own block. Block descriptors are
  * embedded in the arena, so allocating and freeing a block never calls the heap.
  */
-#ifndef CACHE_ARENA_H
-#define CACHE_ARENA_H
+#pragma once
 
 #include "base/list.h"
 #include "io/io.h"
@@ -114,5 +113,3 @@ static inline uint64_t arena_free_bytes(const struct arenas *arenas)
 {
     return arenas->bytes - arenas->bytes_used;
 }
-
-#endif /* CACHE_ARENA_H */

@@ -42,8 +42,7 @@
  *
  * Threads: the shard's thread. Any thread that holds a reference may read committed bytes.
  */
-#ifndef CACHE_CACHE_H
-#define CACHE_CACHE_H
+#pragma once
 
 #include <stdatomic.h>
 
@@ -253,5 +252,3 @@ void cache_chunk_acquire(struct cache_chunk *chunk);
 
 /** Release a reference to @chunk. Call only on the shard's thread. */
 void cache_chunk_release(struct cache_chunk *chunk);
-
-#endif /* CACHE_CACHE_H */

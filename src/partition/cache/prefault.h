@@ -13,8 +13,7 @@
  *
  * Threads: the shard's thread; the job touches only the memory set aside for it.
  */
-#ifndef CACHE_PREFAULT_H
-#define CACHE_PREFAULT_H
+#pragma once
 
 #include "partition/cache/cache.h"
 
@@ -34,5 +33,3 @@ void prefault_step(struct prefault *prefault);
 
 /** Wait for the running job, if any. Accepts a zeroed @prefault. */
 void prefault_wait(struct prefault *prefault);
-
-#endif /* CACHE_PREFAULT_H */

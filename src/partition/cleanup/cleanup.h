@@ -4,8 +4,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef CLEANUP_CLEANUP_H
-#define CLEANUP_CLEANUP_H
+#pragma once
 
 #include "partition/log/partition.h"
 #include "partition/shard/shard.h"
@@ -32,5 +31,3 @@ uint32_t shard_retention_delayed_count(const struct shard *shard);
 
 /** For the next few seconds, compact every log that has new records, to free disk space. */
 void shard_hurry_compaction(struct shard *shard);
-
-#endif /* CLEANUP_CLEANUP_H */

@@ -4,8 +4,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef CLEANUP_INTERNAL_H
-#define CLEANUP_INTERNAL_H
+#pragma once
 
 #include "partition/cleanup/cleanup.h"
 #include "partition/shard/internal.h"
@@ -50,5 +49,3 @@ void compaction_on_rate_change(struct shard *shard);
 
 /** End any pause that the previous rate limit of the scrub has imposed. */
 void scrub_on_rate_change(struct shard *shard);
-
-#endif /* CLEANUP_INTERNAL_H */

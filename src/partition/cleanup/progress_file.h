@@ -22,8 +22,7 @@
  *
  * Threads: the shard's thread; write_file runs on the thread pool.
  */
-#ifndef CLEANUP_PROGRESS_FILE_H
-#define CLEANUP_PROGRESS_FILE_H
+#pragma once
 
 #include "base/limits.h"
 #include "base/log_id.h"
@@ -49,5 +48,3 @@ MUST_CHECK enum pyr_err progress_file_remove(const struct shard *shard, struct p
 
 /** Record that progress_file_remove() has succeeded. */
 void progress_file_on_removed(struct shard *shard);
-
-#endif /* CLEANUP_PROGRESS_FILE_H */

@@ -25,8 +25,7 @@
  *
  * Threads: the shard's thread; trash_remove_run runs on the thread pool.
  */
-#ifndef CLEANUP_TRASH_H
-#define CLEANUP_TRASH_H
+#pragma once
 
 #include "io/io.h"
 #include "partition/datadir/checkpoint_format.h"
@@ -121,5 +120,3 @@ bool deleted_has(const struct shard *shard, const struct log_id *id);
 /** Start removing the directory of one deleted log, if any has been kept for its full grace
  * period. */
 void shard_deleted_step(struct shard *shard);
-
-#endif /* CLEANUP_TRASH_H */

@@ -46,8 +46,7 @@
  *
  * All functions are pure. See docs/reference/formats/checkpoint.md.
  */
-#ifndef DATADIR_CHECKPOINT_FORMAT_H
-#define DATADIR_CHECKPOINT_FORMAT_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/err.h"
@@ -128,5 +127,3 @@ MUST_CHECK enum pyr_err checkpoint_entry_decode(struct bytes body,
                                                 size_t *position,
                                                 struct log_state *ret_state,
                                                 struct pyr_error *reterr);
-
-#endif /* DATADIR_CHECKPOINT_FORMAT_H */

@@ -26,8 +26,7 @@
  *
  * Threads: the opening thread. See docs/reference/formats/datadir.md.
  */
-#ifndef DATADIR_DATADIR_H
-#define DATADIR_DATADIR_H
+#pragma once
 
 #include "base/limits.h"
 #include "io/io.h"
@@ -125,5 +124,3 @@ void dir_id_format(const uint8_t *id, char *ret_text);
 
 /** Parse @text, which may be NULL. Returns false if it is not an id. */
 bool dir_id_parse(const char *text, uint8_t *ret_id);
-
-#endif /* DATADIR_DATADIR_H */

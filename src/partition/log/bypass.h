@@ -24,8 +24,7 @@
  *   PAR-13  While a bypass or its truncation is not durable, only durable batches are flushed,
  *           and not the newest of those, whose last block the bypass may be writing.
  */
-#ifndef LOG_BYPASS_H
-#define LOG_BYPASS_H
+#pragma once
 
 #include "wal/wal.h"
 
@@ -61,5 +60,3 @@ MUST_CHECK enum pyr_err bypass_read(struct io *io,
                                     int64_t offset,
                                     struct bypass_read *ret_read,
                                     struct pyr_error *reterr);
-
-#endif /* LOG_BYPASS_H */

@@ -4,8 +4,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef LOG_INTERNAL_H
-#define LOG_INTERNAL_H
+#pragma once
 
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
@@ -117,5 +116,3 @@ void cleaned_on_reset(struct partition *partition);
 
 /** Set the compaction progress after segments were replaced or dropped. */
 void cleaned_on_install(struct partition *partition, int64_t cleaned_to, int64_t purged_to);
-
-#endif /* LOG_INTERNAL_H */

@@ -25,8 +25,7 @@
  * Threads: only the thread that owns the shard. See
  * docs/internals/decisions/0021-record-offsets.md.
  */
-#ifndef LOG_OFFSETS_H
-#define LOG_OFFSETS_H
+#pragma once
 
 #include "partition/shard/partition.h"
 
@@ -57,5 +56,3 @@ struct record_offset partition_record_offset(const struct partition *partition, 
  * in the record's segment, at or before the record.
  */
 int64_t partition_raw_floor(const struct partition *partition, struct record_offset record_offset);
-
-#endif /* LOG_OFFSETS_H */

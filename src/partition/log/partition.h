@@ -32,8 +32,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef LOG_PARTITION_H
-#define LOG_PARTITION_H
+#pragma once
 
 #include "partition/log/offsets.h"
 #include "partition/shard/shard.h"
@@ -257,5 +256,3 @@ void partition_purge_below(struct partition *partition, int64_t offset);
 /** Allow compaction to drop records without a key below @offset. The setting lasts until the
  * partition is closed. */
 void partition_drop_keyless(struct partition *partition, int64_t offset);
-
-#endif /* LOG_PARTITION_H */

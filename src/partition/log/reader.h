@@ -15,8 +15,7 @@
  *
  * Threads: one at a time per reader.
  */
-#ifndef LOG_READER_H
-#define LOG_READER_H
+#pragma once
 
 #include "io/full_io.h"
 #include "io/loop.h"
@@ -72,5 +71,3 @@ void log_read_start(struct log_read *read, struct io_loop *loop);
  * faster than a round trip to the job pool. Does not call done(). If this returns false, call
  * log_read_start. */
 bool log_read_try_inline(struct log_read *read);
-
-#endif /* LOG_READER_H */

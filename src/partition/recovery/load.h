@@ -19,8 +19,7 @@
  *
  * Threads: the shard's thread; log_load_run runs on the thread pool.
  */
-#ifndef RECOVERY_LOAD_H
-#define RECOVERY_LOAD_H
+#pragma once
 
 #include "partition/shard/internal.h"
 
@@ -103,5 +102,3 @@ MUST_CHECK enum pyr_err log_loader_finish(struct log_loader *loader, struct pyr_
 
 /** Close and free @partition, which is no longer in the shard, without flushing it. Blocks. */
 void log_unload(struct shard *shard, struct partition *partition);
-
-#endif /* RECOVERY_LOAD_H */

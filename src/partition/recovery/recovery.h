@@ -4,8 +4,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef RECOVERY_RECOVERY_H
-#define RECOVERY_RECOVERY_H
+#pragma once
 
 #include "partition/shard/internal.h"
 
@@ -53,5 +52,3 @@ MUST_CHECK enum pyr_err dir_has_segments(struct io *io,
                                          const char *path,
                                          bool *ret_has,
                                          struct pyr_error *reterr);
-
-#endif /* RECOVERY_RECOVERY_H */

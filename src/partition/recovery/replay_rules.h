@@ -6,8 +6,7 @@
  * Replay never truncates a segment. A replicated log's segments hold only committed batches
  * (PAR-9), and an unreplicated log is never truncated at all.
  */
-#ifndef RECOVERY_REPLAY_RULES_H
-#define RECOVERY_REPLAY_RULES_H
+#pragma once
 
 #include "wal/wal.h"
 
@@ -37,5 +36,3 @@ enum replay_action {
 /** Return what the caller must do for @entry. Also update the flags and the commit offset of @log,
  * and its end for REPLAY_TRUNCATE. */
 enum replay_action replay_decide(struct replay_log *log, const struct wal_entry *entry);
-
-#endif /* RECOVERY_REPLAY_RULES_H */

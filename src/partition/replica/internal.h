@@ -5,8 +5,7 @@
  *
  * Threads: as in replica.h.
  */
-#ifndef REPLICA_INTERNAL_H
-#define REPLICA_INTERNAL_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/list.h"
@@ -565,5 +564,3 @@ bool replica_snapshot_is_idle(const struct replica *replica);
 
 /** Free the derived state, and the buffer of any finished snapshot write. */
 void replica_state_free(struct replica *replica);
-
-#endif /* REPLICA_INTERNAL_H */

@@ -4,8 +4,7 @@
  * peer that is repairing a damaged range. Completion schedules the local replica, whose next step
  * sends the data.
  */
-#ifndef REPLICA_PEER_READ_H
-#define REPLICA_PEER_READ_H
+#pragma once
 
 #include "partition/log/reader.h"
 #include "replication/message.h"
@@ -39,5 +38,3 @@ void peer_read_start(struct peer_read *read);
 
 /** Free @read and its data, and release its reference to the segment. */
 void peer_read_free(struct peer_read *read);
-
-#endif /* REPLICA_PEER_READ_H */

@@ -35,8 +35,7 @@
  *
  * Threads: only the thread that owns the shard. See docs/internals/replication.md.
  */
-#ifndef REPLICA_REPLICA_H
-#define REPLICA_REPLICA_H
+#pragma once
 
 #include "partition/log/partition.h"
 #include "partition/replica/status.h"
@@ -589,5 +588,3 @@ struct log_read;
 /** Report any damage that the finished @read has found, and set its error to PYR_ERR_CORRUPT if so.
  * Call this before releasing the view of @read. */
 void partition_check_read(struct partition *partition, struct log_read *read);
-
-#endif /* REPLICA_REPLICA_H */

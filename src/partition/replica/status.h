@@ -3,8 +3,7 @@
  * What a node may know about a replica. The node reads these values instead of struct partition and
  * struct consensus. Their pointers and peer indexes are valid until the replica next runs.
  */
-#ifndef REPLICA_STATUS_H
-#define REPLICA_STATUS_H
+#pragma once
 
 #include "partition/shard/partition.h"
 #include "replication/consensus.h"
@@ -76,5 +75,3 @@ struct replica_storage replica_storage(const struct replica *replica);
 
 /** Return the end offset of the last segment that compaction has rewritten, or 0. */
 int64_t replica_compacted_end(const struct replica *replica);
-
-#endif /* REPLICA_STATUS_H */

@@ -18,8 +18,7 @@
  *
  * Threads: the shard's thread. See docs/internals/decisions/0052-inline-logs.md.
  */
-#ifndef SHARD_INLINE_LOG_H
-#define SHARD_INLINE_LOG_H
+#pragma once
 
 #include "partition/shard/partition.h"
 
@@ -65,5 +64,3 @@ void shard_inline_step(struct shard *shard);
 
 /** Record that the inline @partition was added to its shard, or removed from it. */
 void inline_count_log(struct partition *partition, bool is_added);
-
-#endif /* SHARD_INLINE_LOG_H */

@@ -4,8 +4,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef SHARD_INTERNAL_H
-#define SHARD_INTERNAL_H
+#pragma once
 
 #include "base/list.h"
 #include "partition/cache/prefault.h"
@@ -408,5 +407,3 @@ void partition_advance_start(struct partition *partition,
 
 /** Update the commit offset after a segment write or sync. */
 void partition_commit_written(struct partition *partition);
-
-#endif /* SHARD_INTERNAL_H */

@@ -12,8 +12,7 @@
  *
  * Threads: the shard's thread; work_run runs on the thread pool.
  */
-#ifndef SHARD_JOBS_H
-#define SHARD_JOBS_H
+#pragma once
 
 #include "partition/partition_limits.h"
 #include "segment/compact.h"
@@ -126,5 +125,3 @@ void shard_report_job(struct shard *shard,
                       const struct partition *partition,
                       const char *job,
                       const char *error);
-
-#endif /* SHARD_JOBS_H */

@@ -7,8 +7,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef SHARD_PARTITION_H
-#define SHARD_PARTITION_H
+#pragma once
 
 #include "base/list.h"
 #include "base/log_id.h"
@@ -272,5 +271,3 @@ struct partition {
      * newest of their keys at that offset. Any thread may raise it. */
     _Atomic int64_t compaction_end;
 };
-
-#endif /* SHARD_PARTITION_H */

@@ -20,8 +20,7 @@
  *
  * Threads: one thread at a time. All queues are bounded; see partition_limits.h.
  */
-#ifndef SHARD_SHARD_H
-#define SHARD_SHARD_H
+#pragma once
 
 #include "partition/datadir/datadir.h"
 #include "partition/shard/partition.h"
@@ -167,5 +166,3 @@ MUST_CHECK enum pyr_err partition_commit_to(struct partition *partition,
 
 /** Ask for a checkpoint at the next step. */
 void shard_checkpoint_request(struct shard *shard);
-
-#endif /* SHARD_SHARD_H */

@@ -23,8 +23,7 @@
  *
  * Threads: only the thread that owns the shard.
  */
-#ifndef SHARD_THROTTLE_H
-#define SHARD_THROTTLE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -58,5 +57,3 @@ void throttle_debt_pay(struct throttle_debt *debt, int64_t records, int64_t offs
 /** Return whether a throttled follower needs more data now to keep gaining on the leader's log end,
  * @offset_end. */
 bool throttle_debt_is_due(const struct throttle_debt *debt, int64_t offset_end);
-
-#endif /* SHARD_THROTTLE_H */

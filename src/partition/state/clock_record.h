@@ -3,8 +3,7 @@
  * Reads clock records: control batches that store the current time in a log, for retention and
  * producer expiry. log/clock.c writes them.
  */
-#ifndef STATE_CLOCK_RECORD_H
-#define STATE_CLOCK_RECORD_H
+#pragma once
 
 #include "record/batch.h"
 
@@ -13,5 +12,3 @@ bool clock_read(struct bytes batch, const struct batch_header *header, int64_t *
 
 /** Return the newest clock record in @batches, or @clock_ms if that is later. */
 int64_t clock_after_batches(struct bytes batches, int64_t clock_ms);
-
-#endif /* STATE_CLOCK_RECORD_H */

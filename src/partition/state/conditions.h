@@ -24,8 +24,7 @@
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
-#ifndef STATE_CONDITIONS_H
-#define STATE_CONDITIONS_H
+#pragma once
 
 #include "partition/state/producers.h"
 #include "record/offset.h"
@@ -137,5 +136,3 @@ void conditions_commit(struct conditions *conditions, int64_t offset_end);
  * truncated to @offset_end. If its undo history is too short, change nothing and return false; the
  * caller must then rebuild @conditions from the log. */
 MUST_CHECK bool conditions_truncate(struct conditions *conditions, int64_t offset_end);
-
-#endif /* STATE_CONDITIONS_H */

@@ -29,8 +29,7 @@
  * Threads: only the thread that owns the shard. See "Membership changes" in
  * docs/internals/replication.md.
  */
-#ifndef STATE_CONFIG_HISTORY_H
-#define STATE_CONFIG_HISTORY_H
+#pragma once
 
 #include "io/io.h"
 #include "quorum/config.h"
@@ -114,5 +113,3 @@ bool membership_read(struct bytes from, struct membership_row *ret_row);
 bool membership_read_batch(struct bytes batch,
                            const struct batch_header *header,
                            struct membership_row *ret_row);
-
-#endif /* STATE_CONFIG_HISTORY_H */

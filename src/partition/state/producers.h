@@ -40,8 +40,7 @@
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
-#ifndef STATE_PRODUCERS_H
-#define STATE_PRODUCERS_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -285,5 +284,3 @@ int32_t producers_encoded_rows(struct bytes data);
  * PYR_ERR_TOO_LARGE (@data has more producers than @producers can hold).
  */
 MUST_CHECK enum pyr_err producers_decode(struct producers *producers, struct bytes data);
-
-#endif /* STATE_PRODUCERS_H */

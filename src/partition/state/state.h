@@ -43,8 +43,7 @@
  * Threads: only the thread that owns the shard. See docs/internals/replication.md and
  * docs/reference/formats/snapshot.md.
  */
-#ifndef STATE_STATE_H
-#define STATE_STATE_H
+#pragma once
 
 #include "base/log_id.h"
 #include "io/io.h"
@@ -148,5 +147,3 @@ MUST_CHECK enum pyr_err partition_state_decode(struct partition_state *state,
                                                const struct log_id *log,
                                                const struct epoch_table *epochs,
                                                int64_t committed);
-
-#endif /* STATE_STATE_H */

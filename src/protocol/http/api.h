@@ -6,8 +6,7 @@
  * decision 0036). They share one client, which the first request opens. With auth.enabled, each
  * request has a client of its own user instead (login.h).
  */
-#ifndef HTTP_API_H
-#define HTTP_API_H
+#pragma once
 
 #include <pthread.h>
 
@@ -48,5 +47,3 @@ void http_api_stop(struct http_api *api);
 
 /** Close the client of @api. No handler may be running. */
 void http_api_close(struct http_api *api);
-
-#endif /* HTTP_API_H */

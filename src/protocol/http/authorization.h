@@ -3,8 +3,7 @@
  * Parses the Authorization header of a request: Basic with a user and a password, or Bearer with a
  * token. A node that forwards a request puts "Forwarded HOST:PORT " before either.
  */
-#ifndef HTTP_AUTHORIZATION_H
-#define HTTP_AUTHORIZATION_H
+#pragma once
 
 #include "security/credential.h"
 
@@ -23,5 +22,3 @@ bool http_secret_parse(const char *header, struct http_secret *secret);
 /** If @header is that of a forwarded request, store the caller's address and return the rest of
  * @header. Otherwise return @header. Call this only if the sender is a node (ACC-4). */
 const char *http_forwarded_parse(const char *header, char *ret_address, size_t address_bytes);
-
-#endif /* HTTP_AUTHORIZATION_H */

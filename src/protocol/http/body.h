@@ -5,8 +5,7 @@
  * The functions that read a field store the first problem in @error, whose code must initially be
  * PYR_OK. So a handler reads all of its fields, and then checks for an error once.
  */
-#ifndef HTTP_BODY_H
-#define HTTP_BODY_H
+#pragma once
 
 #include <cjson/cJSON.h>
 
@@ -56,5 +55,3 @@ struct bytes body_take_bytes(cJSON *object, const char *name, struct pyr_error *
 
 /** Check that @object is an object whose fields have all been taken. Return the code of @error. */
 enum pyr_err body_finish(const cJSON *object, struct pyr_error *error);
-
-#endif /* HTTP_BODY_H */

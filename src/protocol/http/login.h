@@ -12,8 +12,7 @@
  *
  * Threads: the functions that take a request run concurrently, on the HTTP server's threads.
  */
-#ifndef HTTP_LOGIN_H
-#define HTTP_LOGIN_H
+#pragma once
 
 #include "protocol/http/api.h"
 
@@ -62,5 +61,3 @@ void http_login_audit(const struct http_logins *logins,
 
 /** Release the login of @request, if it has one. Its client must no longer be in use. */
 void http_login_end(struct http_logins *logins, struct http_request *request);
-
-#endif /* HTTP_LOGIN_H */

@@ -2,8 +2,7 @@
 /*
  * The handlers of the HTTP API that produce and fetch records.
  */
-#ifndef HTTP_RECORDS_H
-#define HTTP_RECORDS_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -32,5 +31,3 @@ size_t records_put_record(struct json *json,
 
 /** Write @error as the last server-sent event of a stream. Return false, for `next` to return. */
 bool records_end_stream(FILE *out, const struct pyr_error *error);
-
-#endif /* HTTP_RECORDS_H */

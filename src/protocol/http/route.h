@@ -11,8 +11,7 @@
  * With auth.enabled, a route needs a login unless its kind says otherwise, and also the permission
  * to describe the cluster unless its table says otherwise. See login.h.
  */
-#ifndef HTTP_ROUTE_H
-#define HTTP_ROUTE_H
+#pragma once
 
 #include <stdio.h>
 
@@ -148,5 +147,3 @@ MUST_CHECK enum pyr_err route_check_access(struct http_request *request,
 
 /** Return the HTTP status for @err. */
 unsigned route_status_of(enum pyr_err err);
-
-#endif /* HTTP_ROUTE_H */

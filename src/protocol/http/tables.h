@@ -3,8 +3,7 @@
  * The part of the HTTP API that reads and writes served tables, under /api/v1/tables. Each request
  * connects to its table through the API's shared client, so nothing is kept between requests.
  */
-#ifndef HTTP_TABLES_H
-#define HTTP_TABLES_H
+#pragma once
 
 #include "pyralog.h"
 
@@ -23,5 +22,3 @@ MUST_CHECK enum pyr_err http_table_watch_open(struct pyr_kv *kv,
                                               const char *position,
                                               struct pyr_kv_watch **ret_watch,
                                               struct pyr_error *reterr);
-
-#endif /* HTTP_TABLES_H */

@@ -2,12 +2,9 @@
 /*
  * The part of the HTTP API that manages users, tokens, quotas and ACLs.
  */
-#ifndef HTTP_USERS_H
-#define HTTP_USERS_H
+#pragma once
 
 #include "protocol/http/route.h"
 
 /* The context of these routes is a struct http_api. They need http_api_prepare. */
 extern const struct http_route http_user_routes[];
-
-#endif /* HTTP_USERS_H */

@@ -6,8 +6,7 @@
  * A handler checks what is particular to Kafka's request, and submits one struct topic_op for each
  * topic or partition. The controller checks the rest.
  */
-#ifndef KAFKA_ADMIN_H
-#define KAFKA_ADMIN_H
+#pragma once
 
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
@@ -75,5 +74,3 @@ bool kafka_assign(struct kafka_call *call,
 bool kafka_config_source(const struct cluster_topic *topic,
                          enum topic_config key,
                          int8_t *ret_source);
-
-#endif /* KAFKA_ADMIN_H */

@@ -35,8 +35,7 @@
  *
  * Threads: everything runs on the thread of the shard that owns the connection.
  */
-#ifndef KAFKA_CALL_H
-#define KAFKA_CALL_H
+#pragma once
 
 #include "node/service/access_ops.h"
 #include "protocol/kafka/messages.h"
@@ -197,5 +196,3 @@ int16_t kafka_error_of(enum status status);
 /** Return the text for the error_message field of a Kafka response: the error message of @op, or a
  * null string if @op succeeded. */
 struct bytes kafka_message_of(const struct op *op);
-
-#endif /* KAFKA_CALL_H */

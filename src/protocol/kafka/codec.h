@@ -11,8 +11,7 @@
  *
  * The functions perform no I/O, and allocate from an arena (struct region) that the caller passes.
  */
-#ifndef KAFKA_CODEC_H
-#define KAFKA_CODEC_H
+#pragma once
 
 #include "base/err.h"
 #include "protocol/kafka/layout.h"
@@ -78,5 +77,3 @@ MUST_CHECK enum pyr_err kafka_encode_response(const struct kafka_header *header,
                                               struct region *region,
                                               struct kafka_frame *ret_frame,
                                               struct pyr_error *reterr);
-
-#endif /* KAFKA_CODEC_H */

@@ -3,8 +3,7 @@
  * What the handlers of the group and offset APIs share. Kafka's clients use the same coordinators
  * and the same `__offsets` topic as native clients.
  */
-#ifndef KAFKA_GROUPS_H
-#define KAFKA_GROUPS_H
+#pragma once
 
 #include "node/service/group_ops.h"
 #include "node/service/metadata_view.h"
@@ -27,5 +26,3 @@ int16_t kafka_group_error(const struct op *op);
 
 /** A kafka_op_fn that stores the error code of the group operation @op in the int16_t at @ctx. */
 void kafka_store_group_error(struct kafka_call *call, struct op *op, void *ctx);
-
-#endif /* KAFKA_GROUPS_H */

@@ -3,8 +3,7 @@
  * The tables that describe Kafka's APIs and structs at run time, and a walk over the fields of a
  * message. The decoder, the encoder and the test generators are each one loop around that walk.
  */
-#ifndef KAFKA_LAYOUT_H
-#define KAFKA_LAYOUT_H
+#pragma once
 
 #include "base/assert.h"
 #include "io/region.h"
@@ -124,5 +123,3 @@ void kafka_walk_start(struct kafka_walk *walk,
  * the current field is an array, its elements are not visited until the next call, so the caller
  * may fill them in first. */
 bool kafka_walk_next(struct kafka_walk *walk);
-
-#endif /* KAFKA_LAYOUT_H */

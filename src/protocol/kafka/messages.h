@@ -6,8 +6,7 @@
  * pointer means null. Where a version does not allow null, the encoder writes an empty value
  * instead. The decoder returns a non-NULL pointer for every value that is not null.
  */
-#ifndef KAFKA_MESSAGES_H
-#define KAFKA_MESSAGES_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -88,5 +87,3 @@ union kafka_response {
 #define API(key, Name, name, first, last, flexible, handler) struct kafka_##name##_response name;
 #include "protocol/kafka/apis.def"
 };
-
-#endif /* KAFKA_MESSAGES_H */

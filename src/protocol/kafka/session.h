@@ -10,8 +10,7 @@
  * A call's memory counts against the node's working memory (protocol/protocol.h) from its start
  * until it is freed. Calls wait while that memory is low.
  */
-#ifndef KAFKA_SESSION_H
-#define KAFKA_SESSION_H
+#pragma once
 
 #include <setjmp.h>
 
@@ -123,5 +122,3 @@ void call_abort(struct call_state *state);
 
 /** Release the operations and the memory of the finished call @state. */
 void call_release(struct call_state *state);
-
-#endif /* KAFKA_SESSION_H */

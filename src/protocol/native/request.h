@@ -8,8 +8,7 @@
  *
  * Threads: the thread of the shard that owns the connection.
  */
-#ifndef NATIVE_REQUEST_H
-#define NATIVE_REQUEST_H
+#pragma once
 
 #include "node/internal.h"
 #include "node/service/group_ops.h"
@@ -79,5 +78,3 @@ void native_encode(struct native_request *request, struct wire_message *response
 void native_metadata_in(struct native_metadata *metadata,
                         struct broker_shard *broker,
                         const struct wire_metadata *args);
-
-#endif /* NATIVE_REQUEST_H */

@@ -4,8 +4,7 @@
  *
  * Functions use partition 0 of ASK_TOPIC unless they take a topic name or a log.
  */
-#ifndef SIM_CLUSTER_CLIENT_H
-#define SIM_CLUSTER_CLIENT_H
+#pragma once
 
 #include "partition/datadir/datadir.h"
 #include "record/builder.h"
@@ -78,5 +77,3 @@ void ask_read(struct cluster_sim *cluster,
               int32_t number,
               const struct log_id *log,
               char *ret_text);
-
-#endif /* SIM_CLUSTER_CLIENT_H */

@@ -14,8 +14,7 @@
  *
  * Single-threaded.
  */
-#ifndef SIM_CLUSTER_CLUSTER_H
-#define SIM_CLUSTER_CLUSTER_H
+#pragma once
 
 #include "base/prng.h"
 #include "node/broker_shard.h"
@@ -244,5 +243,3 @@ struct broker_shard *cluster_sim_broker(struct cluster_sim *cluster,
 
 /** Start the first @count nodes. */
 void cluster_sim_start_nodes(struct cluster_sim *cluster, int32_t count);
-
-#endif /* SIM_CLUSTER_CLUSTER_H */

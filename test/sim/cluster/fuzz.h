@@ -19,8 +19,7 @@
  * test/sim/replica tests the logs alone, with harsher network faults and no topics.
  * A run uses one thread.
  */
-#ifndef SIM_CLUSTER_FUZZ_H
-#define SIM_CLUSTER_FUZZ_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -184,5 +183,3 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
 /** Return whether the run was demanding enough to be counted: at least 3 faults, and 20
  * acknowledged batches or topic changes. */
 bool fuzz_result_is_counted(const struct fuzz_result *result);
-
-#endif /* SIM_CLUSTER_FUZZ_H */

@@ -3,8 +3,7 @@
  * Structs and functions shared by the files of the cluster fuzzer; README.md lists the files.
  * Single-threaded.
  */
-#ifndef SIM_CLUSTER_FUZZ_INTERNAL_H
-#define SIM_CLUSTER_FUZZ_INTERNAL_H
+#pragma once
 
 #include "base/time_units.h"
 #include "history/workload.h"
@@ -576,5 +575,3 @@ bool checker_read_log(struct fuzz *fuzz,
                       const struct log_id *log,
                       uint32_t key,
                       struct bytes_mut *ret_batches);
-
-#endif /* SIM_CLUSTER_FUZZ_INTERNAL_H */

@@ -10,8 +10,7 @@
  *
  * Single-threaded.
  */
-#ifndef SIM_CLUSTER_GROUP_CLIENTS_H
-#define SIM_CLUSTER_GROUP_CLIENTS_H
+#pragma once
 
 #include "group/offsets.h"
 #include "sim/cluster/cluster.h"
@@ -87,5 +86,3 @@ void readers_store(struct readers *readers,
                    int32_t number,
                    const struct wire_group_offset *rows,
                    size_t count);
-
-#endif /* SIM_CLUSTER_GROUP_CLIENTS_H */

@@ -3,8 +3,7 @@
  * Structs and functions shared by cluster.c (nodes and scheduling), network.c (frames) and
  * connection.c (clients). Single-threaded.
  */
-#ifndef SIM_CLUSTER_INTERNAL_H
-#define SIM_CLUSTER_INTERNAL_H
+#pragma once
 
 #include "io/turn.h"
 #include "node/disk_space.h"
@@ -180,5 +179,3 @@ void links_deliver(struct cluster_sim *cluster);
 
 /** Free @frame, which may be NULL. */
 void links_frame_free(struct cluster_sim_frame *frame);
-
-#endif /* SIM_CLUSTER_INTERNAL_H */

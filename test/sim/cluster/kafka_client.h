@@ -3,8 +3,7 @@
  * One Kafka connection to a simulated node. It encodes the requests, and asserts that the responses
  * decode and arrive in the order of their requests (KAF-1).
  */
-#ifndef SIM_CLUSTER_KAFKA_CLIENT_H
-#define SIM_CLUSTER_KAFKA_CLIENT_H
+#pragma once
 
 #include "protocol/kafka/codec.h"
 #include "sim/cluster/cluster.h"
@@ -46,5 +45,3 @@ void kafka_client_send(struct kafka_client *client,
 
 /** Free the memory of @client. The cluster must not run afterward. */
 void kafka_client_deinit(struct kafka_client *client);
-
-#endif /* SIM_CLUSTER_KAFKA_CLIENT_H */

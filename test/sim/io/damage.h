@@ -3,8 +3,7 @@
  * Random disk damage, shared by the replica simulator and the cluster simulator. Each simulator
  * decides for itself when a cluster can survive the damage.
  */
-#ifndef SIM_IO_DAMAGE_H
-#define SIM_IO_DAMAGE_H
+#pragma once
 
 #include "base/limits.h"
 #include "base/prng.h"
@@ -25,5 +24,3 @@ bool sim_damage_flip(struct sim_disk *disk, struct prng *prng, struct sim_flip *
 struct sim_fault sim_damage_bad_write(struct prng *prng,
                                       enum sim_effect effect,
                                       const char *log_name);
-
-#endif /* SIM_IO_DAMAGE_H */

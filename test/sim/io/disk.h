@@ -25,8 +25,7 @@
  *
  * Single-threaded. Aborts if malloc fails.
  */
-#ifndef SIM_IO_DISK_H
-#define SIM_IO_DISK_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -171,5 +170,3 @@ void disk_sync_end(struct sim_disk *disk, uint32_t number, uint64_t point, bool 
 
 void disk_set_bytes(struct sim_disk *disk, uint32_t number, int64_t bytes);
 void disk_reserve(struct sim_disk *disk, uint32_t number, int64_t bytes);
-
-#endif /* SIM_IO_DISK_H */

@@ -5,8 +5,7 @@
  * Objects shared with snapshots (nodes, contents, name lists, pending entries) are
  * reference-counted and copied on write. Open and lock state belongs to one disk and is not copied.
  */
-#ifndef SIM_IO_DISK_INTERNAL_H
-#define SIM_IO_DISK_INTERNAL_H
+#pragma once
 
 #include "sim/io/disk.h"
 #include "sim/io/file_content.h"
@@ -147,5 +146,3 @@ void live_count(struct sim_disk *disk);
 void record_event(struct sim_disk *disk, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 void record_free(struct sim_disk *disk);
-
-#endif /* SIM_IO_DISK_INTERNAL_H */

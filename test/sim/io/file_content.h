@@ -17,8 +17,7 @@
  *
  * Single-threaded.
  */
-#ifndef SIM_IO_FILE_CONTENT_H
-#define SIM_IO_FILE_CONTENT_H
+#pragma once
 
 #include "base/bytes.h"
 #include "base/limits.h"
@@ -88,5 +87,3 @@ struct sim_block *block_ref(struct sim_block *block);
 
 /** Drop a reference to @block, which may be NULL. */
 void block_unref(struct sim_block *block);
-
-#endif /* SIM_IO_FILE_CONTENT_H */

@@ -22,8 +22,7 @@
  *
  * Single-threaded. The caller owns the disk, which must outlive the environment.
  */
-#ifndef SIM_IO_IO_H
-#define SIM_IO_IO_H
+#pragma once
 
 #include "io/io.h"
 #include "sim/io/disk.h"
@@ -163,5 +162,3 @@ uint64_t sim_trace(const struct sim *sim);
 
 /** End the current turn (io/turn.h), if there is one, and abort if it made a blocking call. */
 void sim_turn_end(void);
-
-#endif /* SIM_IO_IO_H */

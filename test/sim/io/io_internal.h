@@ -2,8 +2,7 @@
 /*
  * Internal structs and functions of the simulated I/O backend.
  */
-#ifndef SIM_IO_IO_INTERNAL_H
-#define SIM_IO_IO_INTERNAL_H
+#pragma once
 
 #include "io/loop.h"
 #include "io/ops.h"
@@ -170,5 +169,3 @@ void sim_wait(struct io_loop *loop, uint64_t deadline_ns);
 void sim_reap(struct io_loop *loop);
 void sim_kick(struct io_loop *loop);
 void sim_job_start(struct io_loop *loop, struct io_job *job);
-
-#endif /* SIM_IO_IO_INTERNAL_H */

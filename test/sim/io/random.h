@@ -3,8 +3,7 @@
  * The simulator's random generator (splitmix64). Each subsystem has its own, so an extra draw in
  * one does not affect the others.
  */
-#ifndef SIM_IO_RANDOM_H
-#define SIM_IO_RANDOM_H
+#pragma once
 
 #include <stdint.h>
 
@@ -33,5 +32,3 @@ static inline uint32_t sim_random_below(struct sim_random *random, uint32_t end)
 {
     return (uint32_t)(((sim_random_next(random) >> 32) * (uint64_t)end) >> 32);
 }
-
-#endif /* SIM_IO_RANDOM_H */

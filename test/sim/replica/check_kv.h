@@ -2,8 +2,7 @@
 /*
  * Checks the key-value table on each replica against a model built from the committed history.
  */
-#ifndef SIM_REPLICA_CHECK_KV_H
-#define SIM_REPLICA_CHECK_KV_H
+#pragma once
 
 #include "sim/replica/internal.h"
 
@@ -42,5 +41,3 @@ void tables_check(struct world *world, struct world_replica *replica);
 
 /** Compare the whole table of @replica, which must be caught up, with the model. */
 void tables_compare(struct world *world, const struct world_replica *replica);
-
-#endif /* SIM_REPLICA_CHECK_KV_H */

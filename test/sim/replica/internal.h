@@ -2,8 +2,7 @@
 /*
  * Structs and functions shared by the files of the replica simulator.
  */
-#ifndef SIM_REPLICA_INTERNAL_H
-#define SIM_REPLICA_INTERNAL_H
+#pragma once
 
 #include "base/assert.h"
 #include "base/prng.h"
@@ -823,5 +822,3 @@ void history_msg(struct world *world, const struct world_msg *msg, const char *w
 /* Calls history_line(), evaluating the arguments only if history is enabled. */
 #define HISTORY(world, ...) \
     ((world)->options->history ? history_line((world), __VA_ARGS__) : (void)0)
-
-#endif /* SIM_REPLICA_INTERNAL_H */

@@ -21,8 +21,7 @@
  * options produce the same events and the same hash. Each simulation runs on one thread, and
  * several may run in parallel.
  */
-#ifndef SIM_REPLICA_SIM_H
-#define SIM_REPLICA_SIM_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -203,5 +202,3 @@ void world_run(const struct world_options *options, struct world_result *ret_res
 /** Return whether the run was demanding enough to be counted: at least 1,000 acknowledged batches,
  * 20 faults of 5 kinds, 2 crashes, 2 leader changes and 1 truncation. */
 bool world_result_is_counted(const struct world_result *result);
-
-#endif /* SIM_REPLICA_SIM_H */

@@ -12,8 +12,7 @@
  * the seed, as are all values of the cluster simulator. This file uses only the simulator's
  * headers, so that shell completion and help can use the table without linking the simulator.
  */
-#ifndef SIM_RUNNER_OPTIONS_H
-#define SIM_RUNNER_OPTIONS_H
+#pragma once
 
 #include "cli/common/args.h"
 #include "sim/replica/sim.h"
@@ -79,5 +78,3 @@ MUST_CHECK enum pyr_err sim_options_validate(struct sim_options *options, struct
 
 /** Return whether @seed runs the cluster simulator under the validated @options. */
 bool sim_options_is_cluster(const struct sim_options *options, uint64_t seed);
-
-#endif /* SIM_RUNNER_OPTIONS_H */

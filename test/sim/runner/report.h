@@ -8,8 +8,7 @@
  *     2 of 2000 seeds violated: 4711, 4720
  *     interrupted: 812 of 2000 seeds, 806 counted, no violation
  */
-#ifndef SIM_RUNNER_REPORT_H
-#define SIM_RUNNER_REPORT_H
+#pragma once
 
 #include "base/strbuf.h"
 #include "sim/runner/totals.h"
@@ -38,5 +37,3 @@ void sim_report_print(const struct sim_report *report, FILE *out);
 MUST_CHECK enum pyr_err sim_report_write(const struct sim_report *report,
                                          const char *path,
                                          struct pyr_error *reterr);
-
-#endif /* SIM_RUNNER_REPORT_H */

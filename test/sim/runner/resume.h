@@ -25,8 +25,7 @@
  *
  * All functions block.
  */
-#ifndef SIM_RUNNER_RESUME_H
-#define SIM_RUNNER_RESUME_H
+#pragma once
 
 #include "base/strbuf.h"
 #include "sim/runner/totals.h"
@@ -56,5 +55,3 @@ MUST_CHECK enum pyr_err sim_resume_read(const struct sim_resume *resume,
 MUST_CHECK enum pyr_err sim_resume_write(const struct sim_resume *resume,
                                          const struct sim_tally *tally,
                                          struct pyr_error *reterr);
-
-#endif /* SIM_RUNNER_RESUME_H */

@@ -3,8 +3,7 @@
  * The two modes of pyralog-sim: run one seed in detail, or sweep a range of seeds in worker
  * processes. All functions block.
  */
-#ifndef SIM_RUNNER_RUN_H
-#define SIM_RUNNER_RUN_H
+#pragma once
 
 #include "sim/runner/options.h"
 
@@ -19,5 +18,3 @@ void sim_print_history(const struct args_command *command,
 /** Run the requested seeds that are not yet done, print the totals, and return the exit status. A
  * signal stops the sweep and reports the seeds completed so far. */
 int sim_run_sweep(const struct args_command *command, const struct sim_options *options);
-
-#endif /* SIM_RUNNER_RUN_H */

@@ -9,8 +9,7 @@
  * Invariants:
  *   SMP-1  The command line printed for a set of options reproduces exactly those options.
  */
-#ifndef SIM_RUNNER_SEED_OPTIONS_H
-#define SIM_RUNNER_SEED_OPTIONS_H
+#pragma once
 
 #include "base/strbuf.h"
 #include "sim/runner/options.h"
@@ -51,5 +50,3 @@ void sim_set_put_overrides(const struct args_command *command,
 
 /* Maximum output of sim_set_put_overrides(). */
 enum { SIM_SET_OVERRIDES_BYTES = 8192 };
-
-#endif /* SIM_RUNNER_SEED_OPTIONS_H */

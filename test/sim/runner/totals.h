@@ -11,8 +11,7 @@
  *
  * Not thread-safe.
  */
-#ifndef SIM_RUNNER_TOTALS_H
-#define SIM_RUNNER_TOTALS_H
+#pragma once
 
 #include "base/err.h"
 #include "sim/cluster/fuzz.h"
@@ -89,5 +88,3 @@ void sim_tally_violation(struct sim_tally *tally, uint64_t seed, const char *tex
 
 /** Add @outcome to the totals. Its seed must not be done already. */
 void sim_tally_add(struct sim_tally *tally, const struct sim_outcome *outcome);
-
-#endif /* SIM_RUNNER_TOTALS_H */

@@ -11,8 +11,7 @@
  *
  * Not thread-safe.
  */
-#ifndef SIM_RUNNER_WORKERS_H
-#define SIM_RUNNER_WORKERS_H
+#pragma once
 
 #include <poll.h>
 #include <sys/types.h>
@@ -83,5 +82,3 @@ bool sim_workers_wait(struct sim_workers *workers,
                       int signal_fd,
                       int timeout_ms,
                       struct sim_outcome *ret_outcome);
-
-#endif /* SIM_RUNNER_WORKERS_H */

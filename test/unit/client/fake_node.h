@@ -6,8 +6,7 @@
  * The test chooses the leader and the outcome of upcoming appends. Responses are sent from
  * transport threads, so tests change the state under the lock.
  */
-#ifndef CLIENT_FAKE_NODE_H
-#define CLIENT_FAKE_NODE_H
+#pragma once
 
 #include <pthread.h>
 
@@ -107,5 +106,3 @@ void fake_set_outcomes(struct fake_cluster *cluster,
 
 /** Make @node the leader; 0 means no leader. */
 void fake_set_leader(struct fake_cluster *cluster, int32_t node, bool hides_leader);
-
-#endif /* CLIENT_FAKE_NODE_H */

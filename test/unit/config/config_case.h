@@ -4,8 +4,7 @@
  *
  * A second key table has a text key with a small limit.
  */
-#ifndef CONFIG_CONFIG_CASE_H
-#define CONFIG_CONFIG_CASE_H
+#pragma once
 
 #include "config/errors.h"
 #include "config/keys.h"
@@ -40,5 +39,3 @@ void config_case_read_bytes(struct config_case *at, struct bytes input);
 
 /** Check that @message is the only error, or that there is none if it is NULL. */
 void config_case_check(const struct config_case *at, const char *message);
-
-#endif /* CONFIG_CONFIG_CASE_H */

@@ -5,8 +5,7 @@
  *
  * $PYRALOG_TEST_BACKEND selects the I/O backend: "posix", "uring", or automatic if unset.
  */
-#ifndef EMBED_EMBED_CASE_H
-#define EMBED_EMBED_CASE_H
+#pragma once
 
 #include <stdio.h>
 #include <sys/types.h>
@@ -99,5 +98,3 @@ struct pyr_reader *embed_reader(struct pyr_log *log, int64_t offset);
 
 /** Make the shard of @kv write a checkpoint and look for work for the cleaner at once. */
 void embed_trigger_cleanup(struct pyr_kv *kv);
-
-#endif /* EMBED_EMBED_CASE_H */

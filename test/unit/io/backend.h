@@ -5,8 +5,7 @@
  * The same tests (test_files.c, test_loop.c) are linked into one program per backend; only
  * backend_<name>.c differs. Any difference in behavior between backends fails a test.
  */
-#ifndef IO_BACKEND_H
-#define IO_BACKEND_H
+#pragma once
 
 #include "io/io.h"
 
@@ -59,5 +58,3 @@ void file_case_destroy(struct file_case *fixture);
 
 /** Create an environment of a real @backend, or skip the test if the host lacks it. */
 struct io *backend_create_real(enum io_backend backend, const struct backend_options *options);
-
-#endif /* IO_BACKEND_H */

@@ -2,8 +2,7 @@
 /*
  * Helpers for tests that use src/kv: a simple model of a log's contents, and batched lookups.
  */
-#ifndef KV_KV_CASE_H
-#define KV_KV_CASE_H
+#pragma once
 
 #include "kv/replay.h"
 #include "kv/skiplist.h"
@@ -58,5 +57,3 @@ static inline size_t kv_table_get_many(const struct kv_table *table,
     kv_table_read_end(slot, epoch);
     return found;
 }
-
-#endif /* KV_KV_CASE_H */

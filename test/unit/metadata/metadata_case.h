@@ -3,8 +3,7 @@
  * The fixture for the tests of src/metadata: an in-memory metadata log, and the image built from
  * it.
  */
-#ifndef METADATA_METADATA_CASE_H
-#define METADATA_METADATA_CASE_H
+#pragma once
 
 #include "metadata/nodes.h"
 
@@ -45,5 +44,3 @@ void fixture_compact(struct fixture *cluster);
 
 /** Return the request id for @number; 0 gives no id. */
 struct request_id fixture_request_id(uint32_t number);
-
-#endif /* METADATA_METADATA_CASE_H */

@@ -2,8 +2,7 @@
 /*
  * Generates random, well-formed Kafka messages from the codec's tables.
  */
-#ifndef PROTOCOL_GENERATE_H
-#define PROTOCOL_GENERATE_H
+#pragma once
 
 #include "base/prng.h"
 #include "protocol/kafka/codec.h"
@@ -26,5 +25,3 @@ void kafka_generate(const struct kafka_generator *generator,
 
 /** Return the pieces of @frame joined together in @region. */
 struct bytes kafka_join(const struct kafka_frame *frame, struct region *region);
-
-#endif /* PROTOCOL_GENERATE_H */

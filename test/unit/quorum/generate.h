@@ -8,8 +8,7 @@
  * The reference derives all quorums from W by enumeration. For example, an election quorum is any
  * set that intersects every set of W voters.
  */
-#ifndef QUORUM_GENERATE_H
-#define QUORUM_GENERATE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -72,5 +71,3 @@ uint32_t voter_bit(const struct quorum_set *set, int32_t member);
 
 /** Print and return the seed for the test @name: $PYRALOG_SEED, or a fixed default. */
 uint64_t get_test_seed(const char *name);
-
-#endif /* QUORUM_GENERATE_H */

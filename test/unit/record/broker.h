@@ -5,8 +5,7 @@
  * The mock broker stores batches unchanged, so tests can inspect the raw bytes that librdkafka
  * produced, and have librdkafka consume ours. It listens on an ephemeral loopback port.
  */
-#ifndef RECORD_BROKER_H
-#define RECORD_BROKER_H
+#pragma once
 
 #include <librdkafka/rdkafka.h>
 #include <librdkafka/rdkafka_mock.h>
@@ -43,5 +42,3 @@ int64_t broker_produce(struct broker *broker, struct bytes batch);
 /** Send a Fetch v11 request for @offset, and return the raw batches, which may be empty. The caller
  * must free them. */
 struct bytes_mut broker_fetch(struct broker *broker, int64_t offset);
-
-#endif /* RECORD_BROKER_H */

@@ -6,8 +6,7 @@
  * same bytes for tests that are not written in C; keep the two in sync. Pyralog's control batches
  * come only from the second encoder, and are only in this file.
  */
-#ifndef RECORD_GOLDEN_H
-#define RECORD_GOLDEN_H
+#pragma once
 
 #include <stdint.h>
 
@@ -108,5 +107,3 @@ static const uint8_t golden_start[] = {
 /* clang-format on */
 
 #define GOLDEN_TIMESTAMP INT64_C(1700000000000)
-
-#endif /* RECORD_GOLDEN_H */

@@ -2,8 +2,7 @@
 /*
  * Compresses data with each codec's reference library, as other Kafka clients do.
  */
-#ifndef RECORD_PACK_H
-#define RECORD_PACK_H
+#pragma once
 
 #include "base/bytes.h"
 
@@ -25,5 +24,3 @@ int pack_codec(enum pack_format format);
 
 /** Compress @data in the format @format. The caller must free the result. */
 struct bytes_mut pack(enum pack_format format, struct bytes data);
-
-#endif /* RECORD_PACK_H */

@@ -17,8 +17,7 @@
  *
  * A violation fails the test and reports the seed.
  */
-#ifndef REPLICATION_MODEL_H
-#define REPLICATION_MODEL_H
+#pragma once
 
 #include "base/prng.h"
 #include "replication/quorum_read.h"
@@ -304,5 +303,3 @@ void model_step(struct model *model);
 /** Stop all faults, and run until one more record has committed and all members have caught up.
  * Returns false if that takes more than @steps. */
 bool model_settle(struct model *model, uint64_t steps);
-
-#endif /* REPLICATION_MODEL_H */

@@ -41,8 +41,7 @@
  *     cut A-B, heal  break the link in both directions; restore all links
  *     run 20         run the whole cluster for 20 election timeouts
  */
-#ifndef REPLICATION_SCRIPTED_H
-#define REPLICATION_SCRIPTED_H
+#pragma once
 
 #include <stdint.h>
 
@@ -55,5 +54,3 @@ void scripted_play_with(int32_t voter_count,
                         int32_t learner_count,
                         int32_t write_quorum,
                         const char *table);
-
-#endif /* REPLICATION_SCRIPTED_H */

@@ -2,8 +2,7 @@
 /*
  * Test fixture: the consensus core of one of the voters A, B and C. The test plays the other two.
  */
-#ifndef REPLICATION_VOTER_CASE_H
-#define REPLICATION_VOTER_CASE_H
+#pragma once
 
 #include <string.h>
 
@@ -62,5 +61,3 @@ static inline void voter_case_deliver(struct consensus *consensus,
                                                         .from = from,
                                                         .message = message});
 }
-
-#endif /* REPLICATION_VOTER_CASE_H */

@@ -5,8 +5,7 @@
  * Each value is derived from its offset and epoch, so a reader can detect a wrong record without a
  * reference list, even after crashes.
  */
-#ifndef SEGMENT_LOG_CASE_H
-#define SEGMENT_LOG_CASE_H
+#pragma once
 
 #include "segment/log.h"
 #include "segment/read.h"
@@ -70,5 +69,3 @@ uint8_t *log_case_load(struct io *io, const char *path, size_t *ret_count);
 /** Write @data at @position of the file @path, creating it if needed. Empty @data truncates the
  * file there. */
 void log_case_poke(struct io *io, const char *path, int64_t position, struct bytes data);
-
-#endif /* SEGMENT_LOG_CASE_H */

@@ -5,8 +5,7 @@
  * Tests wait for an event count instead of sleeping. Test frames carry a sequence number and a byte
  * pattern, which reveal reordering and corruption.
  */
-#ifndef TRANSPORT_ENDPOINT_H
-#define TRANSPORT_ENDPOINT_H
+#pragma once
 
 #include <pthread.h>
 
@@ -105,5 +104,3 @@ void endpoint_on_frame(void *ctx,
 
 /** Release the frames that @endpoint currently holds, and return their count. */
 uint32_t endpoint_release_held(struct endpoint *endpoint);
-
-#endif /* TRANSPORT_ENDPOINT_H */

@@ -2,8 +2,7 @@
 /*
  * A stub transport with only a buffer pool, for tests that need no connection.
  */
-#ifndef TRANSPORT_RAW_SOCKET_H
-#define TRANSPORT_RAW_SOCKET_H
+#pragma once
 
 #include "transport/internal.h"
 
@@ -13,5 +12,3 @@ struct transport *bare_create(uint64_t bytes_max);
 
 /** Free @transport. */
 void bare_destroy(struct transport *transport);
-
-#endif /* TRANSPORT_RAW_SOCKET_H */

@@ -6,8 +6,7 @@
  * "kill" copies the directory as a killed process would leave it. Power loss is tested in
  * test_crash.c and test/fault.
  */
-#ifndef WAL_WAL_CASE_H
-#define WAL_WAL_CASE_H
+#pragma once
 
 #include "lib/case.h"
 #include "unit/io/backend.h"
@@ -105,5 +104,3 @@ const char *wal_case_texts(const struct wal_case *c);
 
 /** Start a new WAL, make the @count entries "0", "1" and so on durable, and kill it. */
 void wal_case_killed_with(struct wal_case *c, int count);
-
-#endif /* WAL_WAL_CASE_H */

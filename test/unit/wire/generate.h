@@ -2,8 +2,7 @@
 /*
  * Generates and compares random messages of any kind.
  */
-#ifndef WIRE_GENERATE_H
-#define WIRE_GENERATE_H
+#pragma once
 
 #include "base/prng.h"
 #include "wire/messages.h"
@@ -23,5 +22,3 @@ bool messages_equal(const struct wire_message *left,
 
 /** Recompute the checksum of the modified frame @data, if its header is valid. */
 void fix_checksum(struct bytes_mut data);
-
-#endif /* WIRE_GENERATE_H */
