@@ -212,8 +212,11 @@ static enum pyr_err apply_change(struct cluster_config *config,
     if (change->action == TOPIC_CONFIG_ACTION_DELETE) {
         return controller_result_add(result, &record, reterr);
     }
-    if (change->action != TOPIC_CONFIG_ACTION_SET || change->value.count >= sizeof setting->value) {
-        return err_set(reterr, PYR_ERR_INVALID, "set %s to a whole value of at most %d bytes",
+    if (change->action != TOPIC_CONFIG_ACTION_SET) {
+        return err_set(reterr, PYR_ERR_INVALID, "a cluster setting can only be set or deleted");
+    }
+    if (change->value.count >= sizeof setting->value) {
+        return err_set(reterr, PYR_ERR_INVALID, "the value of %s is longer than %d bytes",
                        topic_config_text(change->name).text, CLUSTER_SETTING_BYTES_MAX);
     }
     record.is_tombstone = false;

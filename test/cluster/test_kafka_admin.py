@@ -124,8 +124,13 @@ class KafkaAdmin(unittest.TestCase):
                                "log.cleaner.min.compaction.lag.ms=9 log.cleaner.max.compaction.lag.ms=8": "compaction.lag"}.items():
             self.assertRegex(self.cluster.type("config", "set", "num.partitions=9", *wrong.split()).stderr, message)
         self.assertEqual(changed(), {})
+        self.native("topic", "create", "large")
+        self.native("produce", "large", lines="x" * 6000 + "\n")
+        self.native("backup", "create", str(self.cluster.directory / "backup"))
+        self.native("topic", "delete", "large")
         self.native("config", "set", "num.partitions=5", "topics.defaults.retention_ms=2h", "message.max.bytes=5000",
                     "compression.type=uncompressed", "min.insync.replicas=3")
+        self.native("backup", "restore", str(self.cluster.directory / "backup"))
         self.cluster.stop()
         self.cluster.start()
         self.assertEqual(changed()["topics.defaults.retention_ms"], "2h")

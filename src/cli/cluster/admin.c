@@ -61,7 +61,7 @@ static enum pyr_err admin_run(struct cli_session *session, struct pyr_error *ret
 }
 
 static const struct args_option admin_table[] = {
-    CONNECT_ROWS("has no effect: the result is always JSON"),
+    CONNECT_ROWS("has no effect: an operation's result is always JSON"),
 };
 
 const struct args_command admin_command = {

@@ -425,7 +425,7 @@ static enum status check_batch(const struct hosted_partition *hosted,
     } else {
         err = batch_validate_header(produce->batch, validation, reterr);
     }
-    if (err == PYR_OK && produce->batch.count > limits->batch_bytes_max) {
+    if (err == PYR_OK && !produce->is_restored && produce->batch.count > limits->batch_bytes_max) {
         err = err_set(reterr, PYR_ERR_TOO_LARGE,
                       "the batch has %zu bytes, but the topic's max.message.bytes is %" PRIu32
                       "; send smaller batches or raise the limit",
