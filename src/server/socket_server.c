@@ -275,8 +275,8 @@ static void read_channels(struct processor *processor)
 static void retry_starved(struct processor *processor)
 {
     struct list waiting = {0};
-    while (!list_is_empty(&processor->starved)) {
-        list_push_back(&waiting, list_pop_front(&processor->starved));
+    for (struct list_node *node; (node = list_pop_front(&processor->starved));) {
+        list_push_back(&waiting, node);
     }
     while (!list_is_empty(&waiting)) {
         (void)channel_read(container_of(list_pop_front(&waiting), struct channel, read_link));

@@ -356,9 +356,8 @@ static struct session *service_session(struct protocol_session *session)
 static void session_close(struct protocol_session *session)
 {
     session->is_closed = true;
-    while (!list_is_empty(&session->waiting)) {
-        struct native_request *request =
-            container_of(list_pop_front(&session->waiting), struct native_request, link);
+    for (struct list_node *node; (node = list_pop_front(&session->waiting));) {
+        struct native_request *request = container_of(node, struct native_request, link);
         /* The request never started, so large_count does not include it. */
         request->is_large = false;
         request_finish(request, false);
