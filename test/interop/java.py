@@ -191,6 +191,11 @@ def tool_topics(kafka):
     kafka.fails(f"{configs} --alter --add-config retention.ms=soon", "InvalidConfigurationException")
     kafka.fails("console-producer --topic orders --reader-property parse.key=true", "RecordTooLargeException", lines=f"key\t{'x' * 600}\n")
     assert "  num.partitions=" in kafka("configs --entity-type brokers --entity-name 2 --describe --all")
+    defaults = "configs --entity-type brokers --entity-default"
+    kafka(f"{defaults} --alter --add-config max.connections=900,log.roll.ms=86400000")
+    kafka.expect(f"{defaults} --describe", r"^  ((?:log|max)\S+) sensitive", ["log.roll.ms=86400000", "max.connections=900"])
+    kafka(f"{defaults} --alter --delete-config max.connections,log.roll.ms")
+    kafka.expect(f"{defaults} --describe", r"^  ((?:log|max)\S+) sensitive", [])
 
     kafka("topics --delete --topic orders")
     kafka.expect("topics --list", "^orders$", [])
