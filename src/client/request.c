@@ -394,9 +394,9 @@ static struct transport_buffer *call_register(struct client *client,
     struct client_stream *stream = call->stream;
     if (stream) {
         struct list_node *last = list_last(&stream->calls);
+        list_push_back(&stream->calls, &call->stream_node);
         bool has_unsent =
             last && container_of(last, struct client_call, stream_node)->state != CALL_SENT;
-        list_push_back(&stream->calls, &call->stream_node);
         if (has_unsent || stream->is_draining || stream->is_broken) {
             stream_send(client, stream, now_ns);
             return NULL;

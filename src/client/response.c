@@ -86,6 +86,20 @@ static bool topic_is_deleted(struct client *client, const struct client_call *ca
     return topic->confirmed_ns >= call->started_ns && (topic->is_missing || is_replaced);
 }
 
+/* If @call may go to any node, make its retry go to the next one. */
+static void avoid_busy_node(struct client *client,
+                            const struct client_call *call,
+                            const struct status *status)
+{
+    if (status->kind == WIRE_METADATA_RESPONSE && call->target == CLIENT_CONTROLLER) {
+        client->controller = 0; /* A node without metadata is not the controller. */
+    }
+    if (call->target == CLIENT_ANY ||
+        (call->target == CLIENT_CONTROLLER && client->controller == 0)) {
+        client->round_robin++;
+    }
+}
+
 /* Return whether to retry @call, and update the routing state from the error. */
 static bool can_retry(struct client *client, struct client_call *call, const struct status *status)
 {
@@ -100,14 +114,8 @@ static bool can_retry(struct client *client, struct client_call *call, const str
             return false;
         }
         return call->target != CLIENT_NODE;
-    case PYR_ERR_BUSY: /* If the call may go to any node, try the next node. */
-        if (status->kind == WIRE_METADATA_RESPONSE && call->target == CLIENT_CONTROLLER) {
-            client->controller = 0; /* A node without metadata is not the controller. */
-        }
-        if (call->target == CLIENT_ANY ||
-            (call->target == CLIENT_CONTROLLER && client->controller == 0)) {
-            client->round_robin++;
-        }
+    case PYR_ERR_BUSY:
+        avoid_busy_node(client, call, status);
         return true;
     case PYR_ERR_NO_MEMORY:
     case PYR_ERR_DISK_FULL:

@@ -347,7 +347,7 @@ static void code_partition_key(struct codec *codec, struct cluster_partition *pa
 
 static void code_until_nul(struct codec *codec, struct bytes *text)
 {
-    if (!codec->out) {
+    if (codec->rest.count > 0) {
         text->count = strnlen((const char *)codec->rest.data, codec->rest.count);
     }
     code_slice(codec, text);

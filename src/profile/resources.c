@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/json.h"
 #include "base/time_units.h"
 #include "io/usage.h"
@@ -150,12 +151,16 @@ static void begin_table(struct run *run, const char *key, const struct column *c
     run->row_count = 0;
 }
 
-static void put_json_row(struct run *run, const char *const *labels, const double *values)
+static void put_json_row(struct run *run, const struct row *row)
 {
+    const double *values = row->values;
+    size_t label = 0;
+
     json_begin_object(&run->json, NULL);
     for (const struct column *at = run->columns; at->key; at++) {
         if (at->unit == LABEL) {
-            json_put_text(&run->json, at->key, *labels++);
+            ASSERT(label < COUNT_OF(row->labels));
+            json_put_text(&run->json, at->key, row->labels[label++]);
         } else {
             json_put_double(&run->json, at->key, *values++, at->unit == PERCENT ? 2 : 0);
         }
@@ -169,7 +174,7 @@ static void put_row(struct run *run, const struct row *row)
     const double *values = row->values;
     FILE *out = run->request->out;
     if (run->request->format == PYR_PROFILE_JSON) {
-        put_json_row(run, labels, values);
+        put_json_row(run, row);
         return;
     }
     for (const struct column *at = run->columns; run->row_count == 0 && at->key; at++) {

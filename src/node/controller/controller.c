@@ -188,6 +188,7 @@ enum pyr_err controller_change_config(struct metadata_manager *manager,
 /* Return @op as a struct topic_op, or NULL if it is of another kind. */
 static struct topic_op *as_topic_op(struct op *op)
 {
+    ASSERT(op);
     return op_rules_of(op)->is_forwardable ? (struct topic_op *)op : NULL;
 }
 

@@ -355,7 +355,7 @@ void logs_add(struct shard *shard, struct partition *partition)
 
 void logs_remove(struct shard *shard, struct partition *partition)
 {
-    ASSERT(shard->partition_count > 0);
+    ASSERT(partition && shard->partition_count > 0);
     ASSERT(logs_find(shard, &partition->id) == partition);
     ASSERT(logs_find_by_name(shard, partition->name) == partition);
 

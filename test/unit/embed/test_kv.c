@@ -923,7 +923,6 @@ static void write_and_delete_keys(struct fixture *fixture, int number)
 TEST(kv, purges_tombstones_after_a_snapshot)
 {
     struct fixture fixture = make_fixture(PYR_SYNC_OS);
-    struct pyr_log *log = pyr_kv_log(fixture.kv);
     struct pyr_reader *slow = NULL;
     struct pyr_kv_watch *watch = NULL;
     struct pyr_record record;
@@ -931,9 +930,11 @@ TEST(kv, purges_tombstones_after_a_snapshot)
     CHECK_OK(pyr_kv_put(fixture.kv, "job 1", 5, "1", 1, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_put(fixture.kv, "first", 5, "1", 1, &fixture.error), fixture.error);
     struct pyr_reader *restarted = NULL;
-    CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &restarted, &fixture.error), fixture.error);
+    CHECK_OK(pyr_reader_open(fixture.kv->log, PYR_READ_FIRST, &restarted, &fixture.error),
+             fixture.error);
     CHECK_OK(pyr_reader_next(restarted, 0, &record, &fixture.error), fixture.error);
-    CHECK_OK(pyr_reader_open(log, PYR_READ_FIRST, &slow, &fixture.error), fixture.error);
+    CHECK_OK(pyr_reader_open(fixture.kv->log, PYR_READ_FIRST, &slow, &fixture.error),
+             fixture.error);
     CHECK_OK(pyr_reader_next(slow, 0, &record, &fixture.error), fixture.error);
     CHECK_OK(pyr_kv_watch_open(fixture.kv, NULL, 1, &watch, &fixture.error), fixture.error);
 
