@@ -123,11 +123,11 @@ static enum pyr_err scan_partition(const struct verify_scan *scan,
     enum pyr_err err = PYR_OK;
     while (err == PYR_OK && report->signal == 0) {
         struct pyr_record record;
-        if (*next < bounds->committed) {
-            err = ops->reader_next(reader, 0, &record, reterr);
-        } else {
+        if (*next >= bounds->committed) {
             err = PYR_ERR_TIMEOUT;
+            break;
         }
+        err = ops->reader_next(reader, 0, &record, reterr);
         if (err != PYR_OK) {
             break;
         }

@@ -71,7 +71,7 @@ struct topic_config_value cluster_config_format(enum cluster_config_key key,
                                                 bool for_kafka)
 {
     const char *node_name = row_of(key).node_name;
-    struct topic_config_value value;
+    struct topic_config_value value = {""};
     struct strbuf text = strbuf_of(value.text, sizeof value.text);
 
     /* Kafka has choices that the node's configuration lacks, such as the codec "uncompressed". */

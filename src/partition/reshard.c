@@ -383,7 +383,8 @@ enum pyr_err reshard_run(struct io_loop *loop,
     enum pyr_err err = switch_wals(&reshard, report, reterr);
     tables_free(&reshard);
     if (err != PYR_OK) {
-        ASSERT(dir->shards != shards || MUTANT(shards_stored_first));
+        bool is_unchanged = dir->shards != shards || MUTANT(shards_stored_first);
+        ASSERT(is_unchanged);
         err_wrap(reterr, "change the number of shards to %" PRIu32, shards);
         return err;
     }

@@ -386,7 +386,10 @@ static void on_confirmed(struct consensus *consensus, const struct consensus_eve
 /* Return the identity of peer @number, or a zeroed one for QUORUM_NO_MEMBER. */
 static struct replica_id peer_or_none(const struct consensus *consensus, int32_t number)
 {
-    return number == QUORUM_NO_MEMBER ? (struct replica_id){0} : *consensus_peer(consensus, number);
+    if (number == QUORUM_NO_MEMBER) {
+        return (struct replica_id){0};
+    }
+    return *consensus_peer(consensus, number);
 }
 
 static void on_config(struct consensus *consensus, const struct consensus_event *event)

@@ -415,7 +415,7 @@ int digest_entry_read(struct io *io,
                       uint32_t slot,
                       struct digest_entry *ret_entry)
 {
-    uint8_t data[DIGEST_ENTRY_BYTES];
+    uint8_t data[DIGEST_ENTRY_BYTES] = {0};
     size_t count = 0;
     TRY_ERRNO(io_read_whole(io, digest, (struct bytes_mut){data, sizeof data},
                             digest_entry_position(slot), &count));

@@ -122,7 +122,7 @@ static int restore_if_different(struct io *io,
                                 uint32_t position,
                                 bool *ret_changed)
 {
-    uint8_t on_disk[SECTOR_BYTES];
+    uint8_t on_disk[SECTOR_BYTES] = {0};
     int64_t log_bytes = 0;
     bool is_same = true;
     int error = io_bytes(io, log, &log_bytes);

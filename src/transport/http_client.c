@@ -16,13 +16,16 @@
 #define LIBCURL "libcurl.so.4"
 
 /* The functions that are used, without their prefix curl_. */
-#define FUNCTIONS(X)                                                                   \
-    X(global_sslset)                                                                   \
-    X(global_init)                                                                     \
-    X(easy_init)                                                                       \
-    X(easy_setopt)                                                                     \
-    X(easy_getinfo) X(easy_strerror) X(easy_cleanup) X(multi_init) X(multi_add_handle) \
-        X(multi_perform) X(multi_poll) X(multi_info_read) X(multi_cleanup)
+#define FUNCTIONS(X) \
+    X(global_sslset) \
+    X(global_init)   \
+    X(easy_init)     \
+    X(easy_setopt)   \
+    X(easy_getinfo)  \
+    X(easy_strerror) \
+    X(easy_cleanup)  \
+    X(multi_init)    \
+    X(multi_add_handle) X(multi_perform) X(multi_poll) X(multi_info_read) X(multi_cleanup)
 #define DECLARE(name) __typeof__(curl_##name) *(name);
 #define RESOLVE(name) is_complete &= resolve(library, "curl_" #name, &curl.name);
 

@@ -73,7 +73,7 @@ struct wire_config_change topic_config_pair(const char *name, const char *value)
 
 struct topic_config_value topic_config_text(struct bytes text)
 {
-    struct topic_config_value value;
+    struct topic_config_value value = {""};
     struct strbuf copy = strbuf_of(value.text, sizeof value.text);
     strbuf_put_bytes(&copy, text);
     return value;

@@ -117,7 +117,7 @@ enum pyr_err client_run(struct client *client,
     const struct wire_op *op = wire_op_of(message->kind);
     const struct client_route to = route ? *route : (struct client_route){0};
     const struct bytes *group = wire_field_find(message, "group", WIRE_TYPE_TEXT);
-    struct client_call discarded;
+    struct client_call discarded = {0};
     struct client_call *call = ret_call ? ret_call : &discarded;
     enum pyr_err err;
     ASSERT(op);

@@ -546,11 +546,10 @@ enum pyr_err cache_reserve(struct cache *cache,
     ASSERT(bytes > 0);
     ASSERT(!log->last || !log->last->is_reserved);
 
-    struct cache_chunk *chunk = log->last;
-    if (!chunk || chunk->bytes_max - chunk->bytes_used < bytes) {
+    if (!log->last || log->last->bytes_max - log->last->bytes_used < bytes) {
         TRY(log_extend(cache, log, bytes));
-        chunk = log->last;
     }
+    struct cache_chunk *chunk = log->last;
     chunk->is_reserved = true;
     evictable_update(chunk);
     *ret_space =
