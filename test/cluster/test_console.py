@@ -84,7 +84,7 @@ class Console(unittest.TestCase):
 
     def test_overview(self):
         """the overview draws the history from before it was opened, and then follows the load"""
-        harness.wait_for("three samples", lambda: len(api(self.node, "nodes/1/history")["samples"]) >= 3)
+        harness.wait_for("three samples", lambda: all(len(api(self.node, f"nodes/{id}/history")["samples"]) >= 3 for id in self.cluster.nodes))
         first_ms = min(api(self.node, f"nodes/{id}/history")["samples"][0]["time_ms"] for id in self.cluster.nodes)
         browser = self.open("")
         browser.evaluate("""window.firstTimes = []; { const draw = Dygraph.prototype.drawGraph_;
