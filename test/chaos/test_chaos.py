@@ -61,7 +61,7 @@ class FakeNode(unittest.TestCase):
     def assert_found(self, bug, check):
         said, _ = self.runs[bug].communicate(timeout=SECONDS_MAX)
         self.assertEqual(self.runs[bug].returncode, 1, said)
-        self.assertIn(f"{check}: orders-", said.rpartition("    node 1: ")[2], said)  # The reason follows the node's log.
+        self.assertRegex(said.rpartition("    node 1: ")[2], f"({check}): orders-", said)  # The reason follows the node's log.
 
     def test_sound(self):
         """chaos: a correct node passes"""
@@ -80,4 +80,5 @@ class FakeNode(unittest.TestCase):
 
     def test_lag(self):
         """chaos: detects a leader that serves stale reads"""
-        self.assert_found("lag", "stale_read")
+        # The run ends after the first round with a violation. If only local reads were stale in it, the violation has another name.
+        self.assert_found("lag", "stale_read|session_went_back")
