@@ -14,7 +14,7 @@ struct replica_status {
     const struct replica_id *leader; /* The leader that this replica follows, or NULL. */
     int32_t epoch;                   /* The promised epoch. */
     int32_t epoch_durable;
-    int64_t epoch_start; /* On the leader: the offset of its first batch, or -1. */
+    int64_t epoch_start; /* Offset of the leader's first batch in its epoch, or -1. */
     const struct epoch_table *epochs;
 
     const struct quorum_set *voters;
@@ -48,9 +48,9 @@ struct replica_elections {
     uint32_t failures;    /* Failed elections since there was last a leader. */
     bool was_transferred; /* The previous leader requested this replica's last election. */
     enum consensus_step_down step_down; /* Why this replica last stopped leading. */
-    struct node_id successor; /* The target of its last transfer, or 0 if that timed out. */
+    struct node_id successor; /* Target of the last leadership transfer; 0 if it timed out. */
     bool is_recovering;       /* See consensus_is_recovering(). */
-    bool may_lack_data;       /* It is recovering, in its rollback check, or has lost its tail. */
+    bool may_lack_data;       /* In crash recovery or a rollback check, or the tail is lost. */
     uint32_t awaited;         /* See consensus_awaited_voters(). */
     uint32_t unresponsive;    /* See consensus_unresponsive_voters(). */
 };

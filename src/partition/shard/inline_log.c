@@ -122,7 +122,7 @@ enum pyr_err partition_require_dir(struct partition *partition, struct pyr_error
 {
     inline_request_dir(partition);
     if (partition->is_inline) {
-        return err_set(reterr, PYR_ERR_BUSY, "log '%s' is waiting for its directory; retry",
+        return err_set(reterr, PYR_ERR_BUSY, "the directory of log '%s' is being created; retry",
                        partition->name);
     }
     return PYR_OK;

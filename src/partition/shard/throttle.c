@@ -27,7 +27,8 @@ enum {
 /* A fast commit shortens the pause by one step per STEP_NS since the previous commit. */
 #define STEP_NS  UINT64_C(1000000)
 #define QUIET_NS UINT64_C(200000000)
-/* The pause grows by a percentage, so a shorter one would take too long to grow. */
+/* The shortest delay between sends to a follower that is catching up. The delay grows by a
+ * percentage, so from a smaller value it would take too long to become effective. */
 #define PAUSE_NS_MIN UINT64_C(100000)
 
 /* Return @value_ns, a send delay or a latency estimate, adjusted for one commit. One step is
