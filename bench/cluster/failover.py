@@ -129,11 +129,16 @@ class Testbed:
         except (OSError, wire.WireError):
             return False
 
-    def pause(self, inject, recover):
-        """Inject a fault at the leader and return the seconds until the next acknowledged write."""
+    def wait_for_leader(self):
+        """Wait for the next acknowledged write, and return its epoch and leader."""
         started = time.monotonic()
         harness.wait_for("writes are acknowledged", lambda: self.newest()[1] > started, SECONDS_MAX)
         epoch, _, leader = self.newest()
+        return epoch, leader
+
+    def pause(self, inject, recover):
+        """Inject a fault at the leader and return the seconds until the next acknowledged write."""
+        epoch, leader = self.wait_for_leader()
         injected_at = time.monotonic()
         inject(leader)
         at = harness.wait_for("a new leader takes writes", lambda: self.first_after(epoch), SECONDS_MAX)
@@ -290,9 +295,7 @@ def move(options):
     found = []
     with Testbed(options) as testbed:
         for _ in range(options.runs):
-            started = time.monotonic()
-            harness.wait_for("writes are acknowledged", lambda: testbed.newest()[1] > started, SECONDS_MAX)
-            epoch, _, leader = testbed.newest()
+            epoch, leader = testbed.wait_for_leader()
             with testbed.cluster.connect(leader) as client:
                 client.call("LEADER_MOVE", log=testbed.probers[0].log, node=leader % 3 + 1)
             found.append(testbed.gap(epoch))
@@ -305,9 +308,7 @@ def stop(options):
     found = []
     with Testbed(options) as testbed:
         for _ in range(options.runs):
-            started = time.monotonic()
-            harness.wait_for("writes are acknowledged", lambda: testbed.newest()[1] > started, SECONDS_MAX)
-            epoch, _, leader = testbed.newest()
+            epoch, leader = testbed.wait_for_leader()
             testbed.cluster.stop(leader)
             found.append(testbed.gap(epoch))
             testbed.cluster.launch(leader)

@@ -15,7 +15,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
+#include <fts.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -40,7 +40,7 @@ enum {
 
 enum { MANY_LOGS = 1000 };
 
-enum { WAL_FILES = 24, OPEN_DIRS = 16, NEVER_MS = 3600 * 1000 };
+enum { WAL_FILES = 24, NEVER_MS = 3600 * 1000 };
 
 #define CACHE_BYTES       (UINT64_C(4) << 30)
 #define PIECE_BYTES       ((size_t)1 << 20)
@@ -97,36 +97,37 @@ static _Noreturn void make_logs_and_die(const struct bench_options *options)
     abort();
 }
 
-static int read_file(const char *path, const struct stat *info, int kind, struct FTW *walk)
+static void read_file(int fd)
 {
-    (void)info;
-    (void)walk;
-    int fd = kind == FTW_F ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    if (fd < 0) {
-        return 0;
-    }
     uint8_t *piece = malloc(PIECE_BYTES);
     ssize_t count = piece ? 1 : 0;
     while (count > 0) {
         count = read(fd, piece, PIECE_BYTES);
     }
     free(piece);
-    (void)close(fd);
-    return 0;
 }
 
-static int drop_file(const char *path, const struct stat *info, int kind, struct FTW *walk)
+static void drop_file(int fd)
 {
-    (void)info;
-    (void)walk;
-    int fd = kind == FTW_F ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    if (fd < 0) {
-        return 0;
-    }
     (void)fdatasync(fd); /* Dirty pages cannot be dropped. */
     (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-    (void)close(fd);
-    return 0;
+}
+
+/* Call @prepare for each regular file below @path. */
+static void prepare_files(char *path, void (*prepare)(int fd))
+{
+    FTS *walk = fts_open((char *[]){path, NULL}, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
+    if (!walk) {
+        bench_fail("list '%s': %s", path, strerror(errno));
+    }
+    for (const FTSENT *entry = fts_read(walk); entry; entry = fts_read(walk)) {
+        int fd = entry->fts_info == FTS_F ? open(entry->fts_path, O_RDONLY | O_CLOEXEC) : -1;
+        if (fd >= 0) {
+            prepare(fd);
+            (void)close(fd);
+        }
+    }
+    (void)fts_close(walk);
 }
 
 /* Exit unless the last record of @store can be read. */
@@ -209,7 +210,7 @@ static double reference(const char *dir, int flags)
 
 /* How to prepare the page cache, and the open flags for the reference measurement. */
 struct source {
-    __nftw_func_t prepare;
+    void (*prepare)(int fd);
     int flags;
 };
 
@@ -218,6 +219,20 @@ struct seconds {
     double reference;
 };
 
+static struct pyr_store *open_timed(const char *path,
+                                    struct pyr_recovery *ret_recovery,
+                                    double *ret_seconds)
+{
+    struct embedded_options wanted = crash_options();
+    struct pyr_store *store = NULL;
+    struct pyr_error error;
+    uint64_t start_ns = bench_begin();
+    bench_must(pyr_store_open(path, &wanted.store, &store, &error), &error, "open");
+    *ret_seconds = (double)bench_end(start_ns) / NS_A_SECOND;
+    pyr_store_recovery(store, ret_recovery);
+    return store;
+}
+
 /* Crash, prepare the page cache, then time the reference and the recovery. */
 static struct seconds recover(const struct bench_options *options, const struct source *source)
 {
@@ -225,18 +240,13 @@ static struct seconds recover(const struct bench_options *options, const struct 
     struct embedded_options wanted = crash_options();
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted.name, path, sizeof path);
-    (void)nftw(path, source->prepare, OPEN_DIRS, FTW_PHYS);
+    prepare_files(path, source->prepare);
     bench_warm_memory(options, WARM_MEMORY_BYTES);
     struct seconds seconds = {.reference = reference(path, source->flags)};
     bench_warm_memory(options, WARM_MEMORY_BYTES);
 
-    struct pyr_store *store = NULL;
-    struct pyr_error error;
     struct pyr_recovery recovery;
-    uint64_t start_ns = bench_begin();
-    bench_must(pyr_store_open(path, &wanted.store, &store, &error), &error, "open");
-    seconds.opening = (double)bench_end(start_ns) / NS_A_SECOND;
-    pyr_store_recovery(store, &recovery);
+    struct pyr_store *store = open_timed(path, &recovery, &seconds.opening);
     check_readable(store, &wanted);
     pyr_store_close(store);
     bench_remove(options, wanted.name);
@@ -274,22 +284,20 @@ static void from_device(const char *name, const struct bench_options *options)
 
 /* -- Many logs -- */
 
-static void many_logs(const char *name, const struct bench_options *options, __nftw_func_t prepare)
+static void many_logs(const char *name,
+                      const struct bench_options *options,
+                      void (*prepare)(int fd))
 {
     bench_crash(options, make_logs_and_die);
     struct embedded_options wanted = crash_options();
     char path[PATH_BYTES_MAX];
     bench_path(options, wanted.name, path, sizeof path);
-    (void)nftw(path, prepare, OPEN_DIRS, FTW_PHYS);
+    prepare_files(path, prepare);
     bench_warm_memory(options, WARM_MEMORY_BYTES);
 
-    struct pyr_store *store = NULL;
-    struct pyr_error error;
     struct pyr_recovery recovery;
-    uint64_t start_ns = bench_begin();
-    bench_must(pyr_store_open(path, &wanted.store, &store, &error), &error, "open");
-    double seconds = (double)bench_end(start_ns) / NS_A_SECOND;
-    pyr_store_recovery(store, &recovery);
+    double seconds = 0;
+    struct pyr_store *store = open_timed(path, &recovery, &seconds);
     pyr_store_close(store);
     bench_remove(options, wanted.name);
     if (recovery.records < MANY_LOGS) {
