@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Pyralog. Floors, lowest first; a module links only against the floors below it (docs/architecture.md).
-# libdir: without dpkg-dev meson takes lib64, where neither Debian's linker nor pkg-config looks.
+# Pyralog's modules form layers, and each module links only against lower layers (src/README.md).
+# libdir is set because Meson defaults to lib64 without dpkg-dev, and Debian's linker and pkg-config do not search there.
 project('pyralog', 'c',
   version: '0.1.0',
   license: 'Apache-2.0',
@@ -65,7 +65,7 @@ dep_curl = [dependency('libcurl', version: '>=7.76', include_type: 'system').par
 
 dep_cmocka = dependency('cmocka', required: get_option('tests'), include_type: 'system')
 
-# One of the programs is the simulator, which stands in test/: so that comes between the two.
+# pyralog-sim links the simulator, so the order is: the libraries in src, then test/sim, then the programs in src/cli.
 subdir('src')
 if dep_cmocka.found()
   subdir('test/lib')

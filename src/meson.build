@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# One static library per module; each module's meson.build declares <module>_dep, which carries what it links against.
-# cli/, the programs, comes after test/sim (see the root's meson.build).
+# Each module is a static library. Its meson.build declares <module>_dep, which includes its dependencies.
+# The top-level meson.build adds cli/ later, because pyralog-sim depends on test/sim.
 subdir('base')
 subdir('record')
 subdir('quorum')

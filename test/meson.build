@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# lib/ and sim/ were visited before the programs (see the root's meson.build).
+# The top-level meson.build has already added lib/, history/ and sim/, which must precede src/cli.
 subdir('fault')
 subdir('unit')
 subdir('compat')
