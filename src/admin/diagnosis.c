@@ -216,7 +216,10 @@ struct finding *finding_add(struct findings *findings, const char *kind)
     }
     /* Warnings must not crowd out problems. */
     bool has_space = findings->count < (is_warning ? FINDINGS_MAX / 4 : FINDINGS_MAX);
-    struct finding *finding = has_space ? &findings->rows[findings->count++] : &findings->discarded;
+    struct finding *finding = &findings->discarded;
+    if (has_space) {
+        finding = &findings->rows[findings->count++];
+    }
     *finding = (struct finding){.kind = kind, .is_warning = is_warning};
     findings->omitted += !has_space;
     findings->problem_count += !is_warning;

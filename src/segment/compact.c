@@ -233,8 +233,11 @@ static enum pyr_err open_group(struct segment_compact *compact)
         struct segment_view *view = &group->views[index];
         enum pyr_err err = segment_view_open(view, &compact->error);
         if (err == PYR_OK) {
-            err = view->info.is_cleaned ? copy_history(compact, view)
-                                        : collect_history(compact, view);
+            if (view->info.is_cleaned) {
+                err = copy_history(compact, view);
+            } else {
+                err = collect_history(compact, view);
+            }
             compact->report.is_index_damaged = err == PYR_ERR_CORRUPT;
         }
         if (segment_error_is_damage(err)) {

@@ -64,9 +64,8 @@ struct comparison {
 /* Return the buffer for the next finding. When full, the last buffer is reused. */
 static char *finding_add(struct result *result)
 {
-    size_t index =
-        result->finding_count < FINDINGS_MAX ? result->finding_count++ : FINDINGS_MAX - 1;
-    return result->findings[index];
+    result->finding_count = MIN(result->finding_count + 1, FINDINGS_MAX);
+    return result->findings[result->finding_count - 1];
 }
 
 #define FINDING(verdict, ...) \

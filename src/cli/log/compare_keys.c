@@ -62,16 +62,18 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         int64_t offset_end = 0;
         kv_replay_begin(&replay, keys->io, batch.data, 0);
         while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-            err = record_is_null(record.key) ? PYR_OK : key_note(keys, side, &record, reterr);
+            if (!record_is_null(record.key)) {
+                err = key_note(keys, side, &record, reterr);
+            }
         }
         enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
         TRY(err);
         TRY(end_err);
         bool is_whole = batch_header_read(batch.data, &header, NULL) == PYR_OK &&
                         header.record_count == batch.end - batch.offset;
-        replica->removed_end = !is_whole             ? batch.end
-                               : batch.offset > next ? batch.offset
-                                                     : replica->removed_end;
+        if (!is_whole || batch.offset > next) {
+            replica->removed_end = is_whole ? batch.offset : batch.end;
+        }
         next = batch.end;
     }
     replica->removed_end = cursor->offset > next ? cursor->offset : replica->removed_end;

@@ -167,7 +167,10 @@ static enum pyr_err apply_record(struct table_host *table,
                                  struct pyr_error *reterr)
 {
     struct table_run *run = table->run;
-    int64_t version = run->is_produced ? run->version++ : record->offset - run->internal_count;
+    int64_t version = record->offset - run->internal_count;
+    if (run->is_produced) {
+        version = run->version++;
+    }
     int64_t ttl_ms = 0;
     bool has_value = !record_is_null(record->value);
     bool is_deletion = !has_value || record_ttl_ms(record, &ttl_ms);

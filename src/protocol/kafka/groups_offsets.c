@@ -226,7 +226,8 @@ static void list_requested(struct kafka_call *call,
         for (uint32_t index = 0; index < topic->partition_indexes_count; index++) {
             partitions[index].partition_index = topic->partition_indexes[index];
             partitions[index].error_code = error;
-            fill_offset(call, &partitions[index], rows ? rows++ : NULL);
+            fill_offset(call, &partitions[index], rows);
+            rows = rows ? rows + 1 : NULL;
         }
     }
 }
