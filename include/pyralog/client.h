@@ -268,7 +268,7 @@ struct pyr_topic_setting {
     const char *name;
     const char *value;
     bool is_set; /* The value was set on the topic, and is not a default. */
-    /* False for an ignored setting, and for a retention limit of a topic that is only compacted. */
+    /* False for an ignored setting, and for one that the topic's other settings disable. */
     bool has_effect;
 };
 

@@ -14,6 +14,7 @@ enum { VALUE_BYTES_MAX = 63 };
 #define FROM(least, most)      .range = {(int64_t)(least), (int64_t)(most)}
 #define ONE_OF(words)          .choices = (words)
 #define ANY                    .choices = NULL
+#define ONLY_WITH(key, words)  .required_key = TOPIC_CONFIG_##key, .required_words = (words)
 #define NO_FLAG                NULL
 #define FLAG(name)             name
 #define CHOICE_FLAG(name, ...) name

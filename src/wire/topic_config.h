@@ -76,6 +76,9 @@ struct topic_config_info {
     /* The optional fields. */
     const char *broker_name; /* The name under which Kafka reports the default for all topics. */
     const char *node_key;    /* The key of config/keys.def that replaces the built-in default. */
+    /* ONLY_WITH: the setting has an effect only if `required_key` has one of `required_words`. */
+    const char *required_words;
+    enum topic_config required_key;
     enum topic_config_zero zero;
     bool is_obsolete; /* Kafka's APIs report the setting only if it is set. */
 };

@@ -137,7 +137,7 @@ enum pyr_err topic_fields_downgrade(struct wire_topic_create *create, struct pyr
     return PYR_OK;
 }
 
-struct topic_setting topic_setting_of(const struct wire_topic *topic, enum topic_config key)
+static struct topic_setting read_setting(const struct wire_topic *topic, enum topic_config key)
 {
     const struct topic_config_info *info = topic_config_info(key);
     const struct wire_settings *fields = &topic->settings;
@@ -156,10 +156,19 @@ struct topic_setting topic_setting_of(const struct wire_topic *topic, enum topic
             setting.is_set = topic->configs[index].action == TOPIC_CONFIG_ACTION_SET;
         }
     }
-    /* A retention limit stays set, but is not applied, while cleanup.policy lacks `delete`. */
-    int64_t limit = 0;
-    if (is_retention(key) && topic_config_parse(key, setting.value.text, &limit, NULL) == PYR_OK) {
-        setting.has_effect = limit == 0 || topic_field_get(fields, key) != 0;
+    return setting;
+}
+
+struct topic_setting topic_setting_of(const struct wire_topic *topic, enum topic_config key)
+{
+    const struct topic_config_info *info = topic_config_info(key);
+    struct topic_setting setting = read_setting(topic, key);
+    /* Unlimited retention, a negative value, holds under every cleanup policy. */
+    if (info->required_words && !(is_retention(key) && setting.value.text[0] == '-')) {
+        /* Either side can be a list, such as "compact,delete" or "batch|os", but never both. */
+        const struct topic_config_value other = read_setting(topic, info->required_key).value;
+        setting.has_effect = strstr(other.text, info->required_words) ||
+                             (other.text[0] && strstr(info->required_words, other.text));
     }
     return setting;
 }

@@ -9,7 +9,7 @@ import unittest
 import urllib.request
 
 import harness
-from setting_rows import ROOT, ROWS
+from setting_rows import ROOT, ROWS, applies
 from test_kafka_admin import OVERRIDE, Admin
 
 # A table cannot have retention limits, so it takes two topics to cover all rows.
@@ -48,10 +48,10 @@ class TopicSettings(unittest.TestCase):
         described = self.http("GET", f"topics/{topic}")
         values = described["configs"] | described["default_configs"]
         self.assertEqual(described["configs"], values_of(rows))
-        self.assertEqual(described["configs_without_effect"], [row.name for row in rows if not row.has_effect])
+        self.assertEqual(described["configs_without_effect"], [row.name for row in rows if not applies(row, values)])
         self.assertEqual(self.cli("topic", "describe", "--settings", topic).stdout.splitlines(),
                          [f"{row.name}={values[row.name]}{'' if row.name in described['configs'] else ' (default)'}"
-                          f"{'' if row.has_effect else ' (no effect)'}" for row in ROWS])
+                          f"{'' if applies(row, values) else ' (no effect)'}" for row in ROWS])
         kafka = self.kafka.describe(topic)
         self.assertEqual({name: value for name, (value, source) in kafka.items() if source == OVERRIDE}, values_of(rows))
         self.assertLessEqual({name: value for name, (value, _) in kafka.items()}.items(), values.items())
@@ -73,9 +73,11 @@ class TopicSettings(unittest.TestCase):
     def walk_cli(self, prefix, word_for):
         def change(verb, topic, rows):
             done = self.cli("topic", verb, *map(word_for, rows), topic)
+            described = self.http("GET", f"topics/{topic}")
+            values = described["configs"] | described["default_configs"]
             for row in rows:
-                self.assertEqual(f" {row.name} has no effect" in done.stderr, not row.has_effect, row.name)
-                self.assertEqual(f" {row.name}={row.value} (no effect)" in done.stdout, not row.has_effect, row.name)
+                self.assertEqual(f" {row.name} has no effect" in done.stderr, not applies(row, values), row.name)
+                self.assertEqual(f" {row.name}={row.value} (no effect)" in done.stdout, not applies(row, values), row.name)
         self.walk(prefix, lambda topic, rows: change("create", topic, rows),
                   lambda topic, rows: self.cli("topic", "alter", *(f"--reset={row.name}" for row in rows), topic),
                   lambda topic, rows: change("alter", topic, rows))
@@ -87,6 +89,21 @@ class TopicSettings(unittest.TestCase):
         for word, problem in (("--config=retention.ms", "NAME=VALUE"), ("--reset=retention", "unknown topic setting"),
                               ("--retention=0", "--retention"), ("--sync=never", "always|batch|os")):
             self.assertIn(problem, self.cli("topic", "alter", word, "config", status=2).stderr)
+
+    def test_contradictions(self):
+        """topic settings: the CLI refuses an option that contradicts --config, and accepts one that agrees"""
+        self.cli("topic", "create", "both")
+        for option, name, other, same in (("--retention=1s", "retention.ms", "1", "1000"),
+                                          ("--dirty-percent=50", "min.cleanable.dirty.ratio", "0.4", "0.5"),
+                                          ("--compact", "cleanup.policy", "delete", "compact"),
+                                          ("--table", "pyralog.table", "false", "true"),
+                                          ("--indexes=a:text", "pyralog.table.indexes", "b:text", "a:text")):
+            for verb in "create", "alter":
+                self.assertIn("different values", self.cli("topic", verb, option, f"--config={name}={other}", "both", status=2).stderr)
+            self.cli("topic", "alter", option, f"--config={name}={same}", "both")
+        self.assertIn("different values", self.cli("topic", "alter", "--sync=os", "--reset=pyralog.sync", "both", status=2).stderr)
+        done = self.cli("topic", "alter", "--no-table", "--keep-all", "--config=retention.ms=1000", "both")
+        self.assertIn("min.cleanable.dirty.ratio has no effect without cleanup.policy=compact", done.stderr)
 
     def test_http(self):
         """topic settings: every row works over HTTP"""

@@ -14,6 +14,21 @@ SPECIAL = {"pyralog.table.indexes": "city:text"}
 Row = namedtuple("Row", "name value option has_effect")
 
 
+def applies(row, values):
+    """Return whether @row has an effect on a topic with the settings @values. This restates the table's ONLY_WITH column."""
+    if row.name.startswith("retention."):
+        return "delete" in values["cleanup.policy"] or values[row.name] == "-1"
+    if row.name.endswith(("compaction.lag.ms", "delete.retention.ms", "dirty.ratio")):
+        return "compact" in values["cleanup.policy"]
+    if row.name.endswith(("before.max.ms", "after.max.ms")):
+        return values["message.timestamp.type"] == "CreateTime"
+    if row.name.startswith("pyralog.table."):
+        return values["pyralog.table"] == "true"
+    if row.name == "pyralog.sync.interval.ms":
+        return values["pyralog.sync"] != "always"
+    return row.has_effect
+
+
 def parse_row(name, unit, allowed, group, flag):
     value, typed = SAMPLES[unit]
     if allowed.startswith("ONE_OF") or name in SPECIAL:

@@ -25,7 +25,9 @@ def test_profile(address, name, tmp_path):
 def test_topic_setting(client, name, row, recwarn):
     """This also checks the C functions that the methods call."""
     client.create_topic(name, configs={row.name: row.value})
-    assert client.topic_settings(name)[row.name] == pyralog.Setting(row.value, True, row.has_effect)
+    settings = client.topic_settings(name)
+    values = {key: setting.value for key, setting in settings.items()}
+    assert settings[row.name] == pyralog.Setting(row.value, True, setting_rows.applies(row, values))
     assert any("no effect" in str(warning.message) for warning in recwarn) != row.has_effect
     client.configure_topic(name, {row.name: None})
     assert not client.topic_settings(name)[row.name].is_set

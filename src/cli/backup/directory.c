@@ -122,7 +122,7 @@ cJSON *manifest_of_configs(const struct wire_topic *topic)
         /* A restore may change the replication factor, so it takes the quorums from `settings`. It
          * also cannot set a retention limit that the cleanup policy disables. */
         if (key == TOPIC_CONFIG_WRITE_QUORUM || key == TOPIC_CONFIG_READ_QUORUM ||
-            (key < TOPIC_CONFIG_COUNT && topic_field_name(key) &&
+            ((key == TOPIC_CONFIG_RETENTION_MS || key == TOPIC_CONFIG_RETENTION_BYTES) &&
              !topic_setting_of(topic, key).has_effect)) {
             continue;
         }

@@ -120,7 +120,8 @@ void topic_put_text(const struct wire_topic *topic)
     }
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         bool is_summarized = topic_field_name(key) && key != TOPIC_CONFIG_READ_QUORUM;
-        if (!is_summarized && topic_setting_of(topic, key).is_set) {
+        const struct topic_setting setting = topic_setting_of(topic, key);
+        if (setting.is_set && !(is_summarized && setting.has_effect)) {
             put_setting("  config        ", topic, key);
         }
     }

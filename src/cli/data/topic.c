@@ -59,11 +59,13 @@ static enum pyr_err take_flag(struct client_topic_change *change,
     return PYR_OK;
 }
 
-/* Add the values of --reset and --config to @change. */
+/* Add the values of --reset and --config to @change, which has those of the other options. */
 static enum pyr_err take_named(const struct topic_options *options,
                                struct client_topic_change *change,
                                struct pyr_error *reterr)
 {
+    struct wire_config_change flags[TOPIC_CONFIG_COUNT];
+    memcpy(flags, change->configs, sizeof flags);
     for (size_t index = 0; index < options->resets.count; index++) {
         TRY(client_topic_set_named(change, bytes_of_text(options->resets.texts[index]), NULL,
                                    reterr));
@@ -76,10 +78,23 @@ static enum pyr_err take_named(const struct topic_options *options,
         }
         TRY(client_topic_set_named(change, name, pair + name.count + 1, reterr));
     }
+    for (uint32_t index = 0; index < change->config_count; index++) {
+        enum topic_config key = topic_config_find(change->configs[index].name);
+        const struct topic_config_value value = topic_config_text(change->configs[index].value);
+        bool has_flag =
+            options->flags[key] || (key == TOPIC_CONFIG_TABLE && flags[index].name.data);
+        if ((has_flag && !bytes_equal(flags[index].value, change->configs[index].value)) ||
+            (key == TOPIC_CONFIG_CLEANUP && options->is_compacted &&
+             !strstr(value.text, "compact"))) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "two options give different values for %s; remove one of them",
+                           topic_config_info(key)->name);
+        }
+    }
     return PYR_OK;
 }
 
-/* Fill @change from the command line. The more specific options come later, and so win. */
+/* Fill @change from the command line. Every other option overrides --keep-all. */
 static enum pyr_err take_options(const struct cli_session *session,
                                  struct client_topic_change *change,
                                  struct pyr_error *reterr)
@@ -101,11 +116,11 @@ static enum pyr_err take_options(const struct cli_session *session,
     }
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_config_info *info = topic_config_info(key);
-        if (options->flags[key] && take_flag(change, key, options->flags[key], reterr) != PYR_OK) {
-            err_wrap(reterr, "--%s", info->flag);
-            return PYR_ERR_INVALID;
+        if (options->flags[key]) {
+            TRY_WRAP(take_flag(change, key, options->flags[key], reterr), reterr, "--%s",
+                     info->flag);
+            is_table |= info->group == TOPIC_CONFIG_GROUP_TABLE;
         }
-        is_table |= options->flags[key] && info->group == TOPIC_CONFIG_GROUP_TABLE;
     }
     if (is_table || options->drops_table) {
         client_topic_set(change, TOPIC_CONFIG_TABLE, options->drops_table ? NULL : "true");
@@ -177,6 +192,14 @@ static enum pyr_err print_result(struct cli_session *session,
         return PYR_OK;
     }
     TRY(err);
+    for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
+        const struct topic_config_info *info = topic_config_info(key);
+        const struct topic_setting setting = topic_setting_of(session->metadata->topics, key);
+        if (info->required_words && setting.is_set && !setting.has_effect) {
+            (void)fprintf(stderr, "pyralog: warning: %s has no effect without %s=%s\n", info->name,
+                          topic_config_info(info->required_key)->name, info->required_words);
+        }
+    }
     warn_about_quorums(change->name, &session->metadata->topics->settings);
     if (session->is_json) {
         topic_put_json(cli_json(session), session->metadata->topics);

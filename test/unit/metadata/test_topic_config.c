@@ -528,6 +528,9 @@ static void put_table(struct strbuf *page, enum topic_config_group group)
             strbuf_format(page, " | %s | %s",
                           strcmp(standard, "9223372036854775807") == 0 ? "no limit" : standard,
                           info->help);
+            if (info->required_words) {
+                put_note(page, " Depends on `", topic_config_info(info->required_key)->name);
+            }
             put_note(page, " Option: `--", info->flag);
             put_note(page, " Configured default: `", info->node_key);
             strbuf_put(page, " |\n");
