@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/json.h"
 #include "base/limits.h"
 #include "base/parse.h"
 #include "base/prng.h"
@@ -133,12 +134,12 @@ void bench_print(const struct bench_result *figure)
     char line[LINE_BYTES_MAX];
     struct strbuf text = strbuf_of(line, sizeof line);
     strbuf_put(&text, "{\"case\":");
-    strbuf_put_json_string(&text, bytes_of_text(figure->name));
+    json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->name));
     strbuf_format(&text, ",\"value\":%.6g,\"unit\":", figure->value);
-    strbuf_put_json_string(&text, bytes_of_text(figure->unit));
+    json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->unit));
     if (figure->sync) {
         strbuf_put(&text, ",\"sync\":");
-        strbuf_put_json_string(&text, bytes_of_text(figure->sync));
+        json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->sync));
     }
     if (figure->latency && figure->latency->count > 0) {
         strbuf_format(&text, ",\"p50\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
@@ -149,7 +150,7 @@ void bench_print(const struct bench_result *figure)
     }
     if (figure->against) {
         strbuf_put(&text, ",\"against\":");
-        strbuf_put_json_string(&text, bytes_of_text(figure->against));
+        json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->against));
         strbuf_format(&text, ",\"against_value\":%.6g", figure->against_value);
     }
     strbuf_put(&text, "}");

@@ -218,7 +218,7 @@ void view_list_nodes(FILE *out, struct json *json, const struct view *view)
     const struct listing listing = listing_begin(out, json, "nodes", columns);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        int64_t quarantined = (int64_t)node->status.quarantined;
+        int64_t quarantined = (int64_t)node->counters.storage.quarantined;
         LISTING_ROW(&listing, {.number = node->row->node.value}, {.bytes = node->row->address},
                     {.text = node->status.http_address}, {.bytes = node->row->rack},
                     {.number = node->is_up, .text = node->is_up ? "up" : "down"},

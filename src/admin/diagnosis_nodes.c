@@ -188,22 +188,22 @@ static void report_disk_space(const struct view_node *node, struct findings *fin
     enum { FORECAST_MS_MAX = 24 * 3600 * 1000 };
 
     int32_t id = node->row->node.value;
-    if (node->disk.full_ms == 0 && node->disk.time_left_ms == 0) {
+    if (node->counters.storage.full_ns == 0 && !node->counters.is_disk_low) {
         return;
     }
     struct finding *finding =
-        finding_add(findings, node->disk.full_ms > 0 ? "disk_full" : "disk_low");
-    if (node->disk.full_ms > 0) {
+        finding_add(findings, node->counters.storage.full_ns > 0 ? "disk_full" : "disk_low");
+    if (node->counters.storage.full_ns > 0) {
         finding_say(finding->what, "The disk of node %" PRId32 " has been full for %s.", id,
-                    format_span(node->disk.full_ms).text);
+                    format_span(node->counters.storage.full_ns / NS_PER_MS).text);
         finding_say(finding->why,
                     "It refuses produces, and its replicas may fall behind. Reads continue.");
     } else {
         finding_say(finding->what, "Node %" PRId32 " has only %s of disk space left.", id,
-                    format_bytes(node->disk.free_bytes).text);
+                    format_bytes(node->counters.disk_free_bytes).text);
         finding_say(finding->why, "At the current rate, it will refuse produces in %s.",
-                    node->disk.time_left_ms < FORECAST_MS_MAX
-                        ? format_span(node->disk.time_left_ms).text
+                    node->counters.disk_time_left_ns / NS_PER_MS < FORECAST_MS_MAX
+                        ? format_span(node->counters.disk_time_left_ns / NS_PER_MS).text
                         : "more than a day");
     }
     finding_say(finding->next,
@@ -224,14 +224,15 @@ static void report_disk(const struct diagnosis *diagnosis,
     uint64_t flushes = 0;
     int32_t id = node->row->node.value;
     if (before) {
-        flushes = histogram_delta(&before->flush_ns, &node->flush_ns, 50, &p50_ns);
-        (void)histogram_delta(&before->flush_ns, &node->flush_ns, 99, &p99_ns);
+        flushes =
+            histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 50, &p50_ns);
+        (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 99, &p99_ns);
     }
     report_disk_space(node, findings);
-    if (node->disk.flushing_ms >= VIEW_HANG_MS) {
+    if (node->counters.storage.waiting_ns >= VIEW_HANG_NS) {
         finding = finding_add(findings, "disk_hangs");
         finding_say(finding->what, "A WAL write on node %" PRId32 " has been pending for %s.", id,
-                    format_span(node->disk.flushing_ms).text);
+                    format_span(node->counters.storage.waiting_ns / NS_PER_MS).text);
         finding_say(finding->why,
                     "Its disk is hung. Leadership is transferred to other nodes automatically.");
         finding_say(finding->next,
@@ -252,14 +253,17 @@ static void report_disk(const struct diagnosis *diagnosis,
 
 static void report_full_cache(const struct view_node *node, struct findings *findings)
 {
-    if (node->status.cache_bytes_max == 0 ||
-        node->status.cache_bytes * 100 / node->status.cache_bytes_max < CACHE_PERCENT) {
+    if (node->counters.storage.cache_bytes_max == 0 ||
+        node->counters.storage.cache_unflushed_bytes * 100 /
+                node->counters.storage.cache_bytes_max <
+            CACHE_PERCENT) {
         return;
     }
     struct finding *finding = finding_add(findings, "cache_full");
     finding_say(finding->what, "The write cache of node %" PRId32 " is full: %s of %s.",
-                node->row->node.value, format_bytes(node->status.cache_bytes).text,
-                format_bytes(node->status.cache_bytes_max).text);
+                node->row->node.value,
+                format_bytes(node->counters.storage.cache_unflushed_bytes).text,
+                format_bytes(node->counters.storage.cache_bytes_max).text);
     finding_say(finding->why,
                 "Appends wait for the cache to be flushed to segment files: data arrives faster "
                 "than the disk can write it.");
@@ -563,8 +567,8 @@ void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings
             report_activity(diagnosis, node, &node->problems[number], findings);
         }
         /* Report replication lag only if no network or disk problem already explains it. */
-        if (!has_unreachable_peer && node->disk.full_ms == 0 &&
-            node->disk.flushing_ms < VIEW_HANG_MS) {
+        if (!has_unreachable_peer && node->counters.storage.full_ns == 0 &&
+            node->counters.storage.waiting_ns < VIEW_HANG_NS) {
             report_lag(diagnosis, node, findings);
         }
     }
@@ -594,12 +598,15 @@ struct append_latency diagnosis_latency(const struct diagnosis *diagnosis)
         if (!node->is_up || !before || !before->is_up || !node_leads(diagnosis, node)) {
             continue;
         }
-        const struct histogram *then = &before->produces.latency_ns;
-        stats.appends += histogram_delta(then, &node->produces.latency_ns, 50, &p50_ns);
+        const struct histogram *then = &before->counters.requests[STATS_REQUEST_PRODUCE].latency_ns;
+        stats.appends += histogram_delta(
+            then, &node->counters.requests[STATS_REQUEST_PRODUCE].latency_ns, 50, &p50_ns);
         if (p50_ns > stats.p50_ns) {
             stats.p50_ns = p50_ns;
-            (void)histogram_delta(then, &node->produces.latency_ns, 99, &stats.p99_ns);
-            (void)histogram_delta(&before->flush_ns, &node->flush_ns, 50, &stats.disk_ns);
+            (void)histogram_delta(then, &node->counters.requests[STATS_REQUEST_PRODUCE].latency_ns,
+                                  99, &stats.p99_ns);
+            (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 50,
+                                  &stats.disk_ns);
         }
     }
     return stats;

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "admin/format.h"
 
+#include <cjson/cJSON.h>
 #include <inttypes.h>
+#include <math.h>
 #include <string.h>
 #include <time.h>
 
@@ -145,4 +147,34 @@ void format_hex(const uint8_t *data, size_t count, char *text)
         text[2 * index + 1] = digits[data[index] & 15];
     }
     text[2 * count] = '\0';
+}
+
+void format_json_tree(struct json *json, const cJSON *root)
+{
+    const cJSON *next[JSON_DEPTH_MAX + 1] = {root}; /* The next item at each depth. */
+    char digits[32];
+
+    do {
+        const cJSON *item = next[json->depth];
+        if (!item) {
+            json_end(json);
+            continue;
+        }
+        bool has_name = json->depth > 0 && json->closers[json->depth - 1] == '}';
+        const char *name = has_name ? item->string : NULL;
+        next[json->depth] = item->next;
+        if ((cJSON_IsObject(item) || cJSON_IsArray(item)) && json->depth < JSON_DEPTH_MAX) {
+            (cJSON_IsObject(item) ? json_begin_object : json_begin_array)(json, name);
+            next[json->depth] = item->child;
+        } else if (cJSON_IsNumber(item) && isfinite(item->valuedouble)) {
+            /* Print every digit of a large integer, but no rounding noise of a fraction. */
+            (void)snprintf(digits, sizeof digits, "%.*g", item->valuedouble < 1e15 ? 15 : 20,
+                           item->valuedouble);
+            json_put_raw(json, name, digits);
+        } else if (cJSON_IsBool(item)) {
+            json_put_bool(json, name, cJSON_IsTrue(item));
+        } else {
+            json_put_text(json, name, cJSON_GetStringValue(item));
+        }
+    } while (json->depth > 0);
 }

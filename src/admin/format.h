@@ -12,7 +12,9 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#include "base/strbuf.h"
+#include "base/json.h"
+
+struct cJSON;
 
 struct formatted {
     char text[40];
@@ -55,3 +57,6 @@ void format_wrapped(FILE *out, const char *text, int column, int indent);
 
 /** Write @count bytes of @data to @text as hex digits, followed by a NUL. */
 void format_hex(const uint8_t *data, size_t count, char *text);
+
+/** Write the document @root to the unused writer @json. Values nested too deep become null. */
+void format_json_tree(struct json *json, const struct cJSON *root);

@@ -15,16 +15,16 @@
 #include "io/io.h"
 #include "metadata/records.h"
 #include "metadata/topics.h"
+#include "stats/metrics.h"
 
 /* -- Parsing a shard's status -- */
 
-/* Return the number or flag @name. A missing field, which older nodes omit, reads as zero. */
-static uint64_t number_of(const cJSON *object, const char *name)
+/* Return the number or flag @name, times @unit. A field that an older node omits reads as zero. */
+static uint64_t number_of(const cJSON *object, const char *name, uint64_t unit)
 {
     const cJSON *field = cJSON_GetObjectItemCaseSensitive(object, name);
-    bool is_valid =
-        cJSON_IsNumber(field) && field->valuedouble > 0 && field->valuedouble < (double)INT64_MAX;
-    return is_valid ? (uint64_t)field->valuedouble : (uint64_t)cJSON_IsTrue(field);
+    double value = cJSON_GetNumberValue(field) * (double)unit;
+    return value > 0 && value < (double)INT64_MAX ? (uint64_t)value : (uint64_t)cJSON_IsTrue(field);
 }
 
 /* Copy the string field @name to @ret_text; a missing field gives "". */
@@ -62,14 +62,14 @@ static enum reported_role role_of(const cJSON *object, const char *name)
     return role;
 }
 
-static void merge_number(const struct reported_field *field, void *object, uint64_t value)
+static void merge_number(const struct metric *field, void *object, uint64_t value)
 {
     void *member = (char *)object + field->offset;
-    uint64_t before = reported_get(field, object);
-    const uint64_t merged[] = {[REPORTED_LAST] = value,
-                               [REPORTED_SUM] = before + value,
-                               [REPORTED_MAX] = MAX(before, value),
-                               [REPORTED_MIN] = MIN(before, value)};
+    uint64_t before = metric_get(field, object);
+    const uint64_t merged[] = {[MERGE_LAST] = value,
+                               [MERGE_SUM] = before + value,
+                               [MERGE_MAX] = MAX(before, value),
+                               [MERGE_MIN] = MIN(before, value)};
     if (field->bytes == sizeof(bool)) {
         *(bool *)member = merged[field->merge] != 0;
     } else if (field->bytes == sizeof(uint32_t)) {
@@ -79,49 +79,61 @@ static void merge_number(const struct reported_field *field, void *object, uint6
     }
 }
 
-/* Merge the @fields of @json into the struct @object. This is the reverse of reported_put. */
-static void merge_fields(const cJSON *json, const struct reported_field *fields, void *object)
+/* Merge the @fields of @json into the struct @object. This is the reverse of metrics_put_wire. */
+static void merge_fields(const cJSON *json,
+                         const struct metric *fields,
+                         enum metric_section section,
+                         void *object)
 {
-    for (const struct reported_field *field = fields; field->key; field++) {
+    for (const struct metric *field = fields; field->help; field++) {
         void *member = (char *)object + field->offset;
-        if (field->type == REPORTED_HISTOGRAM) {
-            merge_histogram(json, field->key, member);
-        } else if (field->type == REPORTED_TEXT) {
-            copy_string(json, field->key, member, field->bytes);
-        } else if (field->type == REPORTED_ROLE) {
-            merge_number(field, object, role_of(json, field->key));
+        const char *key = metric_wire_key(field, section);
+        if (!key) {
+            continue;
+        }
+        if (field->storage == METRIC_HISTOGRAM) {
+            merge_histogram(json, key, member);
+        } else if (field->storage == METRIC_CHARS) {
+            copy_string(json, key, member, field->bytes);
+        } else if (field->is_role) {
+            merge_number(field, object, role_of(json, key));
         } else {
-            merge_number(field, object, number_of(json, field->key));
+            merge_number(field, object, number_of(json, key, metric_wire_unit(field)));
         }
     }
 }
 
-/* Return the index of the link from @node to @other, or node->peer_count if there is none. */
-static uint32_t peer_index(const struct view_node *node, struct node_id other)
+static void merge_counters(const cJSON *shard, struct stats_counters *counters)
 {
-    uint32_t index = 0;
-    while (index < node->peer_count && !node_id_equal(node->peers[index].node, other)) {
-        index++;
+    const cJSON *requests = cJSON_GetObjectItem(shard, "requests");
+    merge_fields(shard, metric_cluster_table, SECTION_MAIN, counters);
+    merge_fields(shard, metric_shard_table, SECTION_MAIN, counters);
+    merge_fields(shard, metric_shard_table, SECTION_PUBLIC, counters);
+    merge_fields(cJSON_GetObjectItem(shard, "wal"), metric_shard_table, SECTION_WAL, counters);
+    for (enum stats_request kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
+        merge_fields(cJSON_GetObjectItem(requests, stats_request_name(kind)), metric_request_table,
+                     SECTION_MAIN, &counters->requests[kind]);
     }
-    return index;
 }
 
 static void parse_peers(const cJSON *shard, const struct view *view, struct view_node *node)
 {
+    struct stats_cluster *cluster = &node->counters.cluster;
     const cJSON *row = NULL;
     cJSON_ArrayForEach(row, cJSON_GetObjectItemCaseSensitive(shard, "peers"))
     {
-        struct node_id id = {(int32_t)number_of(row, "node")};
-        uint32_t index = peer_index(node, id);
+        struct node_id id = {(int32_t)number_of(row, "node", 1)};
+        uint32_t index = stats_find_link(cluster, id);
         struct view_node *other = view_find_node(view, id);
         if (other && other->listed_address[0] == '\0') {
             copy_string(row, "address", other->listed_address, sizeof other->listed_address);
         }
-        if (index == node->peer_count && index < CONFIG_NODES_MAX) {
-            node->peers[node->peer_count++].is_live = true; /* Until a shard says otherwise. */
+        if (index == cluster->link_count && index < CONFIG_NODES_MAX) {
+            cluster->links[cluster->link_count++].is_live =
+                true; /* Until a shard says otherwise. */
         }
-        if (index < node->peer_count) {
-            merge_fields(row, reported_peer_fields, &node->peers[index]);
+        if (index < cluster->link_count) {
+            merge_fields(row, metric_link_table, SECTION_MAIN, &cluster->links[index]);
         }
     }
 }
@@ -142,7 +154,7 @@ static void parse_problems(const cJSON *shard, const struct view *view, struct v
         } else if (partition || name[0] == '\0') {
             struct view_problem *problem = &node->problems[node->problem_count++];
             problem->partition = partition;
-            merge_fields(row, reported_problem_fields, &problem->status);
+            merge_fields(row, metric_problem_table, SECTION_MAIN, &problem->status);
         }
     }
 }
@@ -205,9 +217,9 @@ static void parse_replicas(const cJSON *shard, struct view *view, const struct v
         struct view_replica *replica = partition ? view_replica(partition, node->row->node) : NULL;
         if (replica) { /* Skip partitions that are not in @view. */
             replica->has_response = true;
-            merge_fields(row, reported_replica_fields, &replica->status);
-            replica->cannot_write =
-                node->disk.full_ms > 0 || node->disk.flushing_ms >= VIEW_HANG_MS;
+            merge_fields(row, metric_replica_table, SECTION_MAIN, &replica->status);
+            replica->cannot_write = node->counters.storage.full_ns > 0 ||
+                                    node->counters.storage.waiting_ns >= VIEW_HANG_NS;
             parse_voters(row, replica, view);
         }
     }
@@ -219,21 +231,14 @@ uint32_t view_merge_status(struct view *view,
                            char *ret_next)
 {
     cJSON *shard = cJSON_ParseWithLength((const char *)json.data, json.count);
-    uint32_t shards = (uint32_t)number_of(shard, "shards");
+    uint32_t shards = (uint32_t)number_of(shard, "shards", 1);
     /* A shard's status is paginated; pages after the first only list more replicas. */
     bool is_later = *ret_next != '\0';
     if (shards > 0 && shards <= DIR_SHARDS_MAX) {
         copy_string(shard, "next", ret_next, WIRE_NAME_BYTES_MAX);
         if (!is_later) {
-            const cJSON *wal = cJSON_GetObjectItem(shard, "wal");
-            const cJSON *requests = cJSON_GetObjectItem(shard, "requests");
-            merge_fields(shard, reported_shard_fields, &node->status);
-            merge_fields(wal, reported_disk_fields, &node->disk);
-            merge_histogram(wal, "flush_ns", &node->flush_ns);
-            merge_fields(cJSON_GetObjectItem(requests, "produce"), reported_request_fields,
-                         &node->produces);
-            merge_fields(cJSON_GetObjectItem(requests, "fetch"), reported_request_fields,
-                         &node->fetches);
+            merge_fields(shard, metric_header_table, SECTION_MAIN, &node->status);
+            merge_counters(shard, &node->counters);
             view->is_filtered |= node->status.is_filtered;
             parse_peers(shard, view, node);
             parse_problems(shard, view, node);
@@ -552,8 +557,9 @@ enum pyr_err view_find_http_address(struct client *client,
 
 const struct reported_peer *node_find_peer(const struct view_node *node, struct node_id other)
 {
-    uint32_t index = peer_index(node, other);
-    return index < node->peer_count ? &node->peers[index] : NULL;
+    const struct stats_cluster *cluster = &node->counters.cluster;
+    uint32_t index = stats_find_link(cluster, other);
+    return index < cluster->link_count ? &cluster->links[index] : NULL;
 }
 
 bool node_sees_peer(const struct view_node *node, struct node_id other)

@@ -13,14 +13,16 @@
  */
 #pragma once
 
+#include "base/json.h"
+#include "base/time_units.h"
 #include "client/client.h"
-#include "stats/node_status.h"
+#include "stats/snapshot.h"
 
 /* How long to wait for a node before treating it as down. */
 #define VIEW_NODE_MS 2000
 
 /* A disk counts as hung while a WAL write has been pending for this long. */
-#define VIEW_HANG_MS 1000
+#define VIEW_HANG_NS NS_PER_S
 
 struct view_problem {
     const struct snapshot_partition *partition; /* NULL if the problem concerns the whole node. */
@@ -34,18 +36,13 @@ struct view_node {
     bool is_up; /* The node responded. */
     /* What the node reports, merged over its shards. All zero if the node is down. */
     struct reported_shard status;
-    struct reported_disk disk;
-    struct stats_requests produces;
-    struct stats_requests fetches;
-    struct histogram flush_ns;
+    struct stats_counters counters;
     /* The node's address from `cluster add` or `set-address`, if a peer fails to reach it there. */
     char listed_address[ADDRESS_BYTES_MAX + 1];
     char trouble[160];            /* The error, if the node did not respond. */
     uint32_t shards_unresponsive; /* Shards that did not respond. */
     uint32_t leads;               /* Partitions in this snapshot that the node leads. */
     uint32_t replicas;            /* Partitions listed in this status report that the node hosts. */
-    struct reported_peer peers[CONFIG_NODES_MAX];
-    uint32_t peer_count;
     struct view_problem problems[VIEW_PROBLEMS_MAX];
     uint32_t problem_count;
 };

@@ -22,30 +22,53 @@ static void emit(struct json *json, const char *text)
     emit_bytes(json, text, strlen(text));
 }
 
-static bool is_plain(uint8_t byte)
+static bool is_plain(const struct json *json, uint8_t byte)
 {
-    return byte >= ' ' && byte <= '~' && byte != '"' && byte != '\\';
+    return byte >= ' ' && (byte <= '~' || json->keeps_bytes) && byte != '"' && byte != '\\';
+}
+
+/* Write the first character of @rest, escaped if necessary. Return its size. */
+static size_t emit_character(struct json *json, struct bytes rest)
+{
+    char escaped[sizeof "\\ufffd"];
+    size_t count = strbuf_utf8_bytes(rest);
+    uint8_t lead = rest.data[0];
+    if (count == 0) {
+        emit(json, "\\ufffd");
+    } else if (lead == '"' || lead == '\\') {
+        emit(json, lead == '"' ? "\\\"" : "\\\\");
+    } else if (lead == '\n' || lead == '\t') {
+        emit(json, lead == '\n' ? "\\n" : "\\t");
+    } else if (strbuf_is_control(rest)) {
+        (void)snprintf(escaped, sizeof escaped, "\\u%04x", rest.data[count - 1]);
+        emit(json, escaped);
+    } else {
+        emit_bytes(json, rest.data, count);
+    }
+    return MAX(count, 1);
 }
 
 static void emit_string(struct json *json, struct bytes value)
 {
+    size_t start = json->text ? json->text->count : 0;
     emit(json, "\"");
     while (value.count > 0) {
         size_t count = 0;
-        while (count < value.count && is_plain(value.data[count])) {
+        while (count < value.count && is_plain(json, value.data[count])) {
             count++;
         }
         if (count > 0) {
             emit_bytes(json, value.data, count);
         } else {
-            char buffer[sizeof "\\ufffd"];
-            struct strbuf escaped = strbuf_of(buffer, sizeof buffer);
-            count = strbuf_put_json_character(&escaped, value);
-            emit(json, buffer);
+            count = emit_character(json, value);
         }
         value = bytes_after(value, count);
     }
     emit(json, "\"");
+    if (json->text && json->text->is_truncated) { /* Leave out a string that does not fit. */
+        json->text->count = start;
+        json->text->data[start] = '\0';
+    }
 }
 
 static void start_line(struct json *json)
@@ -60,17 +83,18 @@ static void start_line(struct json *json)
 static void start_value(struct json *json, const char *name)
 {
     bool is_in_object = json->depth > 0 && json->closers[json->depth - 1] == '}';
+    bool is_spaced = json->is_spaced || json->indented_levels > 0;
     ASSERT(is_in_object == (name != NULL));
 
     if (json->depth > 0 && json->depth <= json->indented_levels) {
         emit(json, json->has_value ? "," : "");
         start_line(json);
     } else if (json->depth > 0 && json->has_value) {
-        emit(json, json->indented_levels > 0 ? ", " : ",");
+        emit(json, is_spaced ? ", " : ",");
     }
     if (name) {
         emit_string(json, bytes_of_text(name));
-        emit(json, json->indented_levels > 0 ? ": " : ":");
+        emit(json, is_spaced ? ": " : ":");
     }
     json->has_value = true;
 }

@@ -24,11 +24,12 @@ enum { JSON_DEPTH_MAX = 16 };
 struct json {
     FILE *file; /* Exactly one of file and text is set. */
     struct strbuf *text;
-    /* For files that people edit: in this many outer levels, each value gets an indented line.
-     * With 0, the output has no white space. */
+    /* For files that people edit: in this many outer levels, each value gets an indented line. */
     uint32_t indented_levels;
-    uint32_t depth;               /* Number of open objects and arrays. */
-    bool has_value;               /* The innermost object or array is not empty. */
+    bool is_spaced;   /* Put a space after commas and colons, even without indentation. */
+    bool keeps_bytes; /* Write invalid UTF-8 unchanged, which only cJSON reads back. */
+    uint32_t depth;   /* Number of open objects and arrays. */
+    bool has_value;   /* The innermost object or array is not empty. */
     char closers[JSON_DEPTH_MAX]; /* The pending closing brackets, outermost first. */
 };
 

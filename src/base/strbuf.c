@@ -116,45 +116,6 @@ void strbuf_put_printable(struct strbuf *text, struct bytes value)
     }
 }
 
-size_t strbuf_put_json_character(struct strbuf *text, struct bytes rest)
-{
-    size_t count = strbuf_utf8_bytes(rest);
-    uint8_t lead = rest.data[0];
-    if (count == 0) {
-        strbuf_put(text, "\\ufffd");
-        return 1;
-    }
-    if (lead == '"' || lead == '\\') {
-        strbuf_format(text, "\\%c", lead);
-    } else if (lead == '\n') {
-        strbuf_put(text, "\\n");
-    } else if (lead == '\t') {
-        strbuf_put(text, "\\t");
-    } else if (strbuf_is_control(rest)) {
-        strbuf_format(text, "\\u%04x", rest.data[count - 1]);
-    } else {
-        strbuf_put_bytes(text, (struct bytes){.data = rest.data, .count = count});
-    }
-    return count;
-}
-
-void strbuf_put_json_string(struct strbuf *text, struct bytes value)
-{
-    ASSERT(value.data || value.count == 0);
-
-    size_t count_before = text->count;
-    strbuf_put(text, "\"");
-    for (size_t done = 0; done < value.count && !text->is_truncated;) {
-        done += strbuf_put_json_character(
-            text, (struct bytes){.data = value.data + done, .count = value.count - done});
-    }
-    strbuf_put(text, "\"");
-    if (text->is_truncated) {
-        text->count = count_before;
-        text->data[text->count] = '\0';
-    }
-}
-
 void strbuf_put_count(struct strbuf *text, uint64_t count)
 {
     char digits[24];

@@ -7,7 +7,6 @@
  *
  * Invariants:
  *   TXT-1  No call writes outside the buffer, and the string is always NUL-terminated.
- *   TXT-2  strbuf_put_json_string() produces a valid JSON string from any bytes.
  */
 #pragma once
 
@@ -39,13 +38,6 @@ void strbuf_put_bytes(struct strbuf *text, struct bytes more);
 /** Append printf-formatted text. */
 void strbuf_format(struct strbuf *text, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-
-/** Append @value as a quoted, escaped JSON string. Invalid UTF-8 becomes U+FFFD. A string that does
- * not fit is omitted entirely, and @text is marked as truncated. */
-void strbuf_put_json_string(struct strbuf *text, struct bytes value);
-
-/** Append the first character of @rest, escaped for JSON. Return how many bytes of @rest it has. */
-size_t strbuf_put_json_character(struct strbuf *text, struct bytes rest);
 
 /** Append @value with its control characters and invalid UTF-8 as \xNN, so that it cannot send
  * commands to a terminal. */

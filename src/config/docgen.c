@@ -166,14 +166,14 @@ static void put_default(const struct config_key *key, struct strbuf *text)
     case CONFIG_TYPE_NUMBER:
     case CONFIG_TYPE_BYTES:
     case CONFIG_TYPE_MILLISECONDS:
-        config_put_number(key, key->default_number, text);
+        config_put_value(&(struct config_key){.type = key->type}, &key->default_number, text);
         break;
     case CONFIG_TYPE_FLAG:
         strbuf_put(text, key->default_number != 0 ? "true" : "false");
         break;
     case CONFIG_TYPE_CHOICE:
     case CONFIG_TYPE_TEXT:
-        strbuf_put_json_string(text, bytes_of_text(key->default_text));
+        json_put_string(&(struct json){.text = text}, NULL, bytes_of_text(key->default_text));
         break;
     case CONFIG_TYPE_NODES:
         strbuf_put(text, "[]");

@@ -94,19 +94,19 @@ bool config_parse_nodes(const struct config_key *key, void *values, const char *
     return config_set_nodes(key, values, parse_list, text);
 }
 
-void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text)
+void config_put_nodes(const struct config_nodes *nodes, struct json *json, const char *name)
 {
-    strbuf_put(text, "[");
+    json_begin_array(json, name);
     for (size_t index = 0; index < nodes->count; index++) {
         const struct config_peer *node = &nodes->nodes[index];
-        strbuf_put(text, index == 0 ? "" : ", ");
         if (node->address[0] == '\0') {
-            strbuf_format(text, "%" PRId64, node->id);
+            json_put_int(json, NULL, node->id);
             continue;
         }
-        strbuf_format(text, "{\"id\": %" PRId64 ", \"address\": ", node->id);
-        strbuf_put_json_string(text, bytes_of_text(node->address));
-        strbuf_put(text, "}");
+        json_begin_object(json, NULL);
+        json_put_int(json, "id", node->id);
+        json_put_text(json, "address", node->address);
+        json_end(json);
     }
-    strbuf_put(text, "]");
+    json_end(json);
 }

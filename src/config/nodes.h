@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "base/json.h"
 #include "config/keys.h"
 
 /* A list that is being read. */
@@ -34,5 +35,5 @@ bool config_set_nodes(const struct config_key *key,
 /** Set @key from @text, either "1,2,3" or "1=host:port,...". Return false if it is invalid. */
 bool config_parse_nodes(const struct config_key *key, void *values, const char *text);
 
-/** Append @nodes to @text as JSON. */
-void config_put_nodes(const struct config_nodes *nodes, struct strbuf *text);
+/** Write @nodes as the array @name. */
+void config_put_nodes(const struct config_nodes *nodes, struct json *json, const char *name);

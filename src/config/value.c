@@ -170,40 +170,43 @@ static void put_amount(const struct config_key *key, int64_t number, struct strb
     strbuf_format(text, "%" PRId64 "%s", number, unit->name);
 }
 
-void config_put_number(const struct config_key *key, int64_t number, struct strbuf *text)
+void config_put_json(const struct config_key *key,
+                     const void *values,
+                     struct json *json,
+                     const char *name)
 {
-    const char *quote = key->type == CONFIG_TYPE_NUMBER ? "" : "\"";
+    const void *field = (const char *)values + key->offset;
+    char word[64];
+    struct strbuf text = strbuf_of(word, sizeof word);
 
-    strbuf_put(text, quote);
-    put_amount(key, number, text);
-    strbuf_put(text, quote);
+    switch (key->type) {
+    case CONFIG_TYPE_NUMBER:
+        json_put_int(json, name, *(const int64_t *)field);
+        break;
+    case CONFIG_TYPE_BYTES:
+    case CONFIG_TYPE_MILLISECONDS:
+        put_amount(key, *(const int64_t *)field, &text);
+        json_put_text(json, name, word);
+        break;
+    case CONFIG_TYPE_FLAG:
+        json_put_bool(json, name, *(const bool *)field);
+        break;
+    case CONFIG_TYPE_CHOICE:
+        (void)config_put_scalar(key, *(const uint32_t *)field, false, &text);
+        json_put_text(json, name, word);
+        break;
+    case CONFIG_TYPE_TEXT:
+        json_put_text(json, name, field);
+        break;
+    case CONFIG_TYPE_NODES:
+        config_put_nodes(field, json, name);
+        break;
+    }
 }
 
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text)
 {
-    const void *field = (const char *)values + key->offset;
-
-    switch (key->type) {
-    case CONFIG_TYPE_NUMBER:
-    case CONFIG_TYPE_BYTES:
-    case CONFIG_TYPE_MILLISECONDS:
-        config_put_number(key, *(const int64_t *)field, text);
-        break;
-    case CONFIG_TYPE_FLAG:
-        strbuf_put(text, *(const bool *)field ? "true" : "false");
-        break;
-    case CONFIG_TYPE_CHOICE:
-        strbuf_put(text, "\"");
-        (void)config_put_scalar(key, *(const uint32_t *)field, false, text);
-        strbuf_put(text, "\"");
-        break;
-    case CONFIG_TYPE_TEXT:
-        strbuf_put_json_string(text, bytes_of_text(field));
-        break;
-    case CONFIG_TYPE_NODES:
-        config_put_nodes(field, text);
-        break;
-    }
+    config_put_json(key, values, &(struct json){.text = text, .is_spaced = true}, NULL);
 }
 
 /* -- Describing allowed values -- */
@@ -232,7 +235,7 @@ static void put_choices(const struct config_key *key, struct strbuf *text)
 
     for (bool is_first = true; config_next_choice(&rest, &word); is_first = false) {
         strbuf_put(text, is_first ? "" : rest.count == 0 ? " or " : ", ");
-        strbuf_put_json_string(text, word);
+        json_put_string(&(struct json){.text = text}, NULL, word);
     }
 }
 

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "base/err.h"
+#include "base/json.h"
 #include "config/keys.h"
 
 /** Set the field of @key in @values to its default. */
@@ -28,11 +29,14 @@ bool config_set_string(const struct config_key *key, void *values, const char *t
  * list. Return false if @text is invalid. */
 bool config_parse_value(const struct config_key *key, void *values, const char *text);
 
+/** Write the value of @key as @name. */
+void config_put_json(const struct config_key *key,
+                     const void *values,
+                     struct json *json,
+                     const char *name);
+
 /** Append the value of @key as JSON: true, 16, "64MiB", [1, 2]. */
 void config_put_value(const struct config_key *key, const void *values, struct strbuf *text);
-
-/** Append @number as JSON, in the unit of @key. */
-void config_put_number(const struct config_key *key, int64_t number, struct strbuf *text);
 
 /** Append a description of the values that @key allows, such as "true or false". */
 void config_put_allowed(const struct config_key *key, struct strbuf *text);

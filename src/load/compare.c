@@ -165,9 +165,11 @@ static void compare_role(const struct saved_result *before,
 
 static void print_value(const cJSON *value, FILE *out)
 {
-    char *text = value ? cJSON_PrintUnformatted(value) : NULL;
-    (void)fprintf(out, "%s", text ? text : "none");
-    cJSON_free(text);
+    if (value) {
+        format_json_tree(&(struct json){.file = out}, value);
+    } else {
+        (void)fputs("none", out);
+    }
 }
 
 static void print_differences(const cJSON *before, const cJSON *now, FILE *out)

@@ -5,7 +5,6 @@
  * writers. An append without a response is retried with the same sequence number, so the test's
  * check for lost or duplicate records still passes if nodes fail during the run.
  */
-#include <cjson/cJSON.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <semaphore.h>
@@ -319,42 +318,25 @@ static void cluster_reader_close(struct target_reader *reader)
     }
 }
 
-/* Return the anonymous memory of @node outside its write caches, or 0 if it does not respond. */
-static uint64_t node_memory(struct client *client, int32_t node)
-{
-    double bytes = 0;
-    double shards = 1;
-    for (uint32_t shard = 0; shard < shards; shard++) {
-        struct client_call call = {.target = CLIENT_NODE, .node = {node}, .is_idempotent = true};
-        struct wire_message message = {.kind = WIRE_NODE_STATUS, .shard = shard};
-        bool is_up = client_call_sync(client, &call, &message, NULL, NULL) == PYR_OK;
-        struct bytes json = is_up ? call.response.as.node_status_response.json : (struct bytes){0};
-        cJSON *status = cJSON_ParseWithLength((const char *)json.data, json.count);
-        /* A missing field gives NaN, which ends the loop and fails both comparisons below. */
-        shards = cJSON_GetNumberValue(cJSON_GetObjectItem(status, "shards"));
-        bytes +=
-            shard > 0 ? 0 : cJSON_GetNumberValue(cJSON_GetObjectItem(status, "anonymous_bytes"));
-        bytes -= cJSON_GetNumberValue(cJSON_GetObjectItem(status, "cache_bytes_held"));
-        cJSON_Delete(status);
-        client_call_release(client, &call);
-    }
-    return bytes > 0 ? (uint64_t)bytes : bytes <= 0;
-}
-
 static void cluster_memory(struct load_target *target, int32_t *nodes, uint64_t *bytes)
 {
-    struct pyr_client *api = cluster_of(target)->api;
-    struct pyr_cluster *list = NULL;
-    if (nodes[0] == 0 &&
-        pyr_cluster_read(api, cluster_of(target)->options->topic, &list, NULL) == PYR_OK) {
-        for (size_t index = 0; index < MIN(list->node_count, TARGET_WATCHED_MAX); index++) {
-            nodes[index] = list->nodes[index].id;
-        }
-        pyr_cluster_free(list);
+    struct client *client = cluster_of(target)->api->client;
+    struct view *view = NULL;
+    struct pyr_error error;
+    bool has_view = view_open(client, cluster_of(target)->options->topic, &view, &error) == PYR_OK;
+    uint32_t new_count = has_view && nodes[0] == 0 ? view->response->node_count : 0;
+    for (uint32_t index = 0; index < MIN(new_count, TARGET_WATCHED_MAX); index++) {
+        nodes[index] = view->nodes[index].row->node.value;
     }
     for (uint32_t index = 0; index < TARGET_WATCHED_MAX && nodes[index]; index++) {
-        bytes[index] = node_memory(api->client, nodes[index]);
+        const struct view_node *node =
+            has_view ? view_find_node(view, (struct node_id){nodes[index]}) : NULL;
+        if (node && node->status.anonymous_bytes > 0 && node->shards_unresponsive == 0) {
+            uint64_t cached = node->counters.storage.cache_bytes;
+            bytes[index] = MAX(node->status.anonymous_bytes, cached + 1) - cached;
+        }
     }
+    view_close(client, view);
 }
 
 /* -- Opening and closing -- */

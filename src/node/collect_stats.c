@@ -16,6 +16,7 @@
 #include "node/service/group_host.h"
 #include "node/service/table_host.h"
 #include "partition/cleanup/cleanup.h"
+#include "stats/metrics.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
 enum { LAG_OFFSETS_PER_CALL = 2048 };
@@ -24,12 +25,55 @@ enum { LAG_OFFSETS_PER_CALL = 2048 };
 
 static const char *role_of(const struct replica_status *status)
 {
-    static const char *const roles[] = {[CONSENSUS_FOLLOWER] = "follower",
-                                        [CONSENSUS_CANDIDATE] = "candidate",
-                                        [CONSENSUS_LEADER] = "leader",
-                                        [CONSENSUS_STOPPED] = "failed"};
+    const char *name =
+        status->role == CONSENSUS_STOPPED ? "failed" : reported_role_names[status->role];
     bool is_learner = status->role == CONSENSUS_FOLLOWER && !status->is_voter;
-    return is_learner ? "learner" : roles[status->role];
+    return is_learner ? "learner" : name;
+}
+
+/* Return whether @hosted is a learner that will become a voter. */
+static bool is_joining(const struct hosted_partition *hosted)
+{
+    /* If the cluster has more nodes than the metadata log has voters, some of that log's
+     * replicas stay learners permanently. */
+    bool may_learn = hosted_is_metadata(hosted) &&
+                     hosted->broker->node->identity->node_count > METADATA_VOTERS_MAX;
+    return !may_learn && !replica_status(hosted->replica).is_voter;
+}
+
+struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted)
+{
+    ASSERT_STATIC((int)CONSENSUS_LEADER == REPORTED_LEADER &&
+                      (int)CONSENSUS_STOPPED == REPORTED_STOPPED,
+                  "both enums list the same roles");
+    const struct replica_status status = replica_status(hosted->replica);
+    const struct replica_elections elections = replica_elections(hosted->replica);
+    struct reported_replica replica = {
+        .role = (enum reported_role)status.role,
+        .role_name = role_of(&status),
+        .is_leader = status.role == CONSENSUS_LEADER,
+        .may_lack_data = status.role == CONSENSUS_STOPPED || elections.may_lack_data,
+        .epoch = MAX(status.epoch, 0),
+        .leader = hosted_leader(hosted),
+        .since_ms = (hosted->broker->now_ns - hosted->leader_ns) / NS_PER_MS,
+        .failed_elections = elections.failures,
+        .is_written = status.end > 0,
+        .is_learner = !status.is_voter,
+        .is_joining = is_joining(hosted),
+        .is_changing = status.voters->half_count > 1,
+        .is_recovering = elections.is_recovering,
+        .is_unconfirmed = hosted_is_unconfirmed(hosted)};
+    uint32_t unheard = elections.unresponsive;
+    uint32_t awaited = unheard != 0 ? unheard : elections.awaited;
+    if (awaited != 0) {
+        replica.awaited = status.voters->members[__builtin_ctz(awaited)].node;
+    }
+    struct pyr_error error;
+    if (replica_health(hosted->replica, &error) != PYR_OK) {
+        string_copy(bytes_of_text(error.message), replica.error, sizeof replica.error);
+    }
+    partition_collect_log(hosted->partition, &replica);
+    return replica;
 }
 
 /* Return how long the follower @peer, which lacks committed records, has been behind. The leader
@@ -57,13 +101,13 @@ static void collect_followers(const struct hosted_partition *hosted,
         int64_t match = follower.match;
         int64_t end = match > 0 ? partition_record_offset(hosted->partition, match).value : 0;
         uint64_t behind_ns = match < status.committed ? lag_ns(hosted, index) : 0;
-        row->followers[row->follower_count++] =
-            (struct stats_follower){.node = (uint32_t)node.value,
-                                    .is_live = peer && peer_is_alive(peer),
-                                    .is_learner = !follower.is_voter,
-                                    .end = end,
-                                    .lag = row->commit > end ? row->commit - end : 0,
-                                    .lag_ns = behind_ns};
+        row->followers[row->follower_count++] = (struct stats_follower){
+            .node = (uint32_t)node.value,
+            .is_live = peer && peer_is_alive(peer),
+            .is_learner = !follower.is_voter,
+            .end = end,
+            .lag = row->replica.committed > end ? row->replica.committed - end : 0,
+            .lag_ns = behind_ns};
         summary->replication_lag_ns = MAX(behind_ns, summary->replication_lag_ns);
     }
 }
@@ -86,30 +130,24 @@ static void collect_table(const struct table_host *table,
 
 static void collect_partition(const struct hosted_partition *hosted, struct stats_rows *rows)
 {
-    const struct replica_status status = replica_status(hosted->replica);
     const struct leader_report *report = &hosted->in_sync.report;
     struct stats_partition *row = partition_collect_stats(hosted->partition, rows);
     if (!row) {
         return;
     }
-    row->role = role_of(&status);
-    row->is_leader = status.role == CONSENSUS_LEADER;
-    row->is_failed = status.role == CONSENSUS_STOPPED;
-    row->epoch = status.epoch > 0 ? (uint32_t)status.epoch : 0;
-    row->leader = (uint32_t)hosted_leader(hosted).value;
-    row->is_recovering = row->is_failed || replica_elections(hosted->replica).may_lack_data;
-    if (row->is_leader) {
+    row->replica = hosted_collect_replica(hosted);
+    if (row->replica.is_leader) {
         /* There is no report for the metadata log, or from a leader that was only just elected. */
         row->in_sync =
             report->is_leading ? report->in_sync_count : (uint32_t)hosted_live_voter_count(hosted);
-        row->replicas = (uint32_t)status.voters->member_count;
+        row->replicas = (uint32_t)replica_status(hosted->replica).voters->member_count;
         collect_followers(hosted, row, &rows->summary);
     }
     if (hosted->table) {
-        collect_table(hosted->table, row->commit, &rows->summary);
+        collect_table(hosted->table, row->replica.committed, &rows->summary);
     }
-    rows->summary.leaders += row->is_leader;
-    rows->summary.failed += row->is_failed;
+    rows->summary.leaders += row->replica.is_leader;
+    rows->summary.failed += row->replica.role == REPORTED_STOPPED;
     rows->summary.under_replicated += row->in_sync < row->replicas;
 }
 
@@ -191,6 +229,16 @@ static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
 
 /* -- The cluster -- */
 
+struct reported_peer broker_collect_link(const struct broker_shard *broker, const struct peer *peer)
+{
+    bool was_heard = peer->heard_ns > 0 && peer->heard_ns < broker->now_ns;
+    return (struct reported_peer){.node = peer->member.node,
+                                  .is_live = peer_is_alive(peer),
+                                  .silent_ms =
+                                      was_heard ? (broker->now_ns - peer->heard_ns) / NS_PER_MS : 0,
+                                  .round_trip_ns = peer->round_trip_ns};
+}
+
 /* A node is ready once the cluster has formed, unless it is cut off from most nodes and knows no
  * partition with a leader. Nothing else may make it unready: a cause such as an election or full
  * disks would take all nodes out of service at once, although they still serve reads. */
@@ -200,16 +248,14 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
     bool knows_leader = counters->summary.offline < counters->summary.cluster_partitions;
     const struct metadata_view *view = service_metadata(broker);
     bool has_controller = view_node_is_alive(view, view->controller);
-    *cluster =
-        (struct stats_cluster){.nodes = broker->node->identity->node_count,
-                               .live_nodes = 1,
-                               .controller = has_controller ? (uint32_t)view->controller.value : 0,
-                               .link_count = broker->peer_count};
+    cluster->nodes = broker->node->identity->node_count;
+    cluster->live_nodes = 1;
+    cluster->controller = has_controller ? (uint32_t)view->controller.value : 0;
+    cluster->link_count = broker->peer_count;
+    cluster->unready_reason[0] = '\0';
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
-        uint64_t trip_ns = MIN(peer->round_trip_ns, UINT32_MAX);
-        cluster->links[index] = (struct stats_link){(uint16_t)peer->member.node.value,
-                                                    peer_is_alive(peer), (uint32_t)trip_ns};
+        cluster->links[index] = broker_collect_link(broker, peer);
         cluster->live_nodes += view_node_is_alive(view, peer->member.node);
     }
     if (broker->node->identity->state != IDENTITY_FORMED) {
@@ -224,9 +270,9 @@ static void collect_cluster(struct broker_shard *broker, struct stats_counters *
     }
 }
 
-void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
+void broker_collect_counters(struct broker_shard *broker)
 {
-    struct stats_counters *counters = stats_counters(slot);
+    struct stats_counters *counters = broker->counters;
     uint64_t errors_before = counters->storage.compaction_errors;
     shard_collect_stats(broker->shard, &counters->wal, &counters->storage);
     if (counters->storage.compaction_errors > errors_before) {
@@ -234,6 +280,10 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
                    shard_compaction_error(broker->shard));
     }
     if (broker->index == 0) {
+        int64_t free_bytes = disk_space_free_bytes(broker->node->disk);
+        counters->disk_free_bytes = (uint64_t)free_bytes;
+        counters->disk_spare_bytes =
+            (uint64_t)MAX(free_bytes - 2 * broker->node->disk->reserve_bytes, 1);
         counters->storage.full_ns = disk_space_full_ns(broker);
         counters->disk_time_left_ns = broker->node->disk->time_left_ns;
         counters->is_disk_low = broker->node->disk->is_running_out;
@@ -244,7 +294,11 @@ void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
     if (broker->manager) {
         collect_cluster(broker, counters);
     }
+}
 
+void broker_collect_stats(struct broker_shard *broker, struct stats_slot *slot)
+{
+    broker_collect_counters(broker);
     struct stats_rows *rows = stats_draft_rows(slot, broker->now_ns);
     if (!rows || !collect_groups(broker, rows)) {
         return;

@@ -5,7 +5,7 @@
 
 #include "base/time_units.h"
 #include "node/service/table_host.h"
-#include "stats/node_status.h"
+#include "stats/metrics.h"
 
 #define PROBLEM_NS   (3 * NS_PER_S)    /* A series this long is a problem. A failover is shorter. */
 #define QUIET_NS     (8 * NS_PER_S)    /* A series ends after this long without a failure. */
@@ -263,7 +263,7 @@ void health_put_json(struct broker_shard *broker, struct json *json)
         string_copy(bytes_of_text(series->error), problem.error, sizeof problem.error);
         json_begin_object(json, NULL);
         json_put_text(json, "log", hosted ? hosted->name : "");
-        reported_put(json, reported_problem_fields, &problem);
+        metrics_put_wire(json, metric_problem_table, SECTION_MAIN, &problem);
         json_end(json);
     }
     json_end(json);

@@ -157,6 +157,16 @@ void broker_count_op(struct broker_shard *broker, const struct op *op);
 
 /* -- service/status.c -- */
 
+/** Bring the gauges in broker->counters, which must not be NULL, up to date. */
+void broker_collect_counters(struct broker_shard *broker);
+
+/** Return the current state of this shard's link to @peer. */
+struct reported_peer broker_collect_link(const struct broker_shard *broker,
+                                         const struct peer *peer);
+
+/** Return the current state of the replica @hosted. */
+struct reported_replica hosted_collect_replica(const struct hosted_partition *hosted);
+
 /** Run OP_LOG_USAGE. */
 void log_usage_start(struct broker_shard *broker, struct op *op);
 

@@ -28,6 +28,16 @@ void shard_collect_stats(const struct shard *shard,
     }
 }
 
+void partition_collect_log(const struct partition *partition, struct reported_replica *replica)
+{
+    const struct record_bounds bounds = partition_record_bounds(partition);
+    replica->start = bounds.start.value;
+    replica->committed = bounds.committed.value;
+    replica->end = bounds.end.value;
+    replica->quarantined = partition->quarantined;
+    replica->bytes = segment_log_bytes(partition->segments);
+}
+
 struct stats_partition *partition_collect_stats(const struct partition *partition,
                                                 struct stats_rows *rows)
 {
@@ -41,16 +51,10 @@ struct stats_partition *partition_collect_stats(const struct partition *partitio
     memcpy(row->topic, partition->name, MIN(count, sizeof row->topic - 1));
     row->number = (uint32_t)strtoul(dash + 1, NULL, 10);
 
-    const struct record_bounds bounds = partition_record_bounds(partition);
     const struct segment_end written = segment_log_end(partition->segments); /* PAR-9 */
-    row->start = bounds.start.value;
-    row->commit = bounds.committed.value;
-    row->end = bounds.end.value;
-    row->quarantined = partition->quarantined;
-    row->bytes = segment_log_bytes(partition->segments);
     row->digest_offset = written.offset;
     row->digest = written.digest;
-    rows->summary.log_bytes += row->bytes;
+    rows->summary.log_bytes += segment_log_bytes(partition->segments);
     rows->summary.segments += segment_log_segments(partition->segments);
     return row;
 }
@@ -60,7 +64,8 @@ void shard_collect_logs(const struct shard *shard, struct stats_rows *rows)
     for (const struct partition *log = shard->partitions; log; log = log->next) {
         struct stats_partition *row = log->is_deleting ? NULL : partition_collect_stats(log, rows);
         if (row) {
-            row->is_leader = true;
+            partition_collect_log(log, &row->replica);
+            row->replica.is_leader = true;
         }
     }
 }

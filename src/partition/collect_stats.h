@@ -13,7 +13,10 @@ void shard_collect_stats(const struct shard *shard,
                          struct wal_counters *ret_wal,
                          struct shard_counters *ret_storage);
 
-/** Add a row with the name, offsets and size of @partition to @rows, and add it to their summary.
+/** Set the offsets and sizes in @replica to those of @partition. */
+void partition_collect_log(const struct partition *partition, struct reported_replica *replica);
+
+/** Add a row with the name and digest of @partition to @rows, and add it to their summary.
  * Return the row, or NULL if out of memory. */
 struct stats_partition *partition_collect_stats(const struct partition *partition,
                                                 struct stats_rows *rows);

@@ -145,24 +145,22 @@ static enum pyr_err get_config(struct http_request *request, struct pyr_error *r
     const struct pages *pages = request->ctx;
     const struct config_table *table = config_table();
     /* The longest value is the node list, or a text in which each byte is escaped as six. */
-    size_t bytes = (6 + pages->config->node.cluster_nodes.count) * (CONFIG_TEXT_BYTES_MAX + 64);
-    char *buffer = io_alloc_raw(pages->io, bytes, 1);
-    if (!buffer) {
-        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory printing the configuration");
-    }
+    (void)reterr;
     struct json json = json_start(request->out);
     json.indented_levels = 1;
     for (size_t index = 0; index < table->count; index++) {
-        struct strbuf text = strbuf_of(buffer, bytes);
         struct config_key key = table->keys[index];
         bool has_unit = key.type == CONFIG_TYPE_BYTES || key.type == CONFIG_TYPE_MILLISECONDS;
         key.type = has_unit ? CONFIG_TYPE_NUMBER : key.type;
-        config_put_value(&key, pages->config, &text);
+        const char *text =
+            key.type == CONFIG_TYPE_TEXT ? (const char *)pages->config + key.offset : "";
         /* The user and the query of a URL may hold credentials. */
-        bool is_hidden = text.is_truncated || (strstr(buffer, "://") && strpbrk(buffer, "@?"));
-        json_put_raw(&json, key.path, is_hidden ? "\"(hidden)\"" : buffer);
+        if (strstr(text, "://") && strpbrk(text, "@?")) {
+            json_put_text(&json, key.path, "(hidden)");
+        } else {
+            config_put_json(&key, pages->config, &json, key.path);
+        }
     }
-    io_free(pages->io, buffer);
     json_finish(&json);
     return PYR_OK;
 }

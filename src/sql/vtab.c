@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/checksum.h"
+#include "base/json.h"
 #include "base/strbuf.h"
 #include "client/api.h"
 #include "io/system.h"
@@ -254,7 +255,8 @@ static int read_field(struct sql_cursor *cursor,
     struct strbuf row = strbuf_of(buffer, sizeof buffer);
     if (vtab->kv) {
         strbuf_put(&row, "key ");
-        strbuf_put_json_string(&row, (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
+        json_put_string(&(struct json){.text = &row}, NULL,
+                        (struct bytes){cursor->key.data, MIN(cursor->key.count, 64)});
     } else {
         strbuf_format(&row, "partition %lld, offset %lld", (long long)cursor->integers[0],
                       (long long)cursor->integers[1]);

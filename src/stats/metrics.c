@@ -4,27 +4,30 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/time_units.h"
+
+const char *const reported_role_names[] = {"follower", "candidate", "leader", "stopped"};
+
 /* clang-format off */
 
 #define STORAGE(value)                                                                    \
     _Generic((value), uint64_t: METRIC_U64, int64_t: METRIC_I64, uint32_t: METRIC_U32,    \
+             int32_t: METRIC_U32, struct node_id: METRIC_U32, /* Never negative. */       \
              bool: METRIC_BOOL, char *: METRIC_CHARS, const char *: METRIC_STRING,        \
              struct histogram: METRIC_HISTOGRAM, struct usage_timing: METRIC_TIMING)
 
+#define MEMBER(member) \
+    .offset = offsetof(ROW, member), sizeof(((ROW *)0)->member), STORAGE(((ROW *)0)->member)
+#define FIELD(member, key, ...) {MEMBER(member), .wire_key = (key), .help = __VA_ARGS__},
+
 /* A member of the struct ROW that nodes and embedded stores both have, or only nodes. */
-#define BOTH(member) offsetof(ROW, member), STORAGE(((ROW *)0)->member), false
-#define NODE(member) offsetof(ROW, member), STORAGE(((ROW *)0)->member), true
+#define BOTH(member) MEMBER(member), false
+#define NODE(member) MEMBER(member), true
 
-struct info_row {
-    bool is_present;
-};
-
-#define ROW struct info_row
 static const struct metric info_table[] = {
-    {"pyralog_info", NULL, BOTH(is_present), "Always 1. An embedded store reports node 0."},
+    {"pyralog_info", .storage = METRIC_BOOL, .help = "Always 1. An embedded store reports node 0."},
     {0},
 };
-#undef ROW
 
 #define ROW struct stats_node
 static const struct metric node_table[] = {
@@ -64,7 +67,7 @@ static const struct metric node_table[] = {
 #undef ROW
 
 #define ROW struct stats_counters
-static const struct metric cluster_table[] = {
+const struct metric metric_cluster_table[] = {
     {"pyralog_disk_time_left_seconds", NULL, NODE(disk_time_left_ns),
      "Time until the node refuses produces, at the rate at which its disk has filled in the last "
      "minute. At most 30 days."},
@@ -81,11 +84,12 @@ static const struct metric cluster_table[] = {
     {0},
 };
 
-#define PRODUCE(member) NODE(requests[STATS_REQUEST_PRODUCE].member)
-#define FETCH(member)   NODE(requests[STATS_REQUEST_FETCH].member)
-#define TABLE(member) NODE(requests[STATS_REQUEST_KV].member)
+/* NODE_STATUS has these values in its object "requests". */
+#define PRODUCE(member) .section = SECTION_NONE, NODE(requests[STATS_REQUEST_PRODUCE].member)
+#define FETCH(member) .section = SECTION_NONE, NODE(requests[STATS_REQUEST_FETCH].member)
+#define TABLE(member) .section = SECTION_NONE, NODE(requests[STATS_REQUEST_KV].member)
 
-static const struct metric shard_table[] = {
+const struct metric metric_shard_table[] = {
     {"pyralog_writes_total", NULL, PRODUCE(done_count), "Produce requests that were acknowledged."},
     {"pyralog_write_errors_total", NULL, PRODUCE(failed_count), "Produce requests that failed."},
     {"pyralog_written_records_total", NULL, PRODUCE(records), "Records that were acknowledged."},
@@ -106,29 +110,31 @@ static const struct metric shard_table[] = {
     {"wal_append_duration_seconds", "append_us", BOTH(append_ns),
      "Time from an append until it is durable."},
     {"wal_fsync_duration_seconds", "flush_us", BOTH(flush_ns),
-     "Duration of one WAL write and fsync."},
+     "Duration of one WAL write and fsync.", .section = SECTION_WAL, .wire_key = "flush_ns"},
     {"pyralog_compression_input_bytes_total", NULL, BOTH(compression.input_bytes),
      "Bytes that the node or store tried to compress. Excludes compression by producers."},
     {"pyralog_compression_output_bytes_total", NULL, BOTH(compression.output_bytes),
      "Bytes stored after compression. The compression ratio is input bytes divided by this."},
     {"pyralog_compression_seconds_total", NULL, BOTH(compression.duration_ns),
      "Time spent compressing batches."},
-#define WAL_METRIC(member, name, key, help)            {name, key, BOTH(wal.member), help},
-#define STORAGE_METRIC(member, name, key, help)        {name, key, BOTH(storage.member), help},
-#define NODE_METRIC(member, name, key, help)           {name, key, NODE(member), help},
-#define SUMMARY_METRIC(member, scope, name, key, help) {name, key, scope(summary.member), help},
+#define WAL_METRIC(member, name, key, ...)     {name, key, BOTH(wal.member), __VA_ARGS__},
+#define STORAGE_METRIC(member, name, key, ...) {name, key, BOTH(storage.member), __VA_ARGS__},
+#define NODE_METRIC(member, name, key, ...)    {name, key, NODE(member), __VA_ARGS__},
+#define SUMMARY_METRIC(member, scope, name, key, ...) \
+    {name, key, scope(summary.member), __VA_ARGS__},
 #include "stats/metrics.def"
     {0},
 };
 #undef ROW
 
 #define ROW struct stats_requests
-static const struct metric request_table[] = {
-    {NULL, "done", NODE(done_count), "Requests that succeeded."},
-    {NULL, "failed", NODE(failed_count), "Requests that failed."},
-    {NULL, "records", NODE(records), "Records written."},
-    {NULL, "bytes", NODE(bytes), "Bytes written or returned."},
-    {NULL, "latency_us", NODE(latency_ns), "Latency of the requests that succeeded."},
+const struct metric metric_request_table[] = {
+    {NULL, "done", NODE(done_count), "Requests that succeeded.", .wire_key = "done"},
+    {NULL, "failed", NODE(failed_count), "Requests that failed.", .wire_key = "failed"},
+    {NULL, "records", NODE(records), "Records written.", .wire_key = "records"},
+    {NULL, "bytes", NODE(bytes), "Bytes written or returned.", .wire_key = "bytes"},
+    {NULL, "latency_us", NODE(latency_ns), "Latency of the requests that succeeded.",
+     .wire_key = "latency_ns"},
     {0},
 };
 #undef ROW
@@ -178,23 +184,39 @@ static const struct metric group_table[] = {
 };
 #undef ROW
 
-#define ROW struct stats_partition
-static const struct metric partition_table[] = {
-    {NULL, "role", NODE(role), "leader, follower, candidate, learner or failed."},
-    {"pyralog_partition_is_leader", NULL, NODE(is_leader), "1 if this node leads the partition."},
-    {"epoch_number", NULL, NODE(epoch), "Current leader epoch of the partition."},
-    {NULL, "leader", NODE(leader), "Node id of the leader, or 0 if it is unknown."},
-    {"pyralog_partition_start_offset", "start", BOTH(start), "Log start offset."},
-    {"pyralog_partition_commit_offset", "commit", BOTH(commit),
-     "High watermark: consumers see records below this offset."},
-    {"pyralog_partition_end_offset", "end", BOTH(end), "Log end offset."},
-    {"pyralog_partition_bytes", "bytes", BOTH(bytes), "Bytes stored in the replica."},
-    {"pyralog_partition_quarantine_files", NULL, BOTH(quarantined),
-     "Quarantined files of the partition: truncated records or unexpected files."},
-    {NULL, "is_recovering", NODE(is_recovering), "The replica may have lost records in a crash."},
+#define ROW struct reported_replica
+const struct metric metric_replica_table[] = {
+#define REPLICA_FIELD(type, ...) FIELD(__VA_ARGS__, .merge = MERGE_LAST)
+#include "stats/metrics.def"
     {0},
 };
+#undef ROW
 
+#define ROW struct reported_peer
+const struct metric metric_link_table[] = {
+#define LINK_FIELD(type, ...) FIELD(__VA_ARGS__)
+#include "stats/metrics.def"
+    {0},
+};
+#undef ROW
+
+#define ROW struct reported_problem
+const struct metric metric_problem_table[] = {
+#define PROBLEM_FIELD(type, ...) FIELD(__VA_ARGS__)
+#include "stats/metrics.def"
+    {0},
+};
+#undef ROW
+
+#define ROW struct reported_shard
+const struct metric metric_header_table[] = {
+#define HEADER_FIELD(type, ...) FIELD(__VA_ARGS__, .merge = MERGE_MAX)
+#include "stats/metrics.def"
+    {0},
+};
+#undef ROW
+
+#define ROW struct stats_partition
 static const struct metric leader_table[] = {
     {"isr_count", NULL, NODE(in_sync), "In-sync replicas of the partition, including the leader."},
     {"pyralog_partition_replicas", NULL, NODE(replicas), "Voting replicas of the partition."},
@@ -298,7 +320,7 @@ static void visit(struct metric_walk *walk,
 static void each_info(struct metric_walk *walk)
 {
     const struct stats_node *node = &walk->report->node;
-    visit(walk, &(struct info_row){true}, number(node->node).text, node->version, node->cluster);
+    visit(walk, &(bool){true}, number(node->node).text, node->version, node->cluster);
 }
 
 static void each_node(struct metric_walk *walk)
@@ -342,10 +364,7 @@ static void each_peer(struct metric_walk *walk)
     const struct stats_cluster *cluster = &walk->report->shards[0].counters->cluster;
     for (size_t index = 0; index < node->peer_count; index++) {
         struct stats_peer peer = node->peers[index];
-        uint32_t link = 0;
-        while (link < cluster->link_count && cluster->links[link].node != peer.node) {
-            link++;
-        }
+        uint32_t link = stats_find_link(cluster, (struct node_id){(int32_t)peer.node});
         if (link < cluster->link_count) {
             peer.is_live = peer.is_up && cluster->links[link].is_live;
             peer.round_trip_ns = cluster->links[link].round_trip_ns;
@@ -359,9 +378,9 @@ static void each_topic(struct metric_walk *walk)
     struct topic_row topic = {0};
     for (size_t index = 0; index < walk->partition_count; index++) {
         const struct stats_partition *row = walk->partitions[index];
-        topic.bytes += row->bytes;
-        topic.leader_bytes += row->is_leader ? row->bytes : 0;
-        topic.records += row->is_leader ? row->commit - row->start : 0;
+        topic.bytes += row->replica.bytes;
+        topic.leader_bytes += row->replica.is_leader ? row->replica.bytes : 0;
+        topic.records += row->replica.is_leader ? row->replica.committed - row->replica.start : 0;
         if (index + 1 == walk->partition_count ||
             strcmp(row->topic, walk->partitions[index + 1]->topic) != 0) {
             visit(walk, &topic, row->topic, "", "");
@@ -382,54 +401,30 @@ static void each_group(struct metric_walk *walk)
     }
 }
 
-/* Call @each for the partitions that are listed; see stats_report.partitions_max. */
-static void each_listed(struct metric_walk *walk,
-                        void (*each)(struct metric_walk *walk, const struct stats_partition *row))
+static void visit_partition(struct metric_walk *walk, const struct stats_partition *row)
+{
+    if (walk->family->metrics == metric_follower_table) {
+        for (uint32_t index = 0; index < row->follower_count; index++) {
+            const struct stats_follower *one = &row->followers[index];
+            visit(walk, one, row->topic, number(row->number).text, number(one->node).text);
+        }
+    } else if (walk->family->metrics != leader_table || row->in_sync > 0) {
+        visit(walk, row, row->topic, number(row->number).text, "");
+    }
+}
+
+/* Visit the partitions that are listed; see stats_report.partitions_max. */
+static void each_listed(struct metric_walk *walk)
 {
     size_t left = walk->report->partitions_max;
     bool lists_all = walk->partition_count <= left;
     for (size_t index = 0; index < walk->partition_count && left > 0; index++) {
         const struct stats_partition *row = walk->partitions[index];
-        if (lists_all || row->is_failed || row->in_sync < row->replicas) {
-            each(walk, row);
+        if (lists_all || row->replica.role == REPORTED_STOPPED || row->in_sync < row->replicas) {
+            visit_partition(walk, row);
             left--;
         }
     }
-}
-
-static void visit_partition(struct metric_walk *walk, const struct stats_partition *row)
-{
-    visit(walk, row, row->topic, number(row->number).text, "");
-}
-
-static void visit_leader(struct metric_walk *walk, const struct stats_partition *row)
-{
-    if (row->in_sync > 0) {
-        visit_partition(walk, row);
-    }
-}
-
-static void visit_followers(struct metric_walk *walk, const struct stats_partition *row)
-{
-    for (uint32_t index = 0; index < row->follower_count; index++) {
-        const struct stats_follower *follower = &row->followers[index];
-        visit(walk, follower, row->topic, number(row->number).text, number(follower->node).text);
-    }
-}
-
-static void each_partition(struct metric_walk *walk)
-{
-    each_listed(walk, visit_partition);
-}
-
-static void each_leader(struct metric_walk *walk)
-{
-    each_listed(walk, visit_leader);
-}
-
-static void each_follower(struct metric_walk *walk)
-{
-    each_listed(walk, visit_followers);
 }
 
 static void each_io(struct metric_walk *walk)
@@ -484,9 +479,9 @@ static void each_miss(struct metric_walk *walk)
 const struct metric_family metric_families[] = {
     {"Version", {"node", "version", "cluster"}, NULL, each_info, info_table},
     {"Process", {NULL}, "", each_node, node_table},
-    {"Cluster", {NULL}, "", each_cluster, cluster_table},
-    {"Requests", {"kind"}, "requests", each_request, request_table},
-    {"Shards", {"shard"}, "shards", each_shard, shard_table},
+    {"Cluster", {NULL}, "", each_cluster, metric_cluster_table},
+    {"Requests", {"kind"}, "requests", each_request, metric_request_table},
+    {"Shards", {"shard"}, "shards", each_shard, metric_shard_table},
     {"File I/O", {"file", "op"}, NULL, each_io, io_table},
     {"Memory", {"subsystem"}, NULL, each_subsystem, memory_table},
     {"Locks and queues", {"site"}, NULL, each_site, wait_table},
@@ -495,9 +490,9 @@ const struct metric_family metric_families[] = {
     {"Peers", {"node"}, "peers", each_peer, peer_table},
     {"Topics", {"topic"}, "topics", each_topic, topic_table},
     {"Consumer groups", {"group", "topic"}, "groups", each_group, group_table},
-    {"Partitions", {"topic", "partition"}, "partitions", each_partition, partition_table},
-    {"Leaders", {"topic", "partition"}, NULL, each_leader, leader_table},
-    {"Followers", {"topic", "partition", "node"}, NULL, each_follower, metric_follower_table},
+    {"Partitions", {"topic", "partition"}, "partitions", each_listed, metric_replica_table},
+    {"Leaders", {"topic", "partition"}, NULL, each_listed, leader_table},
+    {"Followers", {"topic", "partition", "node"}, NULL, each_listed, metric_follower_table},
     {0},
 };
 
@@ -507,4 +502,27 @@ const char *metric_type(const struct metric *metric)
         return "histogram";
     }
     return strcmp(strrchr(metric->name, '_'), "_total") == 0 ? "counter" : "gauge";
+}
+
+const char *metric_wire_key(const struct metric *metric, enum metric_section section)
+{
+    const char *key = metric->wire_key ? metric->wire_key : metric->name;
+    return metric->section == section ? key : NULL;
+}
+
+uint64_t metric_wire_unit(const struct metric *metric)
+{
+    if (!metric->name || !strstr(metric->name, "_seconds")) {
+        return 1;
+    }
+    return metric->wire_key && strstr(metric->wire_key, "_ms") ? NS_PER_MS : NS_PER_S;
+}
+
+uint64_t metric_get(const struct metric *metric, const void *row)
+{
+    const void *value = (const char *)row + metric->offset;
+    if (metric->storage == METRIC_BOOL) {
+        return *(const bool *)value;
+    }
+    return metric->storage == METRIC_U32 ? *(const uint32_t *)value : *(const uint64_t *)value;
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table of all metrics. It defines /metrics, /status and docs/reference/metrics.md.
+ * The table of metrics. It defines /metrics, /status, NODE_STATUS and docs/reference/metrics.md.
  *
  * A metric is a member of a struct. The metrics of one struct form a family, which has one row for
  * each combination of its labels, such as one row per shard. A shard's plain counters and gauges
@@ -11,6 +11,7 @@
  */
 #pragma once
 
+#include "base/json.h"
 #include "io/usage.h"
 #include "stats/report.h"
 
@@ -28,19 +29,38 @@ enum metric_storage {
     METRIC_TIMING,    /* struct usage_timing */
 };
 
+/* How a client combines the values of a node's shards. */
+enum metric_merge { MERGE_SUM, MERGE_MAX, MERGE_MIN, MERGE_LAST };
+
+/* Where a value is in a NODE_STATUS response. */
+enum metric_section {
+    SECTION_MAIN,
+    SECTION_PUBLIC, /* Beside SECTION_MAIN, but also for users who may not describe the cluster. */
+    SECTION_WAL,    /* In the object "wal". */
+    SECTION_NONE,
+};
+
 /* A table of metrics ends with a zeroed row. */
 struct metric {
     const char *name; /* The name in /metrics, or NULL. */
     const char *key;  /* The key in /status, or NULL. */
     uint32_t offset;
+    uint32_t bytes;
     enum metric_storage storage;
     bool is_node_only; /* Embedded stores do not have it. */
     const char *help;
+    /* The rest is for NODE_STATUS. Other versions read it, so never change a key or its type. */
+    const char *wire_key; /* Defaults to the name. */
+    enum metric_section section;
+    enum metric_merge merge;
+    bool is_bit;  /* A bool that is written as 1, or left out. */
+    bool is_role; /* An enum reported_role, which is written as its name. */
 };
 
 /* Visits the rows of a family. */
 struct metric_walk {
     const struct stats_report *report;
+    const struct metric_family *family;
     /** Called for each @row, with the values of the family's labels. */
     void (*visit)(struct metric_walk *walk, const void *row, const struct bytes *labels);
     const struct stats_partition **partitions; /* The partitions of all shards, sorted. */
@@ -64,6 +84,32 @@ extern const struct metric_family metric_families[];
 
 /* The metrics of a struct stats_follower, which /status lists within its partition. */
 extern const struct metric metric_follower_table[];
+
+/* The tables that NODE_STATUS carries. */
+extern const struct metric metric_shard_table[];   /* struct stats_counters */
+extern const struct metric metric_cluster_table[]; /* struct stats_counters */
+extern const struct metric metric_request_table[]; /* struct stats_requests */
+extern const struct metric metric_replica_table[]; /* struct reported_replica */
+extern const struct metric metric_link_table[];    /* struct reported_peer */
+extern const struct metric metric_problem_table[]; /* struct reported_problem */
+extern const struct metric metric_header_table[];  /* struct reported_shard */
+
+extern const char *const reported_role_names[REPORTED_STOPPED + 1];
+
+/** Return the key of @metric in @section of NODE_STATUS, or NULL if it is not there. */
+const char *metric_wire_key(const struct metric *metric, enum metric_section section);
+
+/** Return the number by which NODE_STATUS divides the stored value of @metric. */
+uint64_t metric_wire_unit(const struct metric *metric);
+
+/** Return the value of @metric, a number, flag or role, in the struct @row. */
+uint64_t metric_get(const struct metric *metric, const void *row);
+
+/** Write the @metrics of @row that are in @section of NODE_STATUS into the open JSON object. */
+void metrics_put_wire(struct json *json,
+                      const struct metric *metrics,
+                      enum metric_section section,
+                      const void *row);
 
 /** Return the Prometheus type of @metric, such as "counter". */
 const char *metric_type(const struct metric *metric);

@@ -21,7 +21,6 @@ struct writer {
     struct metric_walk walk; /* The first member, so that a visitor can cast its argument. */
     FILE *out;
     struct json json;
-    const struct metric_family *family;
     const struct metric *metric; /* In the Prometheus format: the metric being written. */
     const struct bytes *labels;  /* The label values of the row being written. */
     bool is_first;               /* Nothing is written yet for this metric. */
@@ -77,7 +76,7 @@ static void put_value(FILE *out, const char *name, enum metric_storage storage, 
 /* Write the name and labels of a sample. @bound is the value of the label `le`, or NULL. */
 static void put_series(const struct writer *writer, const char *suffix, const char *bound)
 {
-    const char *const *names = writer->family->labels;
+    const char *const *names = writer->walk.family->labels;
     (void)fprintf(writer->out, "%s%s", writer->metric->name, suffix);
     for (size_t index = 0; names[index]; index++) {
         (void)fprintf(writer->out, "%c%s=", index == 0 ? '{' : ',', names[index]);
@@ -166,11 +165,11 @@ static void put_sample(struct metric_walk *walk, const void *row, const struct b
 /* The samples of a metric must be adjacent, so this visits the rows once for each metric. */
 static void put_family(struct writer *writer)
 {
-    for (const struct metric *metric = writer->family->metrics; metric->help; metric++) {
+    for (const struct metric *metric = writer->walk.family->metrics; metric->help; metric++) {
         writer->metric = metric;
         writer->is_first = true;
         if (metric->name && !(metric->is_node_only && writer->walk.report->node.is_embedded)) {
-            writer->family->each(&writer->walk);
+            writer->walk.family->each(&writer->walk);
         }
     }
 }
@@ -178,18 +177,12 @@ static void put_family(struct writer *writer)
 static void put_metrics(struct writer *writer)
 {
     writer->walk.visit = put_sample;
-    for (writer->family = metric_families; writer->family->each; writer->family++) {
+    for (writer->walk.family = metric_families; writer->walk.family->each; writer->walk.family++) {
         put_family(writer);
     }
 }
 
 /* -- JSON -- */
-
-/* Begin the member @key. Its value follows in the notation that both formats share. */
-static void put_key(struct writer *writer, const char *key)
-{
-    json_put_raw(&writer->json, key, "");
-}
 
 static void put_percentiles(struct writer *writer, const char *key, const struct histogram *times)
 {
@@ -199,7 +192,7 @@ static void put_percentiles(struct writer *writer, const char *key, const struct
                                   histogram_percentile(times, 99.9), times->max};
     json_begin_object(&writer->json, key);
     for (size_t index = 0; index < COUNT_OF(names); index++) {
-        put_key(writer, names[index]);
+        json_put_raw(&writer->json, names[index], "");
         put_value(writer->out, key, METRIC_U64, &values_ns[index]);
     }
     json_end(&writer->json);
@@ -214,7 +207,7 @@ static void put_members(struct writer *writer, const struct metric *metrics, con
         } else if (metric->key && metric->storage == METRIC_BOOL) {
             json_put_bool(&writer->json, metric->key, *(const bool *)value);
         } else if (metric->key) {
-            put_key(writer, metric->key);
+            json_put_raw(&writer->json, metric->key, "");
             put_value(writer->out, metric->key, metric->storage, value);
         }
     }
@@ -224,8 +217,9 @@ static void put_members(struct writer *writer, const struct metric *metrics, con
  * messages: "7.3" is the leader epoch of node 3 in election round 7. */
 static void put_partition(struct writer *writer, const struct stats_partition *row)
 {
-    json_put_format(&writer->json, "epoch", "%" PRIu32 ".%" PRIu32, row->epoch / EPOCH_NODES,
-                    row->epoch % EPOCH_NODES);
+    json_put_format(&writer->json, "epoch", "%" PRIu32 ".%" PRIu32,
+                    (uint32_t)row->replica.epoch / EPOCH_NODES,
+                    (uint32_t)row->replica.epoch % EPOCH_NODES);
     if (row->digest_offset > 0) {
         json_put_int(&writer->json, "digest_offset", row->digest_offset);
         json_put_format(&writer->json, "digest", "%016" PRIx64, row->digest);
@@ -248,14 +242,14 @@ static bool is_keyed(const struct metric_family *family)
 static void put_row(struct metric_walk *walk, const void *row, const struct bytes *labels)
 {
     struct writer *writer = (struct writer *)walk;
-    const struct metric_family *family = writer->family;
+    const struct metric_family *family = writer->walk.family;
     if (family->key[0] == '\0') {
         put_members(writer, family->metrics, row);
         return;
     }
     json_begin_object(&writer->json, is_keyed(family) ? (const char *)labels[0].data : NULL);
     for (size_t index = 0; family->labels[index]; index++) {
-        put_key(writer, family->labels[index]);
+        json_put_raw(&writer->json, family->labels[index], "");
         if (strstr("shard node partition", family->labels[index])) { /* These are numbers. */
             (void)fwrite(labels[index].data, 1, labels[index].count, writer->out);
         } else {
@@ -274,7 +268,7 @@ static void put_status(struct writer *writer)
     writer->walk.visit = put_row;
     writer->json = json_start(writer->out);
     for (const struct metric_family *family = metric_families; family->each; family++) {
-        writer->family = family;
+        writer->walk.family = family;
         if (family->key && family->key[0] != '\0') {
             (is_keyed(family) ? json_begin_object : json_begin_array)(&writer->json, family->key);
             family->each(&writer->walk);
@@ -284,6 +278,72 @@ static void put_status(struct writer *writer)
         }
     }
     json_finish(&writer->json);
+}
+
+/* -- NODE_STATUS -- */
+
+enum { BUCKET_BITS = 4 }; /* Significant bits kept in a histogram bucket's upper bound. */
+
+/* Return the upper bound of the bucket that contains @ns. */
+static uint64_t bucket_last(uint64_t ns)
+{
+    uint32_t shift = 0;
+    while (ns >> shift >> BUCKET_BITS > 0) {
+        shift++;
+    }
+    return (((ns >> shift) + 1) << shift) - 1;
+}
+
+/* A bucket is [upper bound, count], with eight buckets per power of two. */
+static void put_buckets(struct json *json, const char *name, const struct histogram *times)
+{
+    struct histogram_bucket fine;
+    size_t cursor = 0;
+    json_begin_object(json, name);
+    json_put_uint(json, "count", times->count);
+    json_put_uint(json, "sum", times->sum);
+    json_begin_array(json, "buckets");
+    for (bool has_more = histogram_next(times, &cursor, &fine); has_more;) {
+        uint64_t last = bucket_last(fine.first);
+        uint64_t count = 0;
+        while (has_more && fine.first <= last) {
+            count += fine.count;
+            has_more = histogram_next(times, &cursor, &fine);
+        }
+        json_begin_array(json, NULL);
+        json_put_uint(json, NULL, last);
+        json_put_uint(json, NULL, count);
+        json_end(json);
+    }
+    json_end(json);
+    json_end(json);
+}
+
+void metrics_put_wire(struct json *json,
+                      const struct metric *metrics,
+                      enum metric_section section,
+                      const void *row)
+{
+    for (const struct metric *metric = metrics; metric->help; metric++) {
+        const void *value = (const char *)row + metric->offset;
+        const char *key = metric_wire_key(metric, section);
+        if (!key || (metric->is_bit && !metric_get(metric, row))) {
+            continue;
+        }
+        if (metric->storage == METRIC_HISTOGRAM) {
+            put_buckets(json, key, value);
+        } else if (metric->storage == METRIC_CHARS) {
+            json_put_text(json, key, value);
+        } else if (metric->is_role) {
+            json_put_text(json, key, reported_role_names[metric_get(metric, row)]);
+        } else if (metric->storage == METRIC_BOOL && !metric->is_bit) {
+            json_put_bool(json, key, metric_get(metric, row));
+        } else if (metric_wire_unit(metric) == NS_PER_S) {
+            json_put_double(json, key, (double)metric_get(metric, row) / NS_PER_S, 9);
+        } else {
+            json_put_uint(json, key, metric_get(metric, row) / metric_wire_unit(metric));
+        }
+    }
 }
 
 /* -- Entry points -- */

@@ -219,3 +219,12 @@ const char *stats_request_name(enum stats_request kind)
     ASSERT(kind < STATS_REQUEST_COUNT);
     return names[kind];
 }
+
+uint32_t stats_find_link(const struct stats_cluster *cluster, struct node_id node)
+{
+    uint32_t index = 0;
+    while (index < cluster->link_count && !node_id_equal(cluster->links[index].node, node)) {
+        index++;
+    }
+    return index;
+}

@@ -21,6 +21,7 @@
 #include "base/err.h"
 #include "base/histogram.h"
 #include "base/limits.h"
+#include "base/node_id.h"
 #include "io/io.h"
 #include "stats/counters.h"
 
@@ -53,19 +54,40 @@ struct stats_compression {
     uint64_t duration_ns;
 };
 
+enum reported_role {
+    REPORTED_FOLLOWER,
+    REPORTED_CANDIDATE,
+    REPORTED_LEADER,
+    REPORTED_STOPPED, /* The replica has failed; its node must be restarted. */
+};
+
+struct reported_replica {
+#define REPLICA_FIELD(type, member, ...) __typeof__(type)(member);
+#include "stats/metrics.def"
+};
+
+struct reported_peer {
+#define LINK_FIELD(type, member, ...) __typeof__(type)(member);
+#include "stats/metrics.def"
+};
+
+struct reported_problem {
+#define PROBLEM_FIELD(type, member, ...) __typeof__(type)(member);
+#include "stats/metrics.def"
+};
+
+struct reported_shard {
+#define HEADER_FIELD(type, member, ...) __typeof__(type)(member);
+#include "stats/metrics.def"
+};
+
 /* The cluster as shard 0 sees it. */
 struct stats_cluster {
     uint32_t nodes;
     uint32_t live_nodes;
     uint32_t controller;
     uint32_t link_count;
-
-    struct stats_link {
-        uint16_t node;
-        bool is_live;
-        uint32_t round_trip_ns; /* At most UINT32_MAX, to keep the array small. */
-    } links[CONFIG_NODES_MAX];
-
+    struct reported_peer links[CONFIG_NODES_MAX];
     char unready_reason[STATS_WAITING_BYTES_MAX]; /* Why the node is not ready; empty if it is. */
 };
 
@@ -107,22 +129,12 @@ struct stats_follower {
 
 /* One replica of one partition. */
 struct stats_partition {
+    struct reported_replica replica; /* The first member, so that its table fits this struct too. */
     char topic[TOPIC_NAME_BYTES_MAX + 1];
-    bool is_leader;
-    bool is_failed;
-    bool is_recovering;
     uint32_t number;
-    uint32_t epoch;
-    uint32_t leader;
     uint32_t replicas; /* This and the next field are 0 except on the leader. */
     uint32_t in_sync;
     uint32_t follower_count;
-    const char *role;
-    int64_t start;
-    int64_t commit;
-    int64_t end;
-    uint64_t bytes;
-    uint64_t quarantined;
     /* The field `digest` is a hash of the log's batches below this offset. Unlike the offsets that
      * clients see, this offset also counts the entries that Pyralog writes to the log for its own
      * use. */
@@ -145,7 +157,7 @@ struct stats_group {
 struct stats_peer {
     uint32_t node;
     bool is_up;
-    bool is_live; /* This and the next field come from struct stats_link. */
+    bool is_live; /* This and the next field come from stats_cluster.links. */
     uint64_t round_trip_ns;
     const char *address;
     uint64_t connects;
@@ -234,3 +246,6 @@ struct stats_snapshot stats_read(struct stats *stats, size_t index);
 
 /** Return the name of @kind, such as "produce". */
 const char *stats_request_name(enum stats_request kind);
+
+/** Return the index of the link to @node, or cluster->link_count if there is none. */
+uint32_t stats_find_link(const struct stats_cluster *cluster, struct node_id node);

@@ -32,7 +32,7 @@ static void value_put(const struct wire_field *field, const void *value, struct 
 {
     switch (field->type) {
     case WIRE_TYPE_TEXT:
-        strbuf_put_json_string(text, *(const struct bytes *)value);
+        json_put_string(&(struct json){.text = text}, NULL, *(const struct bytes *)value);
         break;
     case WIRE_TYPE_ERROR:
         strbuf_put(text, err_name(*(const enum pyr_err *)value));

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/format.h"
 #include "base/checksum.h"
 #include "cli/backup/backup.h"
 #include "io/by_path.h"
@@ -16,7 +17,7 @@
 #define CHECKSUM_LINE "{\"checksum\": \"%016" PRIx64 "\",\n"
 #define DATA_NAME     "%012" PRId64 ".batches"
 
-/* cJSON does not print larger numbers exactly, so they are stored as strings. */
+/* A double may not hold larger numbers exactly, so they are stored as strings. */
 #define EXACT_NUMBER_MAX INT64_C(999999999999999)
 
 enum { CHECKSUM_LINE_BYTES = 33, NAME_BYTES = 48, DECIMAL = 10 };
@@ -194,13 +195,22 @@ enum pyr_err manifest_save(const struct backup *backup, bool is_complete, struct
     if (error != 0 && error != ENOENT) {
         return err_set_errno(reterr, error, "cannot sync '%s/data'", backup->dir);
     }
-    char *json = cJSON_Print(backup->manifest);
-    ASSERT(json);
+    char *json = NULL;
+    size_t bytes = 0;
+    /* The name of a group need not be valid UTF-8. */
+    struct json writer = {.file = open_memstream(&json, &bytes),
+                          .indented_levels = JSON_DEPTH_MAX,
+                          .keeps_bytes = true};
+    ASSERT(writer.file);
+    format_json_tree(&writer, backup->manifest);
+    error = ferror(writer.file);
+    error |= fclose(writer.file);
+    ASSERT(error == 0 && json);
     const char *rest = json + strlen("{\n");
     char *text = NULL;
     int count = asprintf(&text, CHECKSUM_LINE "%s", checksum_hash64(0, bytes_of_text(rest)), rest);
     ASSERT(count > 0);
-    cJSON_free(json);
+    free(json);
     enum pyr_err err = io_path_replace(io, partial.text, backup_path(backup, "manifest.tmp").text,
                                        bytes_of_text(text), true, reterr);
     free(text);

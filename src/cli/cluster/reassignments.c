@@ -29,7 +29,7 @@ static bool is_stuck(const struct view *view, const struct snapshot_partition *p
     for (uint32_t index = 0; index < partition->row->replica_count; index++) {
         const struct view_node *node = view_find_node(view, partition->replicas[index].node);
         if (is_incoming(&partition->replicas[index]) && node &&
-            (!node->is_up || node->disk.full_ms > 0)) {
+            (!node->is_up || node->counters.storage.full_ns > 0)) {
             return true;
         }
     }
@@ -142,7 +142,7 @@ void view_print_quarantine(const struct view *view, uint32_t first, uint32_t cou
     ASSERT(first + count <= view->partition_count + 1);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct view_node *node = &view->nodes[index];
-        print_quarantined(node->row->node, "", node->status.quarantined, &lines);
+        print_quarantined(node->row->node, "", node->counters.storage.quarantined, &lines);
     }
     for (uint32_t index = first; index < first + count; index++) {
         const struct snapshot_partition *partition = &view->partitions[index];

@@ -363,10 +363,10 @@ void plan_make(const struct view *view, struct plan *ret_plan)
     qsort(rows, view->partition_count, sizeof *rows, compare_rows);
     for (uint32_t index = 0; index < view->response->node_count; index++) {
         const struct wire_node *node = view->nodes[index].row;
-        uint64_t spare_bytes = view->nodes[index].disk.spare_bytes;
+        uint64_t spare_bytes = view->nodes[index].counters.disk_spare_bytes;
         planner->loads[slot_of(node->node)] = (struct node_load){
             .is_eligible = view->nodes[index].is_up && !node->is_leaving && slot_of(node->node) > 0,
-            .is_full = view->nodes[index].disk.full_ms > 0,
+            .is_full = view->nodes[index].counters.storage.full_ns > 0,
             .spare_bytes = spare_bytes > 0 ? (int64_t)spare_bytes : INT64_MAX / 2,
             .rack = node->rack};
     }

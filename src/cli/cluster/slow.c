@@ -140,32 +140,6 @@ static void print_tables(const cJSON *latest, const cJSON *top)
     }
 }
 
-/* Print the merged slow logs @all, whose numbers are integers. */
-static void print_json(const cJSON *all)
-{
-    const cJSON *next[JSON_DEPTH_MAX + 1] = {[1] = all->child}; /* The next item at each depth. */
-    struct json json = json_start(stdout);
-
-    while (json.depth > 0) {
-        const cJSON *item = next[json.depth];
-        const char *name = item && json.closers[json.depth - 1] == '}' ? item->string : NULL;
-        next[json.depth] = item ? item->next : NULL;
-        if (!item) {
-            json_end(&json);
-        } else if ((cJSON_IsObject(item) || cJSON_IsArray(item)) && json.depth < JSON_DEPTH_MAX) {
-            (cJSON_IsObject(item) ? json_begin_object : json_begin_array)(&json, name);
-            next[json.depth] = item->child;
-        } else if (cJSON_IsNumber(item)) {
-            json_put_double(&json, name, item->valuedouble, 0);
-        } else if (cJSON_IsBool(item)) {
-            json_put_bool(&json, name, cJSON_IsTrue(item));
-        } else {
-            json_put_text(&json, name, cJSON_GetStringValue(item));
-        }
-    }
-    json_finish(&json);
-}
-
 static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_open_view(session, NULL, reterr));
@@ -187,7 +161,8 @@ static enum pyr_err slow_run(struct cli_session *session, struct pyr_error *rete
     if (!has_page) {
         err = err_set(reterr, PYR_ERR_IO, "no slow log could be read");
     } else if (session->is_json) {
-        print_json(all);
+        format_json_tree(&(struct json){.file = stdout}, all);
+        (void)putchar('\n');
     } else {
         print_tables(latest, top);
     }

@@ -34,14 +34,16 @@ static struct node_rates node_rates_of(const struct diagnosis *top, const struct
         return rates;
     }
     uint64_t span_ns = node->status.now_ns - before->status.now_ns;
-    rates.records = per_second(before->produces.records, node->produces.records, span_ns);
-    rates.bytes_in = per_second(before->produces.bytes, node->produces.bytes, span_ns);
-    rates.bytes_out = per_second(before->fetches.bytes, node->fetches.bytes, span_ns);
-    (void)histogram_delta(&before->produces.latency_ns, &node->produces.latency_ns, 50,
-                          &rates.append_p50_ns);
-    (void)histogram_delta(&before->produces.latency_ns, &node->produces.latency_ns, 99,
-                          &rates.append_p99_ns);
-    (void)histogram_delta(&before->flush_ns, &node->flush_ns, 99, &rates.flush_p99_ns);
+    const struct stats_requests *then = &before->counters.requests[STATS_REQUEST_PRODUCE];
+    const struct stats_requests *now = &node->counters.requests[STATS_REQUEST_PRODUCE];
+    rates.records = per_second(then->records, now->records, span_ns);
+    rates.bytes_in = per_second(then->bytes, now->bytes, span_ns);
+    rates.bytes_out = per_second(before->counters.requests[STATS_REQUEST_FETCH].bytes,
+                                 node->counters.requests[STATS_REQUEST_FETCH].bytes, span_ns);
+    (void)histogram_delta(&then->latency_ns, &now->latency_ns, 50, &rates.append_p50_ns);
+    (void)histogram_delta(&then->latency_ns, &now->latency_ns, 99, &rates.append_p99_ns);
+    (void)histogram_delta(&before->counters.flush_ns, &node->counters.flush_ns, 99,
+                          &rates.flush_p99_ns);
     return rates;
 }
 
@@ -147,7 +149,7 @@ static void list_nodes(const struct diagnosis *top, FILE *out, struct json *json
     const struct listing listing = listing_begin(out, json, "nodes", columns);
     for (uint32_t index = 0; index < top->now->response->node_count; index++) {
         const struct view_node *node = &top->now->nodes[index];
-        const struct reported_shard *status = &node->status;
+        const struct shard_counters *storage = &node->counters.storage;
         const struct node_rates rates = node_rates_of(top, node);
         if (!json && !node->is_up) {
             (void)fprintf(out, "%4" PRId32 " down    %s\n", node->row->node.value, node->trouble);
@@ -155,16 +157,16 @@ static void list_nodes(const struct diagnosis *top, FILE *out, struct json *json
         }
         char percent[24];
         (void)snprintf(percent, sizeof percent, "%" PRIu64 "%%",
-                       status->cache_bytes * 100 / MAX(status->cache_bytes_max, 1));
+                       storage->cache_unflushed_bytes * 100 / MAX(storage->cache_bytes_max, 1));
         LISTING_ROW(
             &listing, {.number = node->row->node.value},
-            {.number = node->is_up, .text = status->is_stopping ? "stop" : "up"},
+            {.number = node->is_up, .text = node->status.is_stopping ? "stop" : "up"},
             {.number = node->leads}, {.number = if_up(node, rates.records)},
             {.number = if_up(node, rates.bytes_in)}, {.number = if_up(node, rates.bytes_out)},
             {.number = (int64_t)rates.append_p50_ns}, {.number = (int64_t)rates.append_p99_ns},
             {.number = (int64_t)rates.flush_p99_ns},
-            {.number = if_up(node, status->cache_bytes), .text = percent},
-            {.number = if_up(node, status->cache_bytes_max)});
+            {.number = if_up(node, storage->cache_unflushed_bytes), .text = percent},
+            {.number = if_up(node, storage->cache_bytes_max)});
     }
     listing_end(&listing);
 }

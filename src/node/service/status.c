@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs OP_NODE_STATUS, which returns a shard's status as JSON; see stats/node_status.h.
+ * Runs OP_NODE_STATUS, which returns a shard's status as JSON; see stats/metrics.h.
  *
  * Each shard (server thread) answers its own request, so a hung shard shows up as a missing
  * response. The shard lists its partitions in pages by walking its hash table; the JSON field
@@ -14,38 +14,23 @@
 
 #include "base/parse.h"
 #include "base/strbuf.h"
-#include "base/time_units.h"
 #include "node/controller/metadata_manager.h"
 #include "node/peer/heartbeat.h"
-#include "partition/collect_stats.h"
-#include "stats/node_status.h"
+#include "stats/metrics.h"
 
 /* -- The shard -- */
 
-static void put_disk(const struct broker_shard *broker, uint64_t waiting_ns, struct json *json)
+static void put_counters(const struct stats_counters *counters, struct json *json)
 {
-    const struct disk_space *space = broker->node->disk;
-    int64_t free_bytes = disk_space_free_bytes(space);
-    struct reported_disk disk = {.flushing_ms = waiting_ns / NS_PER_MS,
-                                 .full_ms = disk_space_full_ns(broker) / NS_PER_MS,
-                                 .spare_bytes =
-                                     (uint64_t)MAX(free_bytes - 2 * space->reserve_bytes, 1)};
-    if (broker->index == 0 && space->is_running_out) {
-        disk.free_bytes = (uint64_t)free_bytes;
-        disk.time_left_ms = space->time_left_ns / NS_PER_MS;
-    }
+    metrics_put_wire(json, metric_cluster_table, SECTION_MAIN, counters);
+    metrics_put_wire(json, metric_shard_table, SECTION_MAIN, counters);
     json_begin_object(json, "wal");
-    reported_put(json, reported_disk_fields, &disk);
-    reported_put_histogram(json, "flush_ns", &broker->counters->flush_ns);
+    metrics_put_wire(json, metric_shard_table, SECTION_WAL, counters);
     json_end(json);
-}
-
-static void put_requests(const struct broker_shard *broker, struct json *json)
-{
     json_begin_object(json, "requests");
     for (enum stats_request kind = 0; kind < STATS_REQUEST_COUNT; kind++) {
         json_begin_object(json, stats_request_name(kind));
-        reported_put(json, reported_request_fields, &broker->counters->requests[kind]);
+        metrics_put_wire(json, metric_request_table, SECTION_MAIN, &counters->requests[kind]);
         json_end(json);
     }
     json_end(json);
@@ -55,9 +40,6 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
 {
     const char *http_address = broker->node->http_address;
     const char *peer_address = broker->node->peer_address;
-    struct wal_counters wal;
-    struct shard_counters storage;
-    shard_collect_stats(broker->shard, &wal, &storage);
     struct reported_shard shard = {
         .node = broker->node->self.node,
         .shard = broker->index,
@@ -67,22 +49,21 @@ static void put_shard(struct broker_shard *broker, bool may_describe, struct jso
         .is_formed = broker->node->identity->state == IDENTITY_FORMED,
         .is_stopping = broker->is_stopping,
         .is_filtered = !may_describe,
-        .quarantined = storage.quarantined,
-        .anonymous_bytes = broker->node->anonymous_bytes ? broker->node->anonymous_bytes() : 0,
-        .cache_bytes_held = storage.cache_bytes};
+        .omits_problems = may_describe && broker->health.count == HEALTH_SERIES_MAX,
+        .anonymous_bytes = broker->node->anonymous_bytes ? broker->node->anonymous_bytes() : 0};
     string_copy(bytes_of_text(http_address ? http_address : ""), shard.http_address,
                 sizeof shard.http_address);
     string_copy(bytes_of_text(peer_address ? peer_address : ""), shard.peer_address,
                 sizeof shard.peer_address);
+    if (broker->counters) {
+        broker_collect_counters(broker);
+        metrics_put_wire(json, metric_shard_table, SECTION_PUBLIC, broker->counters);
+    }
     if (may_describe && broker->counters) {
-        shard.cache_bytes = storage.cache_unflushed_bytes;
-        shard.cache_bytes_max = storage.cache_bytes_max;
-        shard.omits_problems = broker->health.count == HEALTH_SERIES_MAX;
-        put_disk(broker, storage.waiting_ns, json);
-        put_requests(broker, json);
+        put_counters(broker->counters, json);
         health_put_json(broker, json);
     }
-    reported_put(json, reported_shard_fields, &shard);
+    metrics_put_wire(json, metric_header_table, SECTION_MAIN, &shard);
 }
 
 static void put_peers(const struct broker_shard *broker, struct json *json)
@@ -90,14 +71,9 @@ static void put_peers(const struct broker_shard *broker, struct json *json)
     json_begin_array(json, "peers");
     for (uint32_t index = 0; index < broker->peer_count; index++) {
         const struct peer *peer = &broker->peers[index];
-        bool was_heard = peer->heard_ns > 0 && peer->heard_ns < broker->now_ns;
-        const struct reported_peer link = {
-            .node = peer->member.node,
-            .is_live = peer_is_alive(peer),
-            .silent_ms = was_heard ? (broker->now_ns - peer->heard_ns) / NS_PER_MS : 0,
-            .round_trip_ns = peer->round_trip_ns};
+        const struct reported_peer link = broker_collect_link(broker, peer);
         json_begin_object(json, NULL);
-        reported_put(json, reported_peer_fields, &link);
+        metrics_put_wire(json, metric_link_table, SECTION_MAIN, &link);
         if (broker->manager && !peer_is_alive(peer) && !broker->node->prefers_seeds) {
             const struct cluster_peer *entry =
                 &broker->manager->node_list.nodes[peer->member.node.value];
@@ -109,16 +85,6 @@ static void put_peers(const struct broker_shard *broker, struct json *json)
 }
 
 /* -- Replicas -- */
-
-/* Return whether @hosted is a learner that will become a voter. */
-static bool is_joining(const struct hosted_partition *hosted)
-{
-    /* If the cluster has more nodes than the metadata log has voters, some of that log's
-     * replicas stay learners permanently. */
-    bool may_learn = hosted_is_metadata(hosted) &&
-                     hosted->broker->node->identity->node_count > METADATA_VOTERS_MAX;
-    return !may_learn && !replica_status(hosted->replica).is_voter;
-}
 
 /* The cluster metadata does not say which nodes vote in the metadata log or during a move. */
 static void put_voters(const struct replica_status *status, struct json *json)
@@ -134,42 +100,11 @@ static void put_voters(const struct replica_status *status, struct json *json)
 
 static void put_partition(const struct hosted_partition *hosted, struct json *json)
 {
-    ASSERT_STATIC((int)CONSENSUS_LEADER == REPORTED_LEADER &&
-                      (int)CONSENSUS_STOPPED == REPORTED_STOPPED,
-                  "both enums list the same roles");
-    const struct partition *partition = hosted->partition;
     const struct replica_status status = replica_status(hosted->replica);
-    const struct replica_elections elections = replica_elections(hosted->replica);
-    struct record_bounds bounds = partition_record_bounds(partition);
-    struct reported_replica replica = {.role = (enum reported_role)status.role,
-                                       .epoch = MAX(status.epoch, 0),
-                                       .leader = hosted_leader(hosted),
-                                       .start = bounds.start.value,
-                                       .committed = bounds.committed.value,
-                                       .end = bounds.end.value,
-                                       .since_ms =
-                                           (hosted->broker->now_ns - hosted->leader_ns) / NS_PER_MS,
-                                       .failed_elections = elections.failures,
-                                       .bytes = replica_storage(hosted->replica).segment_bytes,
-                                       .quarantined = replica_storage(hosted->replica).quarantined,
-                                       .is_written = status.end > 0,
-                                       .is_learner = !status.is_voter,
-                                       .is_joining = is_joining(hosted),
-                                       .is_changing = status.voters->half_count > 1,
-                                       .is_recovering = elections.is_recovering,
-                                       .is_unconfirmed = hosted_is_unconfirmed(hosted)};
-    uint32_t unheard = elections.unresponsive;
-    uint32_t awaited = unheard != 0 ? unheard : elections.awaited;
-    if (awaited != 0) {
-        replica.awaited = status.voters->members[__builtin_ctz(awaited)].node;
-    }
-    struct pyr_error error;
-    if (replica_health(hosted->replica, &error) != PYR_OK) {
-        string_copy(bytes_of_text(error.message), replica.error, sizeof replica.error);
-    }
+    const struct reported_replica replica = hosted_collect_replica(hosted);
     json_begin_object(json, NULL);
     json_put_text(json, "log", hosted->name);
-    reported_put(json, reported_replica_fields, &replica);
+    metrics_put_wire(json, metric_replica_table, SECTION_MAIN, &replica);
     if (hosted_is_metadata(hosted) || hosted->move > 0) {
         put_voters(&status, json);
     }

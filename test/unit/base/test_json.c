@@ -67,3 +67,13 @@ TEST(json, escapes_keys_and_strings_and_encodes_binary_data)
                "{\"\\\"\":\"x\\n\xc3\xa9\\ufffd\",\"k\":\"/3h5eg==\",\"k_encoding\":\"base64\","
                "\"v\":\"YQA=\",\"v_encoding\":\"base64\"}");
 }
+
+TEST(json, keeps_invalid_utf8_on_request)
+{
+    char buffer[16];
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+
+    json_put_text(&(struct json){.text = &text, .keeps_bytes = true}, NULL, "\xff\n");
+
+    CHECK_TEXT(buffer, "\"\xff\\n\"");
+}

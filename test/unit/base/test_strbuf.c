@@ -2,6 +2,7 @@
 /*
  * Tests the bounded string builder and JSON escaping.
  */
+#include "base/json.h"
 #include "base/prng.h"
 #include "base/strbuf.h"
 #include "lib/case.h"
@@ -18,7 +19,7 @@ TEST(text, never_overflows_its_buffer)
             CHECK_INT(strlen(buffer), text.count);
             strbuf_format(&text, "%d", 100 + round);
             CHECK_INT(strlen(buffer), text.count);
-            strbuf_put_json_string(&text, bytes_of_text("\n\x01"));
+            json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text("\n\x01"));
             CHECK_INT(strlen(buffer), text.count);
         }
         CHECK(text.is_truncated);
@@ -55,8 +56,8 @@ TEST(text, fills_its_buffer_to_the_last_byte)
     CHECK(!text.is_truncated);
 }
 
-/* TXT-2: required escapes and invalid UTF-8. */
-TEST(strbuf_put_json_string, escapes_what_json_cannot_hold)
+/* Required escapes and invalid UTF-8. */
+TEST(json_put_string, escapes_what_json_cannot_hold)
 {
     static const struct {
         const char *value;
@@ -80,29 +81,30 @@ TEST(strbuf_put_json_string, escapes_what_json_cannot_hold)
     for (size_t index = 0; index < sizeof rows / sizeof rows[0]; index++) {
         char buffer[128];
         struct strbuf text = strbuf_of(buffer, sizeof buffer);
-        strbuf_put_json_string(&text, bytes_of_text(rows[index].value));
+        json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(rows[index].value));
         CHECK_TEXT(buffer, rows[index].expected);
         CHECK(!text.is_truncated);
     }
 }
 
-TEST(strbuf_put_json_string, escapes_nul_bytes)
+TEST(json_put_string, escapes_nul_bytes)
 {
     char buffer[32];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
-    strbuf_put_json_string(&text, (struct bytes){(const uint8_t *)"a\0b", 3});
+    json_put_string(&(struct json){.text = &text}, NULL,
+                    (struct bytes){(const uint8_t *)"a\0b", 3});
 
     CHECK_TEXT(buffer, "\"a\\u0000b\"");
 }
 
-TEST(strbuf_put_json_string, leaves_out_a_string_that_does_not_fit)
+TEST(json_put_string, leaves_out_a_string_that_does_not_fit)
 {
     char buffer[12];
     struct strbuf text = strbuf_of(buffer, sizeof buffer);
 
     strbuf_put(&text, "x:");
-    strbuf_put_json_string(&text, bytes_of_text("123456789"));
+    json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text("123456789"));
 
     CHECK_TEXT(buffer, "x:");
     CHECK(text.is_truncated);

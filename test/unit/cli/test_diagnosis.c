@@ -6,6 +6,7 @@
 
 #include "admin/diagnosis.h"
 #include "lib/case.h"
+#include "stats/metrics.h"
 
 enum { NODES = 3 };
 
@@ -98,12 +99,35 @@ TEST(node_status, merges_the_shards_of_an_old_node)
     CHECK_INT(view_merge_status(&view, node, bytes_of_text(pages[0]), next), 2);
     CHECK_INT(view_merge_status(&view, node, bytes_of_text(pages[1]), next), 2);
 
-    CHECK_INT(node->status.quarantined, 1);
-    CHECK_INT(node->status.cache_bytes, 9);
-    CHECK_INT(node->disk.flushing_ms, 7);
-    CHECK_INT(node->produces.records, 7);
-    CHECK_INT(node->produces.latency_ns.count, 2);
+    CHECK_INT(node->counters.storage.quarantined, 1);
+    CHECK_INT(node->counters.storage.cache_unflushed_bytes, 9);
+    CHECK_INT(node->counters.storage.waiting_ns, 7 * NS_PER_MS);
+    CHECK_INT(node->counters.requests[STATS_REQUEST_PRODUCE].records, 7);
+    CHECK_INT(node->counters.requests[STATS_REQUEST_PRODUCE].latency_ns.count, 2);
     CHECK(!node_sees_peer(node, (struct node_id){2}));
     CHECK(node_sees_peer(node, (struct node_id){3}));
     free(node);
+}
+
+TEST(node_status, carries_the_metrics_of_every_shard)
+{
+    static struct stats_counters sent;
+    static struct view_node node;
+    static char buffer[16384];
+    struct view view = {.response = &(struct wire_metadata_response){0}};
+    struct strbuf text = strbuf_of(buffer, sizeof buffer);
+    struct json json = json_to_strbuf(&text);
+    char next[WIRE_NAME_BYTES_MAX] = "";
+    sent.wal.flushes = 3;
+    sent.turn_max_ns = NS_PER_S / 4;
+    json_begin_object(&json, NULL);
+    json_put_int(&json, "shards", 2);
+    metrics_put_wire(&json, metric_shard_table, SECTION_MAIN, &sent);
+    json_finish(&json);
+
+    CHECK_INT(view_merge_status(&view, &node, bytes_of_text(buffer), next), 2);
+    CHECK_INT(view_merge_status(&view, &node, bytes_of_text(buffer), next), 2);
+
+    CHECK_INT(node.counters.wal.flushes, 6);
+    CHECK_INT(node.counters.turn_max_ns, NS_PER_S / 4);
 }

@@ -202,7 +202,7 @@ TEST(cluster_plan, respects_free_space)
     for (uint32_t index = 0; index < 8; index++) {
         fixture.sizes[index].status.bytes = 20 * MIB;
     }
-    fixture.nodes[3].disk.spare_bytes = 50 * MIB;
+    fixture.nodes[3].counters.disk_spare_bytes = 50 * MIB;
     plan_make(&fixture.view, &plan);
     CHECK_INT(plan.copies, 2);
     CHECK_INT(plan.short_node.value, 4);

@@ -99,7 +99,7 @@ TEST(config_nodes, are_parsed_from_options_and_printed_as_json)
         config_override(&one.target, assignment, &one.problems);
         config_case_check(&one, NULL);
         text = strbuf_of(buffer, sizeof buffer);
-        config_put_nodes(nodes(), &text);
+        config_put_nodes(nodes(), &(struct json){.text = &text, .is_spaced = true}, NULL);
         CHECK_TEXT(buffer, rows[index].shown);
     }
     for (size_t index = 0; index < sizeof bad / sizeof *bad; index++) {

@@ -70,12 +70,12 @@ static void publish(const struct http_case *c)
     assert_non_null(row);
     (void)snprintf(row->topic, sizeof row->topic, "orders");
     row->number = 7;
-    row->role = "leader";
+    row->replica.role_name = "leader";
     row->in_sync = 2;
-    row->epoch = 3 * EPOCH_NODES + 2;
-    row->leader = 2;
-    row->commit = 990;
-    row->end = 1000;
+    row->replica.epoch = 3 * EPOCH_NODES + 2;
+    row->replica.leader.value = 2;
+    row->replica.committed = 990;
+    row->replica.end = 1000;
     row->digest_offset = 990;
     row->digest = 0xab;
     row->follower_count = 2;
@@ -83,7 +83,7 @@ static void publish(const struct http_case *c)
         (struct stats_follower){.node = 3, .is_live = true, .end = 990, .lag_ns = 1500000};
     row->followers[1] = (struct stats_follower){.node = 4, .is_live = true, .end = 1000};
     numbers->cluster.link_count = 1;
-    numbers->cluster.links[0] = (struct stats_link){3, true, 250000};
+    numbers->cluster.links[0] = (struct reported_peer){{3}, true, 250000, 0};
     stats_publish_rows(slot, 1);
     stats_publish(slot, 1);
 }

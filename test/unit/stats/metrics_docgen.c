@@ -26,6 +26,9 @@ static void print_family(const struct metric_family *family)
     printf(
         "\n\n| metric | type | key in `/status` | embedded | meaning |\n|---|---|---|---|---|\n");
     for (const struct metric *metric = family->metrics; metric->help; metric++) {
+        if (!metric->name && !metric->key) {
+            continue;
+        }
         print_code(metric->name);
         printf("| %s ", metric->name ? metric_type(metric) : "");
         print_code(metric->key);

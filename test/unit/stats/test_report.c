@@ -77,13 +77,13 @@ static struct stats_partition *add_leader(struct report_case *c, const char *top
     struct stats_partition *row = stats_add_partition(c->report.io, &c->rows[number % 2]);
     assert_non_null(row);
     *row = (struct stats_partition){.number = number,
-                                    .role = "leader",
-                                    .is_leader = true,
+                                    .replica.role_name = "leader",
+                                    .replica.is_leader = true,
                                     .replicas = 3,
                                     .in_sync = 3,
-                                    .start = 2,
-                                    .commit = 9,
-                                    .bytes = 100};
+                                    .replica.start = 2,
+                                    .replica.committed = 9,
+                                    .replica.bytes = 100};
     (void)snprintf(row->topic, sizeof row->topic, "%s", topic);
     return row;
 }
@@ -95,7 +95,7 @@ TEST(report, sums_topics_over_shards)
     (void)add_leader(c, "b", 0);
     (void)add_leader(c, "a", 1);
     struct stats_partition *follower = add_leader(c, "a", 2);
-    follower->is_leader = false;
+    follower->replica.is_leader = false;
     follower->in_sync = follower->replicas = 0;
 
     const char *text = metrics_of(c);

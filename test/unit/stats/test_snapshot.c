@@ -38,7 +38,7 @@ static void publish(struct io *io,
         struct stats_partition *row = stats_add_partition(io, rows);
         if (row) {
             row->number = (uint32_t)number;
-            row->end = end;
+            row->replica.end = end;
         }
     }
     rows->summary.log_bytes = (uint64_t)end;
@@ -74,11 +74,11 @@ TEST(stats, keeps_a_snapshot_stable_while_it_is_read)
 
     CHECK_INT(view.counters->time_ns, 1 * MS);
     CHECK_INT(view.rows->partition_count, 3);
-    CHECK_INT(view.rows->partitions[2].end, 100);
+    CHECK_INT(view.rows->partitions[2].replica.end, 100);
     view = stats_read(stats, 0);
     CHECK_INT(view.rows->partition_count, 20);
     CHECK_INT(view.rows->partitions[19].number, 19);
-    CHECK_INT(view.rows->partitions[19].end, 800);
+    CHECK_INT(view.rows->partitions[19].replica.end, 800);
     CHECK(stats_read(stats, 0).rows == view.rows);
     stats_end(io, stats);
 }
@@ -191,7 +191,7 @@ TEST(stats, is_consistent_under_concurrent_writes)
                     view.counters->messages_received != view.counters->time_ns ||
                     view.rows->partition_count != turn % 40;
         for (size_t row = 0; row < view.rows->partition_count; row++) {
-            mistakes += view.rows->partitions[row].end != (int64_t)turn;
+            mistakes += view.rows->partitions[row].replica.end != (int64_t)turn;
         }
         newest = view.counters->time_ns;
     }
