@@ -274,8 +274,10 @@ static enum pyr_err update_topic(struct creation *creation,
     struct backup *backup = creation->backup;
     struct pyr_error notice;
     cJSON *topic = manifest_get(manifest_get(backup->manifest, "topics"), name);
-    enum pyr_err err =
-        copy_topic(creation, topic ? topic : topic_add(backup, name, row), row, reterr);
+    if (!topic) {
+        topic = topic_add(backup, name, row);
+    }
+    enum pyr_err err = copy_topic(creation, topic, row, reterr);
     if (err == PYR_ERR_NOT_FOUND && creation->is_topic_gone && backup->options.topics.count == 0) {
         (void)err_set(&notice, err, "skipping topic '%s', which was deleted during the backup",
                       name);

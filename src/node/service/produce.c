@@ -396,10 +396,10 @@ static void append_queued(struct hosted_partition *hosted)
         }
         (void)queue_pop(queue);
         validator_release(hosted);
+        if (status == STATUS_NOT_LEADER) {
+            status = not_leader_status(hosted, &error);
+        }
         if (status != STATUS_OK) {
-            if (status == STATUS_NOT_LEADER) {
-                status = not_leader_status(hosted, &error);
-            }
             produce->op.leader = hosted_leader(hosted);
             op_fail_as(broker, &produce->op, status, error.message);
         } else if (produce->acks == ACKS_ALL || produce->op.kind != OP_PRODUCE) {
