@@ -152,5 +152,5 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.dont_write_bytecode = True
+    sys.dont_write_bytecode = not sys.pycache_prefix
     sys.exit(main())

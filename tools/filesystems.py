@@ -61,5 +61,5 @@ def run(name):
 
 
 if __name__ == "__main__":
-    sys.dont_write_bytecode = True
+    sys.dont_write_bytecode = not sys.pycache_prefix
     sys.exit(tap.report(sys.argv[1:] or list(MKFS_COMMANDS), run))

@@ -113,5 +113,5 @@ def main(kinds):
 
 
 if __name__ == "__main__":
-    sys.dont_write_bytecode = True
+    sys.dont_write_bytecode = not sys.pycache_prefix
     sys.exit(main(sys.argv[1:]))

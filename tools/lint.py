@@ -16,8 +16,10 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -117,51 +119,79 @@ def tidy_key(path, settings):
     return state.hexdigest()
 
 
+FILE_SCOPE_NAME = re.compile(r"^(?:static\b[^;={]*?(\w+) ?[(\[=;]|(?:struct|enum|union) (\w+) \{|#define (\w+)|int (main)\b)", re.M)
+ENUM_BODY = re.compile(r"^enum\b[\w ]*(\{.*?\});", re.M | re.S)
+
+
+def group_files(commands):
+    """Return lists of files that have the same compiler flags and define different names."""
+    groups = []
+    for path, flags in commands.items():
+        text = re.sub(r"/\*.*?\*/", "", path.read_text(), flags=re.S)
+        names = {"".join(match) for match in FILE_SCOPE_NAME.findall(text)}
+        names.update(re.findall(r"[{,]\s*(\w+)", "".join(ENUM_BODY.findall(text))))
+        key = (path.parent, flags)
+        group = next((one for one in groups if one[0] == key and not one[1] & names), None)
+        if not group:
+            groups.append(group := (key, set(), []))
+        group[1].update(names)
+        group[2].append(path)
+    return [paths for _, _, paths in groups]
+
+
+def run_clang_tidy(path, flags, checks):
+    """Return what @checks, which modify those of .clang-tidy, find in @path."""
+    status, output = run([CLANG_TIDY, "--quiet", f"--checks={checks}", path, "--", f"-working-directory={RELEASE}", *flags,
+                          # Test cases are built without these, which change libc's macros.
+                          "-O2", "-D_FORTIFY_SOURCE=2", "-Wno-unknown-warning-option",
+                          # Replaces bugprone-reserved-identifier, the slowest of all checks.
+                          "-Wreserved-identifier"], env=dict(os.environ, GLIBC_TUNABLES="glibc.malloc.hugetlb=1"))
+    lines = [line for line in output.splitlines() if not re.match(r"\d+ warnings? (generated|treated)|Suppressed|Use -header", line)]
+    return "" if status == 0 else "\n".join(lines) or f"exit status {status}"
+
+
+def tidy_group(paths, flags, nodes):
+    """Return the findings in each of @paths.
+
+    The checks that match patterns spend most of their time in headers, so they first run on the concatenated files. Only if that
+    finds something do they run on each file.
+    """
+    is_clean = False
+    if len(paths) > 1:
+        with tempfile.NamedTemporaryFile("w", suffix=".c", dir=CACHE.parent) as joined:
+            # An #undef makes readability-duplicate-include forget the previous file.
+            print(*(path.read_text() for path in paths), sep="#undef NEXT_FILE\n", file=joined, flush=True)
+            # gcc checks each file for shadowed names.
+            is_clean = not run_clang_tidy(joined.name, [*flags, "-Wno-shadow", f"-iquote{paths[0].parent}"], "-clang-analyzer-*")
+    # The analyzer is slow, so it skips test code. ASan and UBSan find the same bugs there.
+    if (ROOT / "src") not in paths[0].parents:
+        return ["" if is_clean else run_clang_tidy(path, flags, "-clang-analyzer-*") for path in paths]
+    budget = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={nodes}") if nodes else ()
+    checks = "-bugprone-*,-cert-*,-misc-*,-performance-*,-readability-*" if is_clean else ""
+    return [run_clang_tidy(path, [*flags, *budget], checks) for path in paths]
+
+
 def check_clang_tidy(tap, nodes=TIDY_NODES):
-    database = json.loads((RELEASE / "compile_commands.json").read_text())
     CACHE.mkdir(parents=True, exist_ok=True)
     commands = {}
-    for row in database:
+    for row in json.loads((RELEASE / "compile_commands.json").read_text()):
         path = (Path(row["directory"]) / row["file"]).resolve()
         if ROOT in path.parents and (ROOT / "build") not in path.parents:
-            commands.setdefault(path, row["command"])
-    # clang-tidy checks a file once for each of its commands, so it gets a database with only the first.
-    (CACHE.parent / "compile_commands.json").write_text(json.dumps(
-        [{"directory": str(RELEASE), "file": str(path), "command": command} for path, command in commands.items()]))
-    used = set()
-    common_settings = run([CLANG_TIDY, "--version"])[1] + (ROOT / ".clang-tidy").read_text()
-
-    def check(item):
-        path, command = item
-        # The analyzer is slow, so it skips test code. ASan and UBSan find the same bugs there.
-        checks = ["--checks=-clang-analyzer-*"]
-        if (ROOT / "src") in path.parents:
-            options = ("-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={nodes}") if nodes else ()
-            checks = [f"--extra-arg={option}" for option in options]
-        key = tidy_key(path, common_settings + command + " ".join(checks))
-        used.add(key)
-        cache_entry = CACHE / key
-        if cache_entry.exists():
-            return cache_entry.read_text()
-        status, output = run([CLANG_TIDY, "-p", CACHE.parent, "--quiet", *checks,
-                              # Test cases are built without these, which change libc's macros.
-                              "--extra-arg=-O2", "--extra-arg=-D_FORTIFY_SOURCE=2",
-                              "--extra-arg=-Wno-unknown-warning-option",
-                              # Replaces bugprone-reserved-identifier, the slowest of all checks.
-                              "--extra-arg=-Wreserved-identifier", path])
-        lines = [line for line in output.splitlines()
-                 if not re.match(r"\d+ warnings? (generated|treated)|Suppressed|Use -header", line)]
-        problem = "" if status == 0 else "\n".join(lines) or f"exit status {status}"
-        if not problem:
-            cache_entry.write_text(problem)  # Only clean results are cached.
-        return problem
-
-    items = sorted(commands.items())
-    for (path, _), problem in zip(items, parallel_map(check, items)):
-        tap.case(name_of(path), problem)
-    for cache_entry in CACHE.iterdir():
-        if cache_entry.name not in used:
-            cache_entry.unlink()
+            # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
+            flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
+            commands.setdefault(path, flags if any((RELEASE / flags[0][2:]).glob("*.h")) else flags[1:])
+    settings = run([CLANG_TIDY, "--version"])[1] + (ROOT / ".clang-tidy").read_text()
+    entries = {path: CACHE / tidy_key(path, f"{settings} {flags} {nodes}") for path, flags in sorted(commands.items())}
+    groups = group_files({path: commands[path] for path, entry in entries.items() if not entry.exists()})
+    problems = {}
+    for paths, found in zip(groups, parallel_map(lambda paths: tidy_group(paths, commands[paths[0]], nodes), groups)):
+        problems.update(zip(paths, found))
+    for path, entry in entries.items():
+        tap.case(name_of(path), problems.get(path, ""))
+        if not problems.get(path):
+            entry.touch()  # Only clean results are cached.
+    for entry in set(CACHE.iterdir()) - set(entries.values()):
+        entry.unlink()
 
 
 def check_analyzer(tap):

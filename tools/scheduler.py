@@ -8,6 +8,7 @@ computing kind runs at a lower priority. A job's class is one of:
     one      computes on one core
     all      computes on all cores
     waits    mostly waits in real time
+    timed    waits in real time and checks timing: only computing jobs run beside it
     alone    runs last, when nothing else is running
 """
 import contextlib
@@ -22,7 +23,7 @@ from pathlib import Path
 
 import tap
 
-CPU_CLASSES = ("one", "all", "waits", "alone")
+CPU_CLASSES = ("one", "all", "waits", "timed", "alone")
 NICENESS = {"one": 5, "all": 8}
 WAITING_JOBS_PER_CORE = 2
 POLL_SECONDS = 0.05
@@ -34,7 +35,8 @@ class Job:
     """One program to run. Jobs with a higher @priority start first."""
 
     def __init__(self, name, command, *, cpu, limit, log, cwd, env, priority=0):
-        self.name, self.command, self.cpu, self.limit = name, command, cpu, limit
+        self.name, self.cpu, self.limit = name, cpu, limit
+        self.command = [sys.executable if Path(word).name == "python3" else word for word in command]
         self.log, self.cwd, self.env, self.priority = log, cwd, env, priority
         self.process = None
         self.needs_session_niceness = cpu in NICENESS
@@ -142,7 +144,11 @@ class Scheduler:
             return False
         if job.cpu == "alone":
             return not classes and all(one.cpu == "alone" for one in self.queued)
+        if job.cpu == "timed":
+            return not {"waits", "timed"} & set(classes)
         if job.cpu == "waits":
+            if any(one.cpu == "timed" for one in self.running + self.queued):
+                return False
             return classes.count("waits") < WAITING_JOBS_PER_CORE * self.cores
         if job.cpu == "all":
             return "all" not in classes

@@ -34,7 +34,7 @@ packages_run=(
 packages_package=(debhelper dpkg-dev)
 packages_test=(
     g++ binutils mold libcmocka-dev librdkafka-dev kcat sqlite3 mandoc e2fsprogs mount util-linux procps
-    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest
+    curl iproute2 python3-dev python3-cffi python3-setuptools python3-pytest libtcmalloc-minimal4
 )
 packages_fast=(clang-format)
 packages_deep=(clang clang-tidy llvm libclang-rt-dev cppcheck spin chromium prometheus)
@@ -62,7 +62,7 @@ declare -A provides=(
     [python3-dev]="program python3-config" [python3-cffi]="module cffi" [python3-setuptools]="module setuptools"
     [python3-pytest]="module pytest" [python3-venv]="module ensurepip"
     [libjs-dygraphs]="script dygraphs"
-    [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional
+    [mold]=optional [llvm]=optional [libclang-rt-dev]=optional [ca-certificates]=optional [libtcmalloc-minimal4]=optional
 )
 
 usage() {

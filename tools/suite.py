@@ -7,6 +7,7 @@ is always "N passed, N failed, N skipped". The testing page in docs/ describes t
 and skips.
 """
 import argparse
+import ctypes.util
 import fcntl
 import fnmatch
 import os
@@ -32,6 +33,9 @@ KIND_SLOWDOWN = {"dev": 3, "asan": 3, "tsan": 10, "coverage": 3, "arm64": 10, "s
 HANG_SECONDS = 300
 # Tests in these meson suites depend on real timers. All others only compute.
 REAL_TIME_SUITES = {"cluster", "doctor", "threads"}
+# These suites run on the simulated disk, and spend a fifth of their time in glibc's malloc.
+SIMULATED_SUITES = {"fault", "sim", "seeds"}
+FAST_MALLOC = ctypes.util.find_library("tcmalloc_minimal")
 SLOWEST_COUNT = 8
 # Tests that set PYRALOG_SCRATCH=memory do not test the disk. They use this tmpfs if it is big enough.
 TMPFS = Path("/dev/shm")
@@ -149,6 +153,8 @@ class Suite:
         env = dict(self.environment(kind), PYRALOG_EMULATOR=shlex.join(emulator), **test["env"])
         if env.get("PYRALOG_SCRATCH") == "memory" and self.tmpfs_scratch:
             env["TMPDIR"] = self.tmpfs_scratch
+        if kind == "release" and FAST_MALLOC and build.suites_of(test) <= SIMULATED_SUITES:
+            env["LD_PRELOAD"] = FAST_MALLOC
         # A script runs natively, and uses PYRALOG_EMULATOR for the programs that it starts.
         is_compiled = test["cmd"][0].startswith(str(directory))
         command = [*(emulator if is_compiled else []), *test["cmd"]]
@@ -157,7 +163,7 @@ class Suite:
         elif self.only_case:
             env["PYRALOG_TEST_CASE"] = self.only_case
         if build.suites_of(test) & REAL_TIME_SUITES:
-            cpu = "waits" if test["is_parallel"] else "alone"
+            cpu = "waits" if test["is_parallel"] else "timed"
         else:
             cpu = "one" if test["is_parallel"] else "all"
         slowdown = KIND_SLOWDOWN.get(kind, 1) * self.slowdown * (10 if self.mode == "long" else 1)

@@ -4,11 +4,14 @@
 # Install the packages that the tests need, then build and run the tests. See --help for the options.
 set -u
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd) || exit 1
-export PYTHONDONTWRITEBYTECODE=1
+export PYTHONPYCACHEPREFIX=$root/build/cache/python
 
 # suite.py installs the other packages, once it knows which parts will run.
 if ! command -v python3 >/dev/null && ! bash "$root/tools/setup.sh" run </dev/null; then
     printf 'FAILED: cannot install the required packages\n0 passed, 1 failed, 0 skipped\n'
     exit 1
 fi
-exec python3 "$root/tools/suite.py" "$@" </dev/null
+# Debian's Python is optimized, and starts several times faster than a version manager's wrapper.
+python=python3
+[ ! -e /etc/debian_version ] || [ ! -x /usr/bin/python3 ] || python=/usr/bin/python3
+exec "$python" "$root/tools/suite.py" "$@" </dev/null

@@ -13,7 +13,7 @@ import argparse
 import sys
 from pathlib import Path
 
-sys.dont_write_bytecode = True
+sys.dont_write_bytecode = not sys.pycache_prefix
 
 from tidy import rules_code, rules_docs, rules_files, rules_includes, rules_owners, rules_words  # noqa: E402
 from tidy.source import Tree  # noqa: E402

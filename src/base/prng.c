@@ -40,9 +40,9 @@ struct prng prng_of(uint64_t seed, uint64_t stream)
     return prng;
 }
 
-uint64_t prng_next(struct prng *prng)
+static inline uint64_t advance(struct prng *prng)
 {
-    ASSERT(prng->state[0] | prng->state[1] | prng->state[2] | prng->state[3]);
+    ASSERT(prng->state[0] || prng->state[1] || prng->state[2] || prng->state[3]);
 
     uint64_t *state = prng->state;
     uint64_t result = rotate_left(state[1] * 5, 7) * 9;
@@ -56,13 +56,18 @@ uint64_t prng_next(struct prng *prng)
     return result;
 }
 
+uint64_t prng_next(struct prng *prng)
+{
+    return advance(prng);
+}
+
 uint64_t prng_below(struct prng *prng, uint64_t end)
 {
     ASSERT(end > 0);
 
     /* Lemire's multiply-and-reject method ("Fast random integer generation in an interval",
      * algorithm 5). */
-    prng_u128 product = (prng_u128)prng_next(prng) * end;
+    prng_u128 product = (prng_u128)advance(prng) * end;
     if ((uint64_t)product < end) {
         uint64_t biased_end = (0 - end) % end;
         while ((uint64_t)product < biased_end) {

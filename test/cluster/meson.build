@@ -14,7 +14,7 @@ foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'da
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
-# It keeps every core busy, so it runs alone.
+# It checks that no timer expires, so no other cluster runs beside it.
 test('ordinary_life', python, args: [python_runner, 'ordinary_life', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300, is_parallel: false)
 test('users_cli', python, args: [python_runner, 'users_cli', meson.project_build_root()], depends: [programs, sql_extension],

@@ -15,6 +15,7 @@ import statistics
 import subprocess
 import time
 import unittest
+from pathlib import Path
 
 import harness
 import life_workloads as workloads
@@ -28,6 +29,14 @@ DISK_BYTES = 1024 * MIB
 GROWTH_MAX = {"memory (MiB)": 40, "descriptors": 40, "disk (MiB)": 96}
 # A leader change that follows a transfer was requested. The old leader logs by whom.
 REQUESTED = re.compile("transferred the leadership|returns to the preferred leader")
+
+
+def idle_core_count():
+    def idle_seconds():
+        return float(Path("/proc/uptime").read_text().split()[1])
+    before = idle_seconds()
+    time.sleep(1)
+    return min(round(idle_seconds() - before), len(os.sched_getaffinity(0)))
 
 
 def resources(node):
@@ -44,6 +53,9 @@ class OrdinaryLife(unittest.TestCase):
             self.cluster = self.enterContext(harness.Cluster(3, disks=dict.fromkeys((1, 2, 3), DISK_BYTES), with_proxy=False))
         except (OSError, subprocess.CalledProcessError) as error:
             self.skipTest(f"cannot mount a small disk: {error}")
+        # Every core must be busy. In the test suite, simulators and compilers already see to that.
+        for _ in range(idle_core_count()):
+            self.addCleanup(self.enterContext(subprocess.Popen(["setpriv", "--pdeathsig=KILL", "sha256sum", "/dev/zero"])).terminate)
         self.cluster.start()
         self.running = []
 
@@ -124,8 +136,6 @@ class OrdinaryLife(unittest.TestCase):
     def test_life(self):
         """ordinary life: all features together, then a rolling restart, then full disks"""
         cluster = self.cluster
-        for _ in os.sched_getaffinity(0):
-            self.addCleanup(self.enterContext(subprocess.Popen(["timeout", str(SECONDS + 600), "sha256sum", "/dev/zero"])).terminate)
         plain = self.start(workloads.Stream(cluster, "clicks", "--partitions=12 --segment-size=1MiB --retention-size=4MiB", 4 * MIB, {}))
         self.start(workloads.Stream(cluster, "orders", "--partitions=6 --segment-size=1MiB --retention=20s", MIB,
                                     {"enable.idempotence": True, "compression.type": "lz4"}))

@@ -9,7 +9,7 @@ import sys
 import tarfile
 from pathlib import Path
 
-sys.dont_write_bytecode = True
+sys.dont_write_bytecode = not sys.pycache_prefix
 sys.path[:0] = [str(Path(__file__).resolve().parent.parent / name) for name in ("harness", "cluster")]
 import harness  # noqa: E402
 import test_upgrade  # noqa: E402

@@ -11,7 +11,7 @@ import struct
 import sys
 from pathlib import Path
 
-sys.dont_write_bytecode = True
+sys.dont_write_bytecode = not sys.pycache_prefix
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
 import segments  # noqa: E402
 

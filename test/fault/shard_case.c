@@ -76,8 +76,9 @@ static void value_fill(size_t index, uint64_t number, uint64_t salt, uint8_t *da
 {
     put_le64(data, number);
     put_le64(data + 8, index | salt << SALT_SHIFT);
+    uint8_t next = (uint8_t)(number * 31 + index * 7 + salt * 5 + 16);
     for (size_t at = 16; at < count; at++) {
-        data[at] = (uint8_t)(number * 31 + index * 7 + salt * 5 + at);
+        data[at] = next++;
     }
 }
 

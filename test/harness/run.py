@@ -18,7 +18,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 DIRECTORIES = [HERE.parent / name for name in ("harness", "chaos", "cluster", "cli")]
-sys.dont_write_bytecode = True
+sys.dont_write_bytecode = not sys.pycache_prefix
 sys.path.insert(0, str(HERE.parent.parent / "tools" / "test"))
 from run import TapResult  # noqa: E402
 

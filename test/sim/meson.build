@@ -9,6 +9,7 @@ sim_lib = static_library('sim',
   'io/io.c',
   'io/loop.c',
   'io/directory.c',
+  c_args: cc.get_supported_arguments('-mstringop-strategy=libcall'), # gcc's inline memcpy is slower.
   implicit_include_directories: false,
   include_directories: [includes, include_directories('..')], dependencies: [base_dep, io_dep])
 sim_dep = declare_dependency(link_with: sim_lib,

@@ -13,7 +13,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent)]
-sys.dont_write_bytecode = True
+sys.dont_write_bytecode = not sys.pycache_prefix
 if "PYRALOG_TEST_CASE" in os.environ:  # Set by tools/test.sh --case; matches method names.
     unittest.defaultTestLoader.testNamePatterns = [f"*{os.environ['PYRALOG_TEST_CASE']}*"]
 

@@ -160,8 +160,8 @@ class Scheduling(TempDirCase):
 
     def test_pools(self):
         """waiting jobs overlap with computing jobs, and nothing overlaps with an exclusive job"""
-        for running, allowed in (("", "one all waits alone"), ("one", "one all waits"),
-                                 ("one one one", "all waits"), ("all waits", "one waits"), ("all one", "waits"),
+        for running, allowed in (("", "one all waits timed alone"), ("one", "one all waits timed"), ("timed", "one all"),
+                                 ("one one one", "all waits timed"), ("all waits", "one waits"), ("all one", "waits timed"),
                                  ("waits waits waits waits", "one all"), ("alone", "")):
             queue = scheduler.Scheduler(cores=2)
             queue.running = [self.job(cpu) for cpu in running.split()]
