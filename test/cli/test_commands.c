@@ -158,6 +158,14 @@ static void check_prints(struct program *program, const char *part)
     free(program);
 }
 
+/* Like check_prints, for a change that leaves other settings without effect. */
+static void check_warns(struct program *program, const char *part)
+{
+    check_contains(program->err, "has no effect without cleanup.policy=");
+    program->err[0] = '\0';
+    check_prints(program, part);
+}
+
 /* Check that @program succeeded and printed exactly @text. */
 static void check_out(struct program *program, const char *text)
 {
@@ -187,19 +195,19 @@ TEST(topic, create_alter_delete_restore)
                  "retention     2 h or 1.0 GiB per partition\n");
     check_prints(PROGRAM("pyralog", "topic", "alter", "--compact", "orders", server),
                  "per partition, compacted\n");
-    check_prints(PROGRAM("pyralog", "topic", "alter", "--cleanup-policy=compact",
-                         "--dirty-percent=20", "--min-compaction-lag=1s", "--max-compaction-lag=2h",
-                         "--tombstone-retention=3d", "orders", server),
-                 "retention     compacted (latest record per key)\n"
-                 "  compaction    when 20% of a partition is uncompacted or after 2 h, "
-                 "but not before 1 s\n"
-                 "  tombstones    kept for 3 d\n");
+    check_warns(PROGRAM("pyralog", "topic", "alter", "--cleanup-policy=compact",
+                        "--dirty-percent=20", "--min-compaction-lag=1s", "--max-compaction-lag=2h",
+                        "--tombstone-retention=3d", "orders", server),
+                "retention     compacted (latest record per key)\n"
+                "  compaction    when 20% of a partition is uncompacted or after 2 h, "
+                "but not before 1 s\n"
+                "  tombstones    kept for 3 d\n");
     check_failed(PROGRAM("pyralog", "topic", "alter", "--retention=1h", "orders", server), 2,
                  "pyralog: topic alter: topic 'orders': cleanup policy 'compact' allows no "
                  "retention limit; remove "
                  "the limit or use 'compact,delete'\n");
-    check_prints(PROGRAM("pyralog", "topic", "alter", "--keep-all", "orders", server),
-                 "retention     unlimited\n");
+    check_warns(PROGRAM("pyralog", "topic", "alter", "--keep-all", "orders", server),
+                "retention     unlimited\n");
     check_failed(PROGRAM("pyralog", "topic", "alter", "orders", server), 2,
                  "pyralog: topic alter: no setting to change; see pyralog topic alter --help\n");
     check_failed(PROGRAM("pyralog", "group", "reset", "billing", server), 2,

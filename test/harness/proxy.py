@@ -64,7 +64,8 @@ class Pump(asyncio.Protocol):
     def data_received(self, data):
         if self.flow.state == "swallow":
             self.has_lost = True
-        elif self.flow.state == "open" and not self.flow.delay_s and not self.waiting:
+        # Before Python 3.11.4, data can arrive while reading is paused for the other socket to connect.
+        elif self.flow.state == "open" and not self.flow.delay_s and not self.waiting and self.other.transport:
             self.forward(data)
         else:
             self.waiting.append((asyncio.get_running_loop().time() + self.flow.delay_s, data))

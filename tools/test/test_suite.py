@@ -235,7 +235,7 @@ class WholeRun(TempDirCase):
             shutil.copy(TOOLS / name, self.root / "tools")
         self.write("build/release/meson-info/intro-tests.json", json.dumps(
             [{"name": f"t{index}", "cmd": ["sh", "-c", script], "suite": ["p:unit"], "env": {},
-              "timeout": 30, "priority": 0, "is_parallel": True, "workdir": None}
+              "timeout": 30, "priority": 0, "is_parallel": True, "workdir": None, "depends": []}
              for index, script in enumerate(tests)]))
         return subprocess.Popen(
             [sys.executable, "-B", self.root / "tools/suite.py", *arguments], text=True, cwd="/",
@@ -304,7 +304,12 @@ class WholeRun(TempDirCase):
 
     def test_one_program(self):
         """--test runs one program, and --case passes the filter to it"""
-        self.write("bin/python3", "#!/bin/sh\n")  # Stands in for the build.
+        self.write("tools/meson/release.ini", "")
+        self.write("build/release/build.ninja", "")
+        self.write("build/release/meson-info/intro-targets.json", "[]")
+        self.write("build/release/meson-info/intro-buildoptions.json", "[]")
+        for program in ("meson", "ninja"):
+            self.write(f"bin/{program}", "#!/bin/sh\n")
         process = self.start(self.TESTS, "--test", "t1", "--case", "x",
                              tests=["false", '[ "$PYRALOG_TEST_CASE" = x ]'],
                              PATH=f"{self.root}/bin:{os.environ['PATH']}")

@@ -180,7 +180,9 @@ static enum pyr_err print_result(struct cli_session *session,
                                  const struct client_topic_change *change,
                                  struct pyr_error *reterr)
 {
+    bool is_changed[TOPIC_CONFIG_COUNT + 1] = {0};
     for (uint32_t index = 0; index < change->config_count; index++) {
+        is_changed[topic_config_find(change->configs[index].name)] = true;
         if (topic_config_is_ignored(&change->configs[index])) {
             (void)fprintf(stderr, "pyralog: warning: %s has no effect in Pyralog\n",
                           topic_config_text(change->configs[index].name).text);
@@ -195,7 +197,8 @@ static enum pyr_err print_result(struct cli_session *session,
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_config_info *info = topic_config_info(key);
         const struct topic_setting setting = topic_setting_of(session->metadata->topics, key);
-        if (info->required_words && setting.is_set && !setting.has_effect) {
+        if (info->required_words && setting.is_set && !setting.has_effect &&
+            (is_changed[key] || is_changed[info->required_key])) {
             (void)fprintf(stderr, "pyralog: warning: %s has no effect without %s=%s\n", info->name,
                           topic_config_info(info->required_key)->name, info->required_words);
         }
