@@ -169,6 +169,8 @@ struct pyr_compaction {
 enum pyr_compression {
     PYR_COMPRESSION_NONE = 0,
     PYR_COMPRESSION_LZ4 = 1, /* A batch is stored compressed only if that saves 1/8 or more. */
+    /* Like LZ4, but switches to zstd while that makes the data much smaller. */
+    PYR_COMPRESSION_AUTO = 2,
 };
 
 /* Special start offsets for a reader: the log start offset, and the end of the log. */

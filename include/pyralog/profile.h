@@ -55,6 +55,9 @@ struct pyr_profile_options {
      * The callback must not stop the profiler. */
     void (*on_export)(void *ctx, const void *data, size_t bytes, const struct pyr_error *error);
     void *ctx;
+    /* Continuous mode: lower the rate while sampling takes more than this many millionths of the
+     * CPU time. A sample then counts as several. The default is 10000, which is 1%. 0: no limit. */
+    uint32_t overhead_max_ppm;
 };
 
 struct pyr_profile;
@@ -78,6 +81,10 @@ PYR_API enum pyr_err pyr_profile_write(struct pyr_profile *profile,
                                        enum pyr_profile_format format,
                                        FILE *out,
                                        struct pyr_error *reterr);
+
+/** Return the current sampling rate, which overhead_max_ppm may have lowered, or 0 if @profile is
+ * NULL. Any thread may call this. */
+PYR_API uint32_t pyr_profile_hz(const struct pyr_profile *profile);
 
 /** Stop and free @profile, which may be NULL. Stopping the last one removes the signal handler. */
 PYR_API void pyr_profile_stop(struct pyr_profile *profile);

@@ -12,11 +12,12 @@
 
 enum pyr_err compressor_init(struct compressor *compressor,
                              struct io *io,
+                             bool is_auto,
                              struct stats_compression *totals,
                              struct pyr_error *reterr)
 {
-    *compressor = (struct compressor){.io = io, .totals = totals};
-    compressor->workspace.count = compress_encode_workspace_bytes();
+    *compressor = (struct compressor){.io = io, .adaptive.is_auto = is_auto, .totals = totals};
+    compressor->workspace.count = adaptive_workspace_bytes(&compressor->adaptive);
     compressor->workspace.data =
         io_alloc(io, compressor->workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
     compressor->scratch.count = SCRATCH_BYTES;
@@ -54,7 +55,7 @@ static size_t try_compress(struct compressor *compressor, const struct builder *
     struct bytes_mut out = {compressor->scratch.data + BATCH_HEADER_BYTES, capacity};
     uint64_t begin_ns = io_now_mono_ns(compressor->io);
     size_t compressed_bytes =
-        compress_records(BATCH_CODEC_LZ4, records, compressor->workspace, out);
+        adaptive_compress(&compressor->adaptive, records, compressor->workspace, out);
     uint64_t duration_ns = io_now_mono_ns(compressor->io) - begin_ns;
     bool is_kept = adaptive_record_attempt(&compressor->adaptive, records.count, compressed_bytes,
                                            duration_ns);
@@ -75,7 +76,7 @@ size_t compressor_seal(struct compressor *compressor, struct builder *builder)
     }
     ASSERT(compressed_bytes < builder_bytes(builder));
     struct bytes_mut batch = {compressor->scratch.data, compressed_bytes};
-    builder_seal_compressed(builder, &stamp, BATCH_CODEC_LZ4, batch);
+    builder_seal_compressed(builder, &stamp, compressor->adaptive.codec, batch);
     memcpy(builder->data, batch.data, compressed_bytes);
     return compressed_bytes;
 }

@@ -2,7 +2,7 @@
 /*
  * Adaptive compression of an embedded log's batches.
  *
- * When a batch is sealed, its records are compressed with LZ4 into a scratch buffer. If that saves
+ * When a batch is sealed, its records are compressed into a scratch buffer. If that saves
  * at least 1/8, the compressed batch replaces the original in the write cache. Compression backs
  * off for data that does not shrink (record/adaptive_compress.h).
  *
@@ -31,6 +31,7 @@ struct compressor {
  * Can fail with PYR_ERR_NO_MEMORY. */
 MUST_CHECK enum pyr_err compressor_init(struct compressor *compressor,
                                         struct io *io,
+                                        bool is_auto,
                                         struct stats_compression *totals,
                                         struct pyr_error *reterr);
 

@@ -115,7 +115,7 @@ static enum pyr_err log_options_check(const struct pyr_store *store,
         return err_set(reterr, PYR_ERR_INVALID,
                        "sync_on_write: requires a store with cache_enabled = false");
     }
-    if (options->compression > PYR_COMPRESSION_LZ4) {
+    if (options->compression > PYR_COMPRESSION_AUTO) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "compression: %d is not a valid enum pyr_compression value",
                        (int)options->compression);
@@ -346,8 +346,10 @@ enum pyr_err pyr_store_log(struct pyr_store *store,
     log->options = *effective;
     log->options.store = NULL;
     enum pyr_err err = PYR_OK;
-    if (effective->compression == PYR_COMPRESSION_LZ4) {
-        err = compressor_init(&log->compressor, store->io, &store->counters[0].compression, reterr);
+    if (effective->compression != PYR_COMPRESSION_NONE) {
+        err = compressor_init(&log->compressor, store->io,
+                              effective->compression == PYR_COMPRESSION_AUTO,
+                              &store->counters[0].compression, reterr);
         if (err != PYR_OK) {
             free(log);
             return err;

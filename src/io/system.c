@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "base/limits.h"
 #include "base/time_units.h"
+#include "io/affinity.h"
 #include "io/file_posix.h"
 #include "io/job_pool.h"
 #include "io/loop.h"
@@ -90,6 +91,21 @@ static void kernel_job_start(struct io_loop *loop, struct io_job *job)
     pool_push(job->is_removal && loop->removal_pool ? loop->removal_pool : loop->pool, job);
 }
 
+static int create_unpinned(pthread_t *ret_thread, void *(*run)(void *ctx), void *ctx)
+{
+    const cpu_set_t *cores = affinity_before_pin();
+    pthread_attr_t attributes;
+    if (cores && pthread_attr_init(&attributes) == 0) {
+        int error = pthread_attr_setaffinity_np(&attributes, sizeof *cores, cores);
+        error = error != 0 ? error : pthread_create(ret_thread, &attributes, run, ctx);
+        (void)pthread_attr_destroy(&attributes);
+        if (error != EINVAL) { /* EINVAL: the cpuset has changed, and has none of these cores. */
+            return error;
+        }
+    }
+    return pthread_create(ret_thread, NULL, run, ctx);
+}
+
 int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(void *ctx), void *ctx)
 {
     /* A new thread inherits this mask, so it can never receive a signal. SIGPROF stays as the
@@ -100,7 +116,7 @@ int kernel_thread_start(pthread_t *ret_thread, const char *name, void *(*run)(vo
     (void)sigdelset(&all, SIGPROF);
     int error = pthread_sigmask(SIG_BLOCK, &all, &before);
     ASSERT(error == 0);
-    error = pthread_create(ret_thread, NULL, run, ctx);
+    error = create_unpinned(ret_thread, run, ctx);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error == 0) {
         (void)pthread_setname_np(*ret_thread, name); /* Best effort. */

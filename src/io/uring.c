@@ -32,6 +32,7 @@
 #include "base/limits.h"
 #include "base/mutant.h"
 #include "base/time_units.h"
+#include "io/affinity.h"
 #include "io/file_posix.h"
 #include "io/loop.h"
 #include "io/mutex.h"
@@ -473,6 +474,14 @@ static int ring_create(struct uring_loop *loop)
     (void)io_uring_ring_dontfork(&loop->ring);
     unsigned workers[] = {KERNEL_WORKERS_MAX, 0};
     (void)io_uring_register_iowq_max_workers(&loop->ring, workers); /* Needs Linux 5.15. */
+    const cpu_set_t *cores = affinity_before_pin();
+    if (cores && CPU_COUNT(cores) > 1) {
+        /* Leave out this thread's core. If the set overlaps the affinity that a worker inherits,
+         * recent kernels confine the worker to the overlap. Needs Linux 5.14. */
+        cpu_set_t others = *cores;
+        CPU_CLR((size_t)sched_getcpu(), &others);
+        (void)io_uring_register_iowq_aff(&loop->ring, sizeof others, &others);
+    }
     return 0;
 }
 

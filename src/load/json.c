@@ -11,6 +11,7 @@
 
 #include "admin/format.h"
 #include "load/report.h"
+#include "record/adaptive_compress.h"
 
 /* From one point of the latency percentile plot to the next, the fraction of slower requests
  * shrinks by this factor, 10^-0.1. That gives ten points from p90 to p99, ten more to p99.9,
@@ -110,8 +111,7 @@ static void put_options(struct json *json, const struct load_options *options)
         json_put_text(json, "acks", acks[options->acks]);
         json_put_text(json, "level", levels[options->level]);
     }
-    json_put_text(json, "compression",
-                  options->compression == PYR_COMPRESSION_LZ4 ? "lz4" : "none");
+    json_put_text(json, "compression", adaptive_setting_names[options->compression]);
     json_end(json);
 }
 

@@ -11,6 +11,7 @@
 #include "cli/common/connect.h"
 #include "load/kv_mix.h"
 #include "load/record.h"
+#include "record/adaptive_compress.h"
 
 enum {
     THREADS_MAX = 1024,
@@ -36,7 +37,6 @@ static const char *const table_names[] = {"none", "a", "b", "c", "d", "e", "f", 
 static const char *const skew_names[] = {"zipf", "uniform"};
 static const char *const order_names[] = {"sequential", "random"};
 static const char *const backend_names[] = {"auto", "posix", "uring"};
-static const char *const compression_names[] = {"none", "lz4"};
 static const char *const acks_names[] = {"all", "leader", "none"};
 static const char *const level_names[] = {"leader", "local", "quorum"};
 
@@ -96,8 +96,9 @@ static const struct args_option load_table[] = {
      "(default: always, or the policy of an existing topic)",
      ARGS_TEXT, FIELD(sync_text)},
     {"compression", "NAME", "none",
-     "batch compression: none or lz4; a batch is compressed only if that saves at least an eighth",
-     ARGS_CHOICE, FIELD(compression), NAMES(compression_names)},
+     "batch compression: none, lz4, or auto, which chooses LZ4 or zstd from the data; "
+     "a batch is compressed only if that saves at least an eighth",
+     ARGS_CHOICE, FIELD(compression), NAMES(adaptive_setting_names)},
     {"seed", "N", "1", "random seed for keys, sizes, values and read offsets", ARGS_NUMBER,
      FIELD(seed), .range = {0, INT64_MAX}},
     {"acks", "ACKS", "all",

@@ -12,6 +12,7 @@
 #include "base/strbuf.h"
 #include "base/time_units.h"
 #include "config/json_scan.h"
+#include "record/adaptive_compress.h"
 
 enum kind { KIND_BYTES, KIND_MS, KIND_COUNT, KIND_FLAG, KIND_SYNC, KIND_COMPRESSION };
 
@@ -48,7 +49,6 @@ static enum pyr_err put_text(enum kind kind,
                              struct pyr_error *reterr)
 {
     static const char *const syncs[] = {"always", "batch", "os"};
-    static const char *const compressions[] = {"none", "lz4"};
     static const struct parse_range range = {0, INT64_MAX};
 
     ASSERT(kind != KIND_FLAG);
@@ -65,7 +65,8 @@ static enum pyr_err put_text(enum kind kind,
         TRY(parse_choice(text, syncs, COUNT_OF(syncs), &choice, reterr));
         *(enum pyr_sync *)field = (enum pyr_sync)choice;
     } else {
-        TRY(parse_choice(text, compressions, COUNT_OF(compressions), &choice, reterr));
+        TRY(parse_choice(text, adaptive_setting_names, COUNT_OF(adaptive_setting_names), &choice,
+                         reterr));
         *(enum pyr_compression *)field = (enum pyr_compression)choice;
     }
     return PYR_OK;

@@ -387,7 +387,8 @@ static enum pyr_err lanes_make(struct cluster_target *cluster, struct pyr_error 
         lane->producers = calloc((size_t)options->partitions, sizeof(struct client_producer *));
         lane->appends = calloc(cluster->appends_max, sizeof *lane->appends);
         has_memory = lane->producers && lane->appends;
-        lane->compresses = options->compression == PYR_COMPRESSION_LZ4;
+        lane->compresses = options->compression != PYR_COMPRESSION_NONE;
+        lane->adaptive.is_auto = options->compression == PYR_COMPRESSION_AUTO;
         for (uint32_t append = 0; has_memory && append < cluster->appends_max; append++) {
             (void)sem_init(&lane->appends[append].ended, 0, 0);
         }

@@ -37,6 +37,7 @@ void pyr_profile_options_init(struct pyr_profile_options *options)
 {
     *options = (struct pyr_profile_options){.hz = 99,
                                             .name = "cpu",
+                                            .overhead_max_ppm = 10000,
                                             .retention_ms = MS_PER_S * 3600 * 24 * 7};
 }
 
@@ -147,6 +148,9 @@ static void *profiler_main(void *ctx)
         const struct timespec until = {until_ns / NS_PER_S, until_ns % NS_PER_S};
         is_stopping = sem_clockwait(&profile->stop, CLOCK_MONOTONIC, &until) == 0;
         (void)sampler_scan_threads(&profile->sampler); /* The next scan retries what failed. */
+        if (interval_ms > 0 && profile->options.overhead_max_ppm > 0) {
+            sampler_limit_overhead(&profile->sampler, profile->options.overhead_max_ppm);
+        }
         uint64_t age_ms = (kernel_now_mono_ns(NULL) - profile->start_ns) / NS_PER_MS;
         if (interval_ms > 0 && (is_stopping || age_ms >= interval_ms)) {
             export_profile(profile);
@@ -245,6 +249,11 @@ enum pyr_err pyr_profile_write(struct pyr_profile *profile,
     enum pyr_err err = profile_write(profile->table, &info, format, out, reterr);
     (void)pthread_mutex_unlock(&profile->lock);
     return err;
+}
+
+uint32_t pyr_profile_hz(const struct pyr_profile *profile)
+{
+    return profile ? profile->options.hz / sampler_weight(&profile->sampler) : 0;
 }
 
 void pyr_profile_stop(struct pyr_profile *profile)

@@ -12,9 +12,15 @@
 
 #include "base/checksum.h"
 #include "base/time_units.h"
+#include "io/process.h"
 #include "io/system.h"
 
 #define SAMPLERS_MAX 8
+
+/* The overhead is averaged over at least this many signals. */
+#define OVERHEAD_SIGNALS_MIN 16
+/* An estimate of the kernel's time to deliver a signal, which the handler cannot measure. */
+#define SIGNAL_DELIVERY_NS 2000
 
 #if defined(__x86_64__)
 #define CONTEXT_ADDRESS(context) ((context)->uc_mcontext.gregs[REG_RIP])
@@ -37,6 +43,11 @@ static struct {
         int64_t period_ns; /* 0 if the slot is free. */
         struct profile_table *_Atomic table;
         atomic_int handler_count; /* Handlers that may be using the table. */
+        _Atomic uint32_t weight;
+        /* Totals since the overhead was last checked. */
+        _Atomic int64_t signal_count;
+        _Atomic int64_t sampled_ns;
+        _Atomic int64_t overhead_ns;
     } slots[SAMPLERS_MAX];
 } samplers = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
@@ -51,15 +62,20 @@ static void on_sigprof(int number, siginfo_t *info, void *context)
     atomic_fetch_add(&slot->handler_count, 1);
     struct profile_table *table = atomic_load(&slot->table);
     if (table) {
+        int64_t start_ns = (int64_t)process_thread_cpu_ns();
         const ucontext_t *interrupted = context;
         struct profile_stack stack = {.depth = 1,
                                       .addresses = {(uintptr_t)CONTEXT_ADDRESS(interrupted)}};
         (void)syscall(SYS_prctl, PR_GET_NAME, stack.label); /* Writes at most 16 bytes. */
         profile_stack_walk(&stack, (uintptr_t)CONTEXT_FRAME(interrupted));
         struct profile_row *row = profile_table_find(table, &stack);
-        int64_t count = (int64_t)info->si_overrun + 1;
+        int64_t count = ((int64_t)info->si_overrun + 1) * atomic_load(&slot->weight);
         atomic_fetch_add(&row->values[0], count);
         atomic_fetch_add(&row->values[1], count * slot->period_ns);
+        atomic_fetch_add(&slot->overhead_ns,
+                         (int64_t)process_thread_cpu_ns() - start_ns + SIGNAL_DELIVERY_NS);
+        atomic_fetch_add(&slot->sampled_ns, count * slot->period_ns);
+        atomic_fetch_add(&slot->signal_count, 1);
     }
     atomic_fetch_sub(&slot->handler_count, 1);
     errno = saved_errno;
@@ -86,7 +102,12 @@ static enum pyr_err take_slot(struct sampler *sampler, int64_t period_ns, struct
     while (samplers.slots[sampler->slot].period_ns != 0) {
         sampler->slot++;
     }
-    samplers.slots[sampler->slot].period_ns = period_ns;
+    struct slot *slot = &samplers.slots[sampler->slot];
+    slot->period_ns = period_ns;
+    atomic_store(&slot->weight, 1);
+    atomic_store(&slot->signal_count, 0);
+    atomic_store(&slot->sampled_ns, 0);
+    atomic_store(&slot->overhead_ns, 0);
     samplers.open_count++;
     return PYR_OK;
 }
@@ -107,6 +128,17 @@ enum pyr_err sampler_open(struct sampler *sampler,
         return err_set_errno(reterr, error, "start a CPU timer for each thread in /proc/self/task");
     }
     return PYR_OK;
+}
+
+static void set_timer(const struct sampler *sampler, const struct sampler_thread *thread)
+{
+    /* With a random first expiry, a thread that runs for less than a period gets its fair share. */
+    int64_t period_ns = samplers.slots[sampler->slot].period_ns * sampler_weight(sampler);
+    uint64_t noise = checksum_hash64(kernel_now_mono_ns(NULL), bytes_of_text(""));
+    int64_t first_ns = 1 + (int64_t)(noise % (uint64_t)period_ns);
+    const struct itimerspec times = {.it_interval = {period_ns / NS_PER_S, period_ns % NS_PER_S},
+                                     .it_value = {first_ns / NS_PER_S, first_ns % NS_PER_S}};
+    (void)timer_settime(thread->timer, 0, &times, NULL); /* Fails only if the thread is gone. */
 }
 
 /* Mark thread @id as alive, and start a timer for it if it has none. */
@@ -133,13 +165,7 @@ static int watch_thread(struct sampler *sampler, int id)
         return errno == EINVAL ? 0 : errno; /* EINVAL: the thread has just finished. */
     }
     sampler->thread_count++;
-    /* With a random first expiry, a thread that runs for less than a period gets its fair share. */
-    int64_t period_ns = samplers.slots[sampler->slot].period_ns;
-    uint64_t noise = checksum_hash64(kernel_now_mono_ns(NULL), bytes_of_text(""));
-    int64_t first_ns = 1 + (int64_t)(noise % (uint64_t)period_ns);
-    const struct itimerspec times = {.it_interval = {period_ns / NS_PER_S, period_ns % NS_PER_S},
-                                     .it_value = {first_ns / NS_PER_S, first_ns % NS_PER_S}};
-    (void)timer_settime(thread->timer, 0, &times, NULL); /* Fails only if the thread is gone. */
+    set_timer(sampler, thread);
     return 0;
 }
 
@@ -179,6 +205,33 @@ void sampler_set_table(const struct sampler *sampler, struct profile_table *tabl
     atomic_store(&slot->table, table);
     while (atomic_load(&slot->handler_count) != 0) {
         (void)sched_yield();
+    }
+}
+
+uint32_t sampler_weight(const struct sampler *sampler)
+{
+    return atomic_load(&samplers.slots[sampler->slot].weight);
+}
+
+void sampler_limit_overhead(const struct sampler *sampler, uint32_t ppm_max)
+{
+    struct slot *slot = &samplers.slots[sampler->slot];
+    if (atomic_load(&slot->signal_count) < OVERHEAD_SIGNALS_MIN) {
+        return;
+    }
+    atomic_store(&slot->signal_count, 0);
+    int64_t allowed_ns = atomic_exchange(&slot->sampled_ns, 0) / 1000000 * ppm_max;
+    int64_t overhead_ns = atomic_exchange(&slot->overhead_ns, 0);
+    uint32_t weight = sampler_weight(sampler);
+    if (overhead_ns > allowed_ns && slot->period_ns * weight * 2 <= NS_PER_S) {
+        atomic_store(&slot->weight, weight * 2);
+    } else if (overhead_ns < allowed_ns / 3 && weight > 1) {
+        atomic_store(&slot->weight, weight / 2);
+    } else {
+        return;
+    }
+    for (size_t index = 0; index < sampler->thread_count; index++) {
+        set_timer(sampler, &sampler->threads[index]);
     }
 }
 

@@ -7,6 +7,9 @@
  * number of its sampler, so samplers with different rates can run at the same time. The signal
  * handler is installed only while a sampler is open.
  *
+ * To limit its overhead, a sampler multiplies the period of its timers by a weight, and counts each
+ * sample that many times. Samples that were taken at different rates can therefore be added up.
+ *
  * Threads: one thread at a time may use a sampler.
  */
 #pragma once
@@ -42,6 +45,14 @@ int sampler_scan_threads(struct sampler *sampler);
 /** Count further samples in @table, or nowhere if it is NULL. On return, no signal handler uses the
  * previous table. */
 void sampler_set_table(const struct sampler *sampler, struct profile_table *table);
+
+/** Halve the rate, down to 1 Hz, if recent samples took more than @ppm_max millionths of the
+ * CPU time. Double it, up to the initial rate, if they took less than a third of that. Does nothing
+ * until there are enough new samples. */
+void sampler_limit_overhead(const struct sampler *sampler, uint32_t ppm_max);
+
+/** Return the initial rate divided by the current rate. Any thread may call this. */
+uint32_t sampler_weight(const struct sampler *sampler);
 
 /** Stop sampling. The caller may then free the table. */
 void sampler_close(struct sampler *sampler);

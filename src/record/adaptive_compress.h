@@ -7,7 +7,11 @@
  * one batch in 2^k is tried, down to one in 64; a success resets k to 0. Batches under 1 KiB are
  * never compressed, because the frame overhead would cancel the gain.
  *
- * This module only keeps the state and counters; the caller does the compression. Not thread-safe.
+ * The codec is LZ4, unless the stream chooses automatically. It then compresses one batch in 32,
+ * and the first one after a failure, with both LZ4 and zstd, and uses the winner until the next
+ * comparison. Only sizes are compared, so the same data always gives the same choice.
+ *
+ * Not thread-safe.
  *
  * Invariants:
  *   REC-7  A batch is stored compressed only if that saves at least 1/8 of its size. If the data
@@ -20,11 +24,17 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "record/batch.h"
+
 enum {
     ADAPTIVE_BYTES_MIN = 1024,
     ADAPTIVE_SAVING_DIVISOR = 8, /* Compression must save at least 1/8. */
     ADAPTIVE_BACKOFF_MAX = 6,    /* At maximum backoff, try to compress one batch in 2^6 = 64. */
+    ADAPTIVE_COMPARE_BATCHES = 32,
 };
+
+/* The names of the values of enum pyr_compression. */
+extern const char *const adaptive_setting_names[PYR_COMPRESSION_AUTO + 1];
 
 /* Counters for metrics. */
 struct adaptive_counters {
@@ -39,8 +49,11 @@ struct adaptive_counters {
 
 /* Adaptive compression state for one stream of batches. Zero it to initialize. */
 struct adaptive {
-    unsigned backoff;   /* Consecutive failures (k). */
-    unsigned skip_left; /* Batches to leave uncompressed before trying again. */
+    unsigned backoff;       /* Consecutive failures (k). */
+    unsigned skip_left;     /* Batches to leave uncompressed before trying again. */
+    bool is_auto;           /* Set by the caller, to choose between LZ4 and zstd. */
+    unsigned compare_left;  /* Batches to compress before the codecs are compared again. */
+    enum batch_codec codec; /* The codec that adaptive_compress used last. */
     struct adaptive_counters counters;
 };
 
@@ -49,8 +62,18 @@ struct adaptive {
 bool adaptive_should_try(struct adaptive *adaptive, size_t bytes);
 
 /** Return the largest compressed size worth keeping for @bytes of input. Use it as the output
- * capacity of compress_records, which then stops early. */
+ * capacity of adaptive_compress, which then stops early. */
 size_t adaptive_output_limit(size_t bytes);
+
+/** Return the workspace size that adaptive_compress needs. */
+size_t adaptive_workspace_bytes(const struct adaptive *adaptive);
+
+/** Choose adaptive->codec, and compress @records with it into @out. Returns the size, or 0 if it
+ * does not fit. */
+size_t adaptive_compress(struct adaptive *adaptive,
+                         struct bytes records,
+                         struct bytes_mut workspace,
+                         struct bytes_mut out);
 
 /**
  * Record the result of a compression attempt, and return whether to keep the compressed batch.

@@ -2,7 +2,7 @@
 /*
  * Compression and decompression of the records in a batch.
  *
- * All records of a batch are compressed together. Producers and embedded logs compress with LZ4, as
+ * All records of a batch are compressed together. Producers and embedded logs use zstd, or LZ4 as
  * one frame of independent 64 KiB blocks that declares its content size. (Kafka's Java client
  * rejects linked blocks, which are LZ4's default.) A node can also compress with gzip, snappy or
  * zstd, for topics that ask for it. Batches that arrive compressed are stored and served unchanged.

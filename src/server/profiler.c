@@ -65,6 +65,7 @@ void profiler_start(struct profiler *profiler)
         .directory = config->profile_directory,
         .name = name,
         .retention_ms = (uint64_t)config->profile_retention_ms,
+        .overhead_max_ppm = (uint32_t)config->profile_overhead_max_ppm,
         .on_export = on_export,
         .ctx = profiler};
     struct pyr_error error;

@@ -156,6 +156,7 @@ static void get_info(void *ctx, struct stats_node *ret_info)
     ret_info->uptime_ns = io_now_mono_ns(server->io) - server->start_ns;
     ret_info->time_ms = io_now_wall_ms(server->io);
     ret_info->unready_reason = atomic_load(&server->is_stopping) ? "the node is stopping" : "";
+    ret_info->profiling_hz = pyr_profile_hz(server->profiler.continuous);
     ret_info->clients = clients.connections;
     ret_info->bytes_received = counters.bytes_received + clients.bytes_received;
     ret_info->bytes_sent = counters.bytes_sent + clients.bytes_sent;
@@ -552,6 +553,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
                    .tracing = tracer_shard_options(server->tracer, server->dir.shards),
                    .fetch_bytes_max = socket_server_fetch_bytes(server->clients)},
         .ctx = server,
+        .is_pinned = server->options.config->node.pin_shards,
         .after_iteration = on_loop_iteration,
         .polled_transport = server->dir.shards == 1 ? server->network.transport : NULL,
         .logger = server->options.logger,

@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "io/affinity.h"
 #include "io/process.h"
 #include "io/system.h"
 #include "partition/shard/shard.h"
@@ -214,9 +215,28 @@ static int create_loop(struct worker *worker)
                            shard_msgs_receive, worker);
 }
 
+/* Pinning affects only speed, so a shard also starts on a host that refuses it. */
+static void pin_to_core(const struct worker_options *options)
+{
+    uint32_t shard = options->broker.shard.index;
+    struct affinity_place place = {0};
+    struct pyr_error error;
+    if (affinity_pin(shard, &place, &error) != PYR_OK) {
+        LOG(options->logger, LOGGER_WARNING, "shard_not_pinned", LOGGER_NUMBER("shard", shard),
+            LOGGER_STRING("reason", error.message));
+        return;
+    }
+    LOG(options->logger, LOGGER_INFO, "shard_pinned", LOGGER_NUMBER("shard", shard),
+        LOGGER_NUMBER("core", place.core), LOGGER_NUMBER("numa_node", place.numa_node),
+        LOGGER_STRING("memory_policy", place.has_memory_policy ? "local" : "inherited"));
+}
+
 static enum pyr_err worker_open(struct worker *worker, struct pyr_error *reterr)
 {
     struct worker_options *options = &worker->options;
+    if (options->is_pinned) { /* Before the shard allocates its memory. */
+        pin_to_core(options);
+    }
     TRY(err_check_errno(reterr, create_loop(worker), "cannot create the event loop of shard %u",
                         options->broker.shard.index));
     struct stats_counters *counters = stats_counters(options->slot);

@@ -55,7 +55,8 @@ struct worker_options {
     struct processor *processor;
     /* If set, the shard thread reads the peers' sockets, which saves a thread switch per frame. */
     struct transport *polled_transport;
-    void *ctx; /* Passed to the callbacks, which run on the shard thread. */
+    bool is_pinned; /* Pin the thread to a core. */
+    void *ctx;      /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */
     void (*after_iteration)(void *ctx, uint32_t index);
     /** Called once after a fatal @error. */

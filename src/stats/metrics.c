@@ -54,6 +54,8 @@ static const struct metric node_table[] = {
      "User and system CPU time of the process."},
     {"pyralog_cpu_system_seconds_total", NULL, BOTH(process.cpu_system_ns),
      "CPU time that the process has spent in the kernel."},
+    {"pyralog_profiling_hertz", NULL, NODE(profiling_hz),
+     "Current sampling rate of continuous profiling, or 0 if it is off."},
     {"pyralog_resident_bytes", "memory_bytes", BOTH(process.resident_bytes),
      "Resident memory of the process."},
     {"pyralog_disk_total_bytes", "disk_total_bytes", BOTH(process.disk_total_bytes),

@@ -30,6 +30,7 @@ struct stats_node {
     uint64_t clients;
     uint64_t bytes_received; /* Total over all connections. */
     uint64_t bytes_sent;
+    uint32_t profiling_hz;
     bool has_tls;
     uint64_t tls_expiry_ns; /* Time left until the certificate expires. */
     struct process_usage process;

@@ -17,6 +17,7 @@ import socket
 import subprocess
 import time
 import unittest
+import urllib.request
 from pathlib import Path
 
 import certificates
@@ -214,6 +215,36 @@ key("profiling.hz", 1, beside=PROFILING)(
     saves_profiles(lambda paths: paths and gzip.decompress(paths[0].read_bytes()).endswith(b"\x60\x80\x94\xeb\xdc\x03")))
 key("profiling.retention_ms", 3600000, beside=PROFILING)(
     saves_profiles(lambda paths: paths and "-19990101T" not in paths[0].name, plant_old_profile))
+
+
+@key("profiling.overhead_max_ppm", 1, beside={**PROFILING, "profiling.hz": 1000, "profiling.overhead_max_ppm": 0})
+def lowers_the_sampling_rate(cluster):
+    def rate():
+        with urllib.request.urlopen(f"http://{cluster.nodes[1].http}/metrics", timeout=SECONDS_MAX) as response:
+            return int(re.search(rb"(?m)^pyralog_profiling_hertz (\d+)", response.read())[1])
+    cluster.start()
+    typed(cluster, "topic", "create", "--compression=gzip", "t")  # This gives the node work to sample.
+    lines = os.urandom(256 * KIB).hex("\n", 500)
+    return lambda: typed(cluster, "produce", "t", lines=lines) and 0 < rate() < 1000
+
+
+@key("storage.pin_shards", True, beside={"storage.shards": 2})
+def pins_only_the_shards(cluster):
+    node, allowed = begin(cluster), os.sched_getaffinity(0)
+    pinned = {f"pyr-shard-{shard}\n": {sorted(allowed)[-1 - shard % len(allowed)]} for shard in range(2)}
+
+    def expected(task):
+        name = (task / "comm").read_text()
+        if name.startswith("iou-wrk-"):  # The name ends with the ID of the thread that the worker serves.
+            return allowed - os.sched_getaffinity(int(name[8:])) or allowed
+        return pinned.get(name, allowed)
+
+    def is_pinned():
+        with contextlib.suppress(OSError):  # A thread has just ended.
+            return "shard_pinned" in node.log.read_text() and all(
+                os.sched_getaffinity(int(task.name)) == expected(task)
+                for task in Path(f"/proc/{node.process.pid}/task").iterdir())
+    return is_pinned
 
 
 @key("node.prefer_configured_addresses", True, nodes=3)

@@ -217,3 +217,9 @@ class Tuning(unittest.TestCase):
                 harness.wait_for(f"a batch with codec {name}", lambda number=number: cluster.type(
                     "produce", "t", lines=LINES).returncode == 0 and codecs()[-1:] == [number], 30)
         self.assertEqual(self.succeed(cluster.type("consume", "t")).replace(LINES, ""), "")
+
+        digits = f"{7 ** 4000}\n"  # Only zstd can compress these.
+        for text, number in ("x" * 4000 + "\n", 3), (digits, 4 if 4 in codecs() else 0):
+            self.succeed(cluster.type("produce", "--compression=auto", "t", lines=text))
+            harness.wait_for(f"the producer's codec {number}", lambda number=number: codecs()[-1] == number, 30)
+        self.assertIn(digits, self.succeed(cluster.type("consume", "t")))

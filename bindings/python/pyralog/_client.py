@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._handle import Resource, call
+from ._index import Index, index_to_setting
 from ._native import ffi, lib
 from ._options import Option, encode_name, make_options
 from ._records import FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, record_from_c, records_to_c
@@ -153,8 +154,11 @@ class Client(Resource):
                           allow=lib.PYR_ERR_EXISTS if exist_ok else lib.PYR_OK)
 
     def create_table(self, name: str, *, exist_ok: bool = False, table: Mapping[str, Option] | None = None,
-                     configs: Mapping[str, object] | None = None, **options: Option) -> None:
+                     indexes: Iterable[Index] = (), configs: Mapping[str, object] | None = None,
+                     **options: Option) -> None:
         """Create a served table, like create_topic. `table` has the fields of struct pyr_table_options."""
+        if setting := ",".join(map(index_to_setting, indexes)):
+            table = dict(indexes=setting, **(table or {}))
         self.create_topic(name, exist_ok=exist_ok, configs=configs, table={**(table or {}), "is_enabled": True},
                           **options)
 

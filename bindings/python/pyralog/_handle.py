@@ -85,6 +85,14 @@ class Handle:
     def call(self, function: Any, *arguments: Any, allow: int = 0) -> bool:
         return self.run(lambda pointer: call(function, pointer, *arguments, allow=allow))
 
+    def consume(self, function: Any, *arguments: Any) -> None:
+        """Call a C function that frees the handle whether or not it succeeds. The handle must not be shared."""
+        def hand_over(pointer: Any, *rest: Any) -> Any:
+            self.is_closed = True
+            self._slot[0] = ffi.NULL
+            return function(pointer, *rest)
+        self.call(hand_over, *arguments)
+
     def wait(self, attempt: Callable[[Any, int], T | None], timeout: float | None) -> T | None:
         """Repeat attempt(pointer, timeout_ms) until it has a result, or for `timeout` seconds (None: forever)."""
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
@@ -126,7 +134,8 @@ class Handle:
         # A call adds its child before it ends, so the calls must be checked before the children.
         if not self.is_closed or self._calls or self._children:
             return
-        free, thread, is_mine = getattr(lib, f"pyr_{self._kind}_close"), threading.get_ident(), False
+        free = lib.pyr_kv_txn_abort if self._kind == "kv_txn" else getattr(lib, f"pyr_{self._kind}_close")
+        thread, is_mine = threading.get_ident(), False
         try:
             # There is no function call between the test and the assignments, so no other code runs there.
             if not self._is_freeing:

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """The embedded log."""
+import os
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from ._handle import Resource, call
 from ._native import ffi, lib
+from ._options import encode_name
 from ._records import FIRST, Data, Headers, Receipt, Record, encode, receipt_from_c, record_from_c, records_to_c
 
 
@@ -72,6 +74,13 @@ class Log(Resource):
     def sync(self) -> None:
         """Write all appended records to stable storage, regardless of the sync policy."""
         self._handle.call(lib.pyr_log_sync)
+
+    def backup(self, path: "str | os.PathLike[str]") -> None:
+        """Copy the log, while it is in use, into the store at `path`, which is created if necessary.
+
+        Calling this again copies only the new records. To restore, open `path` as a Store.
+        """
+        self._handle.call(lib.pyr_log_backup, encode_name(path))
 
     def delete_before(self, offset: int) -> None:
         """Permanently delete the records below `offset`."""

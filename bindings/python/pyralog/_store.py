@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """The embedded store."""
 import os
+from collections.abc import Sequence
 
 from ._handle import Resource
+from ._index import Index
 from ._log import Log
 from ._native import lib
 from ._options import Option, encode_name, make_options
@@ -25,6 +27,9 @@ class Store(Resource):
         keep: list[object] = []
         return Log(self, encode_name(topic), partition, make_options("pyr_log_options", options, keep))
 
-    def table(self, name: str, **options: Option) -> Table:
-        """Open or create a table. `options` are the fields of struct pyr_kv_options; is_ordered defaults to True."""
-        return Table(self, lib.pyr_kv_open, name, {"is_ordered": True, **options})
+    def table(self, name: str, *, indexes: Sequence[Index] = (), **options: Option) -> Table:
+        """Open or create a table. `options` are the fields of struct pyr_kv_options; is_ordered defaults to True.
+
+        The `indexes` are built now and are not stored, so pass them each time.
+        """
+        return Table(self, lib.pyr_kv_open, name, {"is_ordered": True, **options}, indexes)

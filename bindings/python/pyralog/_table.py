@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Key-value tables, embedded or served."""
 import math
-from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
+import os
+from collections.abc import Callable, ItemsView, Iterator, Mapping, MutableMapping, Sequence, ValuesView
 from dataclasses import dataclass
 from typing import Any
 
-from ._handle import Resource, call
+from ._handle import Resource, T, call
+from ._index import Index, index_from_c, indexes_to_c
 from ._log import Reader
 from ._native import ffi, lib
 from ._options import Option, encode_name, make_options
 from ._records import END, Data, Receipt, copy_bytes, receipt_from_c, to_c
-from .errors import InvalidError
+from .errors import ConditionError, InvalidError, UnsupportedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +31,11 @@ def _key_to_c(key: object, keep: list[object]) -> tuple[Any, int]:
     if not isinstance(key, (bytes, str)):
         raise TypeError(f"a key must be bytes or str, not {type(key).__name__}")
     return to_c(key, keep)
+
+
+def _range_to_c(prefix: Data, first: Data, end: Data, keep: list[object], **fields: int) -> Any:
+    return ffi.new("struct pyr_kv_range *",
+                   {"prefix": to_c(prefix, keep), "first": to_c(first, keep), "end": to_c(end, keep), **fields})
 
 
 class Scan(Resource, Iterator[Entry]):
@@ -56,16 +63,116 @@ class Scan(Resource, Iterator[Entry]):
         return None
 
 
+class Transaction(Resource, MutableMapping[bytes, bytes]):
+    """A serializable transaction: a mapping of a table's snapshot plus its own writes. Not thread-safe.
+
+    A `with` block commits at its end, and aborts on an exception. If something that the transaction has read was
+    changed meanwhile, the commit raises ConditionError and writes nothing. In a served table, a read can raise
+    it too, and the keys must share a partition.
+    """
+
+    def __init__(self, table: Resource) -> None:
+        super().__init__("kv_txn", table, lib.pyr_kv_txn_begin, is_shared=False)
+        self._has_ended = False  # Stays False if the table is closed, so that the commit reports the lost writes.
+        self._conflict: ConditionError | None = None
+
+    def _run(self, body: Callable[[Any], T]) -> T:
+        """Return body(pointer), or raise the transaction's error, so that a failed read never looks like a miss."""
+        def checked(txn: Any) -> T:
+            result = body(txn)
+            call(lib.pyr_kv_txn_error, txn)
+            return result
+        try:
+            return self._handle.run(checked)
+        except ConditionError as error:
+            self._conflict = error
+            raise
+
+    def entry(self, key: Data) -> Entry | None:
+        """Return the value and version of `key`, or None. The transaction's own writes have the version -1."""
+        keep: list[object] = []
+        c_key, entry = _key_to_c(key, keep), ffi.new("struct pyr_kv_entry *")
+        return self._run(lambda txn: _entry_from_c(entry) if lib.pyr_kv_txn_get(txn, *c_key, entry) else None)
+
+    def scan(self, prefix: Data = b"", *, first: Data = b"", end: Data = b"", reverse: bool = False,
+             limit: int = 0, keys_only: bool = False) -> list[Entry]:
+        """Like Table.scan, but reads the whole range at once. Another writer's insert into it is a conflict."""
+        keep: list[object] = []
+        key_range = _range_to_c(prefix, first, end, keep, is_backward=reverse, limit=limit, is_keys_only=keys_only)
+
+        def read(txn: Any) -> list[Entry]:
+            entries, entry = [], ffi.new("struct pyr_kv_entry *")
+            lib.pyr_kv_txn_scan(txn, key_range)
+            while lib.pyr_kv_txn_next(txn, entry):
+                entries.append(_entry_from_c(entry))
+            return entries
+        return self._run(read)
+
+    def publish(self, event: Data) -> None:
+        """Write `event` atomically with the commit. Table.watch returns it as a record whose key is None."""
+        keep: list[object] = []
+        self._run(lambda txn: lib.pyr_kv_txn_event(txn, *to_c(event, keep)))
+
+    def commit(self) -> Receipt:
+        """Apply the writes atomically. The transaction ends whether or not this succeeds."""
+        receipt = ffi.new("struct pyr_receipt *")
+        self._has_ended = True
+        try:
+            self._handle.consume(lib.pyr_kv_txn_commit, receipt)
+        except ConditionError as error:
+            self._conflict = error
+            raise
+        return receipt_from_c(receipt)
+
+    def abort(self) -> None:
+        """Discard the writes. Does nothing if the transaction has ended."""
+        self._has_ended = True
+        self.close()
+
+    def __exit__(self, *exception: object) -> None:
+        try:
+            if exception[0] is None and not self._has_ended:
+                self.commit()
+        finally:
+            self.abort()
+
+    def __getitem__(self, key: Data) -> bytes:
+        entry = self.entry(key)
+        if entry is None:
+            raise KeyError(key)
+        return entry.value
+
+    def __setitem__(self, key: Data, value: Data) -> None:
+        if value is None:
+            raise TypeError("a value must be bytes or str; use `del transaction[key]` to delete a key")
+        keep: list[object] = []
+        self._run(lambda txn: lib.pyr_kv_txn_put(txn, *_key_to_c(key, keep), *to_c(value, keep)))
+
+    def __delitem__(self, key: Data) -> None:
+        if self.entry(key) is None:
+            raise KeyError(key)
+        keep: list[object] = []
+        self._run(lambda txn: lib.pyr_kv_txn_delete(txn, *_key_to_c(key, keep)))
+
+    def __iter__(self) -> Iterator[bytes]:
+        return (entry.key for entry in self.scan(keys_only=True))
+
+    def __len__(self) -> int:
+        return len(self.scan(keys_only=True))
+
+
 class Table(Resource, MutableMapping[bytes, bytes]):
     """A mapping from bytes to bytes, in key order, as returned by Store.table and Client.table. Thread-safe.
 
     len() scans all keys. The inherited methods update, pop, setdefault and clear are not atomic.
     """
 
-    def __init__(self, parent: Resource, function: Any, name: str, options: Mapping[str, Option]) -> None:
+    def __init__(self, parent: Resource, function: Any, name: str, options: Mapping[str, Option],
+                 indexes: Sequence[Index] = ()) -> None:
         keep: list[object] = []
-        super().__init__("kv", parent, function, encode_name(name), make_options("pyr_kv_options", options, keep),
-                         flush=self._sync, keep=keep)
+        c_options = make_options("pyr_kv_options", options, keep)
+        c_options.indexes, c_options.index_count = indexes_to_c(indexes, keep)
+        super().__init__("kv", parent, function, encode_name(name), c_options, flush=self._sync, keep=keep)
         self._name = name
 
     @staticmethod
@@ -127,15 +234,51 @@ class Table(Resource, MutableMapping[bytes, bytes]):
              limit: int = 0, keys_only: bool = False, index: str | None = None) -> Scan:
         """Iterate over the keys that have `prefix`, from `first` up to but excluding `end`. A `limit` of 0 is none.
 
-        With `index`, the three bounds refer to the field of that secondary index.
+        With `index`, the three bounds refer to the field of that secondary index. Write a number as text: "17.5".
         """
         keep: list[object] = []
-        key_range = ffi.new("struct pyr_kv_range *", {
-            "prefix": to_c(prefix, keep), "first": to_c(first, keep), "end": to_c(end, keep),
-            "is_backward": reverse, "limit": limit, "is_keys_only": keys_only})
+        key_range = _range_to_c(prefix, first, end, keep, is_backward=reverse, limit=limit, is_keys_only=keys_only)
         if index is not None:
             key_range.index, _ = to_c(encode_name(index) + b"\0", keep)
         return Scan(self, key_range, keep)
+
+    @property
+    def indexes(self) -> list[Index]:
+        """The secondary indexes that the table had when it was opened."""
+        def describe(table: Any) -> list[Index]:
+            info = ffi.new("struct pyr_kv_info *")
+            lib.pyr_kv_describe(table, info)
+            return [index_from_c(info.indexes[number]) for number in range(info.index_count)]
+        return self._handle.run(describe)
+
+    def transaction(self) -> Transaction:
+        """Begin a transaction, for a `with` block. To retry after conflicts, use transact."""
+        return Transaction(self)
+
+    def transact(self, body: Callable[[Transaction], T], *, attempts: int = 1000) -> T:
+        """Run `body` in a transaction and return its result. After a conflict, run it again, up to `attempts` times."""
+        while True:
+            transaction = self.transaction()
+            try:
+                with transaction:
+                    return body(transaction)
+            except ConditionError as error:
+                attempts -= 1
+                if attempts <= 0 or error is not transaction._conflict:
+                    raise
+
+    def release_events(self, version: int, *, partition: int = 0) -> None:
+        """Let compaction remove the published events below `version`. Call this again after a restart."""
+        self._handle.call(lib.pyr_kv_partition_events_done, partition, version)
+
+    def backup(self, path: "str | os.PathLike[str]") -> None:
+        """Copy an embedded table into the store at `path`, like Log.backup."""
+        def copy(table: Any) -> None:
+            log = lib.pyr_kv_log(table)
+            if not log:
+                raise UnsupportedError(f"{self._name!r} is a served table; back it up with the command `pyralog backup`")
+            call(lib.pyr_log_backup, log, encode_name(path))
+        self._handle.run(copy)
 
     def watch(self, prefix: Data = b"", *, version: int = END, timeout: float | None = None) -> Reader:
         """Iterate over the changes from `version` on; a deletion has the value None. `timeout` is as for Log.read."""

@@ -71,3 +71,91 @@ def test_index_of_a_served_table(client, name):
     assert keys(table.scan("Lon", index="city")) == [b"ada"]
     with pytest.raises(pyralog.NotFoundError):
         list(table.scan(index="age"))
+
+
+@pytest.mark.parametrize("is_served", [False, True])
+def test_each_kind_of_index(store, client, name, is_served):
+    indexes = [pyralog.Index("city", field="home.city"), pyralog.Index("age", "number"),
+               pyralog.Index("digit", "bytes", offset=7, length=1)]
+    if is_served:
+        client.create_table(name, indexes=indexes)
+    table = client.table(name) if is_served else store.table(name, indexes=indexes)
+    table.update(a='{"age":10,"home":{"city":"London"}}', b='{"age":9}', c='{"age":2}')
+    assert table.indexes == indexes
+    assert keys(table.scan("Lon", index="city")) == [b"a"]
+    assert keys(table.scan(first="3", index="age")) == [b"b", b"a"]
+    assert keys(table.scan(index="digit")) == [b"a", b"c", b"b"]
+    for wrong in {"kind": "float"}, {"length": 4}, {"field": "a,b:text"}:
+        with pytest.raises(pyralog.InvalidError):
+            client.create_table(name, indexes=[pyralog.Index("wrong", **wrong)])
+
+
+def test_transaction_commits_or_aborts(table):
+    table.update(a="1", b="2")
+    with table.transaction() as txn:
+        txn["c"] = txn.pop("a")
+        txn["b"] = ""
+        txn.publish("moved")
+        assert txn == {b"b": b"", b"c": b"1"} and "c" not in table
+        assert keys(txn.scan(reverse=True, limit=1)) == [b"c"]
+    with pytest.raises(pyralog.ClosedError):
+        txn.commit()
+    with pytest.raises(KeyError), table.transaction() as txn:
+        txn["d"] = "lost"
+        del txn["missing"]
+    with table.transaction() as txn:
+        txn["d"] = "lost"
+        txn.abort()
+    assert table == {b"b": b"", b"c": b"1"}
+    event = next(change for change in table.watch(version=pyralog.FIRST, timeout=60) if change.key is None)
+    assert event.value == b"moved"
+    table.release_events(event.offset + 1)
+    with pytest.raises(pyralog.ClosedError), table.transaction() as txn:
+        txn["d"] = "lost"
+        table.close()
+
+
+def test_transact_retries_only_its_own_conflicts(table):
+    table["a"] = "0"
+    seen = []
+
+    def copy(txn):
+        seen.append(txn["a"])
+        if len(seen) < 4:
+            table["a"] = str(len(seen))
+        txn["b"] = txn["a"]
+        return len(seen)
+    with pytest.raises(pyralog.ConditionError):
+        table.transact(copy, attempts=2)
+    assert len(seen) == 2 and "b" not in table
+    assert table.transact(copy) == 4 and table["b"] == b"3"
+    with pytest.raises(pyralog.ConditionError):
+        table.transact(lambda _: (seen.append(None), table.put("a", "", if_absent=True)))
+    assert len(seen) == 5
+
+
+def test_failed_and_abandoned_transactions(store):
+    table = store.table("users", is_ordered=False)
+    with pytest.raises(pyralog.UnsupportedError):
+        table.transaction().scan()
+    for _ in range(300):  # A table allows 256 readers.
+        table.transaction()["a"] = "lost"
+    assert "a" not in table
+
+
+def test_backup(store, client, name, tmp_path):
+    table, log = store.table("users", compression="auto"), store.log("events")
+    digits = str(7 ** 4000).encode()  # Only zstd can compress these.
+    table.update(a="1", b=digits)
+    table.backup(tmp_path / "backup")
+    del table["a"]
+    log.append("x")
+    for source in table, log:
+        source.backup(tmp_path / "backup")
+    table["c"] = "too late"
+    with pyralog.Store(tmp_path / "backup") as restored:
+        assert restored.table("users") == {b"b": digits}
+        assert [record.value for record in restored.log("events")] == [b"x"]
+    client.create_table(name)
+    with pytest.raises(pyralog.UnsupportedError, match="pyralog backup"):
+        client.table(name).backup(tmp_path / "backup")

@@ -18,6 +18,7 @@
 #include "cli/common/terminal.h"
 #include "cli/data/produce_input.h"
 #include "protocol/http/records.h"
+#include "record/adaptive_compress.h"
 
 enum {
     BATCHES_MAX = 32, /* Batches in flight. */
@@ -31,9 +32,6 @@ static const char *const acks_names[] = {"all", "-1", "1", "0"};
 
 static const enum pyr_acks acks_values[] = {PYR_ACKS_ALL, PYR_ACKS_ALL, PYR_ACKS_LEADER,
                                             PYR_ACKS_NONE};
-
-static const char *const compression_names[] =
-    {[PYR_COMPRESSION_NONE] = "none", [PYR_COMPRESSION_LZ4] = "lz4"};
 
 struct produce_options {
     const char *key;
@@ -373,8 +371,9 @@ static const struct args_option produce_table[] = {
      "them; 0: do not wait, so rejected or lost records go unreported",
      ARGS_CHOICE, FIELD(acks), NAMES(acks_names)},
     {"compression", "CODEC", "none",
-     "none or lz4; batches that are small or compress poorly are sent uncompressed", ARGS_CHOICE,
-     FIELD(compression), NAMES(compression_names), .short_name = 'z'},
+     "none, lz4, or auto, which chooses LZ4 or zstd from the data; "
+     "batches that are small or compress poorly are sent uncompressed",
+     ARGS_CHOICE, FIELD(compression), NAMES(adaptive_setting_names), .short_name = 'z'},
     {"header", "NAME=VALUE", NULL, "add this header to every record; may be repeated", ARGS_LIST,
      FIELD(headers), .short_name = 'H'},
     {"rate", "N", NULL, "limit to N records per second (default: unlimited)", ARGS_NUMBER,

@@ -83,7 +83,8 @@ static void batch_send(struct producer_batch *pending)
     /* Move the request buffer to the local copy `batch`, because @pending may be freed before the
      * send returns. */
     pending->batch.frame = NULL;
-    if (producer->options.compression == PYR_COMPRESSION_LZ4) {
+    if (producer->options.compression != PYR_COMPRESSION_NONE) {
+        queue->adaptive.is_auto = producer->options.compression == PYR_COMPRESSION_AUTO;
         client_batch_compress(client, &batch, &queue->adaptive);
     }
     if (atomic_load(&queue->is_stopped)) {

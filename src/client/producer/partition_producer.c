@@ -69,11 +69,11 @@ void client_batch_compress(struct client *client,
     }
     struct bytes_mut out = {payload.data + BATCH_HEADER_BYTES, space};
     uint64_t begin_ns = io_now_mono_ns(client->io);
-    struct bytes_mut workspace = {.count = compress_encode_workspace_bytes()};
+    struct bytes_mut workspace = {.count = adaptive_workspace_bytes(adaptive)};
     workspace.data = io_alloc_raw(client->io, workspace.count, COMPRESS_WORKSPACE_ALIGNMENT);
     size_t packed = 0;
     if (workspace.data) {
-        packed = compress_records(BATCH_CODEC_LZ4, records, workspace, out);
+        packed = adaptive_compress(adaptive, records, workspace, out);
     }
     io_free(client->io, workspace.data);
     uint64_t duration_ns = io_now_mono_ns(client->io) - begin_ns;
@@ -83,6 +83,7 @@ void client_batch_compress(struct client *client,
     }
     transport_buffer_release(batch->frame);
     batch->frame = frame;
+    batch->codec = adaptive->codec;
     batch->compressed = (struct bytes_mut){payload.data, BATCH_HEADER_BYTES + packed};
 }
 
@@ -95,7 +96,7 @@ static struct bytes payload_seal(struct client_batch *batch, const struct batch_
         const struct bytes_mut sealed = builder_seal(&batch->builder, stamp);
         return (struct bytes){sealed.data, sealed.count};
     }
-    builder_seal_compressed(&batch->builder, stamp, BATCH_CODEC_LZ4, batch->compressed);
+    builder_seal_compressed(&batch->builder, stamp, batch->codec, batch->compressed);
     return (struct bytes){batch->compressed.data, batch->compressed.count};
 }
 

@@ -52,6 +52,7 @@ struct client_batch {
     struct builder builder; /* For builder_add. */
     struct transport_buffer *frame;
     struct bytes_mut compressed; /* The compressed batch, after client_batch_compress. */
+    enum batch_codec codec;      /* The codec of `compressed`. */
 };
 
 /* An asynchronous append. The caller's memory must stay valid until `done`. */
@@ -89,7 +90,7 @@ MUST_CHECK enum pyr_err client_batch_begin(struct client *client,
                                            struct client_batch *ret_batch,
                                            struct pyr_error *reterr);
 
-/** Compress @batch with LZ4 into a new buffer, if memory is available and the statistics of earlier
+/** Compress @batch into a new buffer, if memory is available and the statistics of earlier
  * batches in @adaptive suggest that it pays off. No records may be added afterward. */
 void client_batch_compress(struct client *client,
                            struct client_batch *batch,

@@ -26,7 +26,7 @@ static enum pyr_err options_check(const struct pyr_producer_options *options,
                                   struct pyr_error *reterr)
 {
     if ((uint32_t)options->acks > PYR_ACKS_NONE ||
-        (uint32_t)options->compression > PYR_COMPRESSION_LZ4 ||
+        (uint32_t)options->compression > PYR_COMPRESSION_AUTO ||
         (uint32_t)options->partitioner > PYR_PARTITIONER_ROUND_ROBIN) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "invalid value for acks, compression or partitioner");

@@ -56,6 +56,7 @@ TEST(config_put_values, shows_each_value_with_its_origin)
     static const char some[] = "storage.backend = \"posix\"  (c.json:1:25)\n"
                                "storage.must_exist = true  (--set)\n"
                                "storage.shards = 3  (PYRALOG_STORAGE_SHARDS)\n"
+                               "storage.pin_shards = false  (default)\n"
                                "storage.reserve_bytes = \"0B\"  (default)\n";
     CHECK(!text.is_truncated);
     CHECK(strstr(text.data, some) != NULL);

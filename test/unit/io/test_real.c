@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests that need a real kernel, on both real backends: threads, file modes, signals and limits.
- * Covers io/system.c, io/job_pool.c, io/posix.c, io/turn.c and io/file_posix.c.
+ * Covers io/system.c, io/affinity.c, io/job_pool.c, io/posix.c, io/turn.c and io/file_posix.c.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -19,10 +19,12 @@
 #include "backend.h"
 #include "base/limits.h"
 #include "base/time_units.h"
+#include "io/affinity.h"
 #include "io/file_posix.h"
 #include "io/full_io.h"
 #include "io/io.h"
 #include "io/mailbox.h"
+#include "io/system.h"
 #include "io/testing.h"
 #include "io/turn.h"
 #include "lib/case.h"
@@ -829,4 +831,53 @@ TEST(io_alloc, survives_any_allocation_failure)
     CHECK_INT(error, 0);
     CHECK(nth >= 4);
     io_destroy(io);
+}
+
+struct pinning {
+    uint32_t index;
+    cpu_set_t allowed, pinned, child;
+};
+
+static void *read_affinity(void *cores)
+{
+    (void)sched_getaffinity(0, sizeof(cpu_set_t), cores);
+    return NULL;
+}
+
+static void *pin_and_start_child(void *ctx)
+{
+    struct pinning *pinning = ctx;
+    struct affinity_place place;
+    pthread_t child;
+    if (sched_setaffinity(0, sizeof pinning->allowed, &pinning->allowed) == 0 &&
+        affinity_pin(pinning->index, &place, NULL) == PYR_OK &&
+        kernel_thread_start(&child, "child", read_affinity, &pinning->child) == 0) {
+        (void)pthread_join(child, NULL);
+    }
+    return read_affinity(&pinning->pinned);
+}
+
+static cpu_set_t pinned_within(const cpu_set_t *allowed, int index)
+{
+    struct pinning pinning = {.index = (uint32_t)index, .allowed = *allowed};
+    pthread_t thread;
+    CHECK_INT(kernel_thread_start(&thread, "pinned", pin_and_start_child, &pinning), 0);
+    CHECK_INT(pthread_join(thread, NULL), 0);
+    CHECK_INT(CPU_COUNT(&pinning.pinned), 1);
+    CHECK(CPU_EQUAL(&pinning.child, allowed));
+    return pinning.pinned;
+}
+
+TEST(affinity, uses_each_allowed_core_and_is_not_inherited)
+{
+    cpu_set_t allowed = {0};
+    cpu_set_t used = {0};
+    (void)read_affinity(&allowed);
+    for (int index = 0; index < CPU_COUNT(&allowed); index++) {
+        cpu_set_t core = pinned_within(&allowed, index);
+        cpu_set_t only = pinned_within(&core, 3);
+        CHECK(CPU_EQUAL(&only, &core));
+        CPU_OR(&used, &used, &core);
+    }
+    CHECK(CPU_EQUAL(&used, &allowed));
 }

@@ -14,6 +14,7 @@
 #include "base/time_units.h"
 #include "io/system.h"
 #include "lib/case.h"
+#include "profile/sampler.h"
 #include "pyralog/profile.h"
 
 #ifdef __SANITIZE_THREAD__
@@ -110,6 +111,42 @@ TEST(cpu, samples_a_library_thread_that_starts_later)
     CHECK(samples_with(profile, "late;") >= 20);
     CHECK(samples_with(profile, ";planted_caller") > 0);
     pyr_profile_stop(profile);
+}
+
+static void work_until_weight(const struct sampler *sampler, uint32_t ppm_max, uint32_t weight)
+{
+    for (int turn = 0; turn < 2000 && sampler_weight(sampler) != weight; turn++) {
+        planted_hot_function(10);
+        sampler_limit_overhead(sampler, ppm_max);
+    }
+    CHECK_INT(sampler_weight(sampler), weight);
+}
+
+TEST(cpu, overhead_limit_lowers_and_restores_the_rate_and_keeps_the_totals)
+{
+    if (SIGNALS_ARE_DELAYED) {
+        return; /* The sanitizer merges delayed signals. */
+    }
+    static struct sampler sampler;
+    struct profile_table *before = profile_table_create();
+    struct profile_table *lowered = profile_table_create();
+    CHECK_INT(sampler_open(&sampler, NS_PER_MS, before, NULL), PYR_OK);
+    work_until_weight(&sampler, 1, 8);
+    int64_t start_ms = cpu_ms();
+    sampler_set_table(&sampler, lowered);
+    planted_hot_function(600);
+    sampler_set_table(&sampler, before);
+    int64_t used_ms = cpu_ms() - start_ms;
+    int64_t samples = 0;
+    for (size_t row = 0; row < PROFILE_ROWS_MAX; row++) {
+        samples += lowered->rows[row].values[0];
+        CHECK_INT(lowered->rows[row].values[1], lowered->rows[row].values[0] * NS_PER_MS);
+    }
+    assert_in_range(samples, used_ms / 3, used_ms * 3); /* A wrong weight is off by 8 times. */
+    work_until_weight(&sampler, 1000000, 1);
+    sampler_close(&sampler);
+    profile_table_destroy(before);
+    profile_table_destroy(lowered);
 }
 
 static void on_signal(int number)

@@ -86,3 +86,49 @@ TEST(adaptive, distinguishes_random_data_from_text)
     CHECK(adaptive_record_attempt(&adaptive, sizeof text, bytes, 0));
     free(workspace.data);
 }
+
+/* Compress a few comparisons' worth of batches of random bytes below @alphabet, which repeat after
+ * @period bytes. Check that they decompress, and return the codec of the last one. */
+static enum batch_codec codec_after(struct adaptive *adaptive, unsigned alphabet, size_t period)
+{
+    static uint8_t input[8192], packed[sizeof input], output[sizeof input];
+    static _Alignas(COMPRESS_WORKSPACE_ALIGNMENT) uint8_t memory[2 << 20];
+    const struct bytes_mut workspace = {memory, adaptive_workspace_bytes(adaptive)};
+    CHECK(workspace.count <= sizeof memory);
+    uint32_t seed = 1;
+    for (size_t at = 0; at < sizeof input; at++) {
+        seed = seed * 1664525U + 1013904223U;
+        input[at] = at < period ? (uint8_t)((seed >> 24) % alphabet) : input[at - period];
+    }
+    enum batch_codec codec = BATCH_CODEC_NONE;
+    for (int batch = 0; batch < 2 * ADAPTIVE_COMPARE_BATCHES; batch++) {
+        codec = BATCH_CODEC_NONE;
+        if (!adaptive_should_try(adaptive, sizeof input)) {
+            continue;
+        }
+        size_t bytes =
+            adaptive_compress(adaptive, (struct bytes){input, sizeof input}, workspace,
+                              (struct bytes_mut){packed, adaptive_output_limit(sizeof input)});
+        if (adaptive_record_attempt(adaptive, sizeof input, bytes, 0)) {
+            codec = adaptive->codec;
+            CHECK_INT(compress_decode(codec, (struct bytes){packed, bytes}, workspace,
+                                      (struct bytes_mut){output, sizeof output}, &bytes, NULL),
+                      PYR_OK);
+            CHECK_BYTES(output, input, sizeof input);
+        }
+    }
+    return codec;
+}
+
+TEST(adaptive, auto_follows_the_data)
+{
+    struct adaptive adaptive = {.is_auto = true};
+    bool has_zstd = compress_is_built_in(BATCH_CODEC_ZSTD);
+
+    CHECK_INT(codec_after(&adaptive, 256, 2048), BATCH_CODEC_LZ4);
+    CHECK_INT(codec_after(&adaptive, 16, 4096), has_zstd ? BATCH_CODEC_ZSTD : BATCH_CODEC_LZ4);
+    CHECK_INT(codec_after(&adaptive, 1, 1), BATCH_CODEC_LZ4);
+    CHECK_INT(codec_after(&adaptive, 256, SIZE_MAX), BATCH_CODEC_NONE);
+    CHECK_INT(codec_after(&adaptive, 64, SIZE_MAX), has_zstd ? BATCH_CODEC_ZSTD : BATCH_CODEC_NONE);
+    CHECK_INT(codec_after(&(struct adaptive){0}, 16, 4096), BATCH_CODEC_LZ4);
+}
