@@ -133,6 +133,55 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_execute(struct pyr_sql_statement *st
 /** Free @statement (NULL does nothing). */
 PYR_API void pyr_sql_finalize(struct pyr_sql_statement *statement);
 
+/** Make @sql sort and keep temporary tables in memory instead of in files, and limit the memory of
+ * SQLite in the whole process to @bytes. A statement that needs more gets PYR_ERR_NO_MEMORY. */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_limit_memory(struct pyr_sql *sql,
+                                                         int64_t bytes,
+                                                         struct pyr_error *reterr);
+
+/* The totals of one or more runs of a statement. Long texts are truncated. */
+struct pyr_sql_profile {
+    char statement[1024]; /* Without comments, and with ? for each literal. */
+    char plan[1024];      /* One line for each scan of the latest run. */
+    char advice[512];     /* How to create an index that would have helped that run, or empty. */
+    char user[256];       /* Empty unless it comes from a cluster with authentication. */
+    uint64_t runs;
+    uint64_t failures; /* Runs that failed, timed out or were canceled. */
+    uint64_t planning_ns;
+    uint64_t execution_ns;
+    uint64_t max_ns; /* The longest run. */
+    uint64_t rows_read;
+    uint64_t rows_returned;
+    int64_t last_ms; /* The end of the latest run, in milliseconds since 1970. */
+};
+
+/* The slow statements with the highest total time, in descending order. */
+struct pyr_sql_top {
+    size_t count;
+    struct pyr_sql_profile queries[10];
+    size_t nodes_missing; /* The number of nodes that did not respond. */
+};
+
+/** Return the profile of the latest statement that @sql ran, unless its result was cached. */
+PYR_API const struct pyr_sql_profile *pyr_sql_last_profile(const struct pyr_sql *sql);
+
+/** Log the statements that take at least @ns (default: 100 ms; UINT64_MAX: none). A session on a
+ * cluster also reports them to a node, and waits up to a second for that. */
+PYR_API void pyr_sql_set_slow_threshold(struct pyr_sql *sql, uint64_t ns);
+
+/** Get the slow statements of the session @sql. */
+PYR_API void pyr_sql_session_top(const struct pyr_sql *sql, struct pyr_sql_top *ret_top);
+
+/**
+ * Get the slow statements that sessions have reported to the nodes of @client's cluster. Users who
+ * may not describe the cluster get only their own. Thread-safe. Blocks.
+ *
+ * Errors: those of pyr_cluster_read; PYR_ERR_UNSUPPORTED if a node is too old.
+ */
+PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_cluster_top(struct pyr_client *client,
+                                                        struct pyr_sql_top *ret_top,
+                                                        struct pyr_error *reterr);
+
 #ifdef __cplusplus
 }
 #endif

@@ -32,6 +32,15 @@ export async function send(method, route, body = {}, otherHeaders = {}) {
   return (await request(route, {}, { method, headers, body: JSON.stringify(body) })).json();
 }
 
+/** Run an SQL statement. An integer that a Number would round becomes a BigInt. */
+export async function query(statement, parameters, signal) {
+  const response = await request("sql", {}, { method: "POST", signal,
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ statement, parameters }) });
+  return JSON.parse(await response.text(), (key, value, { source } = {}) =>
+    (!Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value));
+}
+
 /** Get a page of one node. Return null if the user may not, or the node is slow to respond. */
 export const tryNode = async (node, route, parameters) => (!may("describe") ? null
   : get(`nodes/${node}/${route}`, parameters, AbortSignal.timeout(5000)).catch(() => null));

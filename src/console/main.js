@@ -12,6 +12,7 @@ import { overview } from "./overview.js";
 import { go, needsDescribe, Page } from "./page.js";
 import { profiler } from "./profiler.js";
 import { slow } from "./slow.js";
+import { sql } from "./sql.js";
 import { tables } from "./tables.js";
 import { topics } from "./topics.js";
 import { users } from "./users.js";
@@ -23,6 +24,7 @@ const SECTIONS = [
   { name: "nodes", title: "Nodes", key: "n", open: nodes },
   { name: "topics", title: "Topics", key: "t", open: topics },
   { name: "tables", title: "Tables", key: "b", open: tables },
+  { name: "sql", title: "SQL", key: "q", open: sql },
   { name: "groups", title: "Consumer groups", key: "g", open: groups },
   { name: "health", title: "Health", key: "h", open: health, isRestricted: true },
   { name: "profiler", title: "Profiler", key: "p", open: profiler, isRestricted: true },

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The record browser, and the form that produces a record.
-import { events, get, send } from "./api.js";
+import { events, get, query as runSql, send } from "./api.js";
 import { badge, button, card, fill, h, patch, path, toast } from "./dom.js";
 import { ask, field, input, select, showChosen, valuesOf } from "./form.js";
 import { plural, time } from "./format.js";
@@ -10,9 +10,10 @@ import { column, numeric, Table } from "./table.js";
 const BATCH_RECORDS = 50;
 const KEPT_RECORDS_MAX = 1000;
 const PARTITIONS_MAX = 64; // Searched at once.
+const SCAN_RECORDS = 200_000; // Searched by one statement, which has a time limit.
 const MODES =
   [["newest", "Newest records"], ["oldest", "Oldest records"], ["offset", "From an offset"],
-  ["time", "From a time"], ["key", "With a key"]];
+  ["time", "From a time"], ["key", "With a key"], ["text", "With a text in the value"]];
 
 export const partitionInput = (placeholder, value = "") =>
   input("partition", { type: "number", min: 0, placeholder, value });
@@ -42,6 +43,25 @@ async function* readBackward(read, { start, committed }) {
   }
 }
 
+/** Yield the records of `partitions` whose value contains `text`, partition by partition. */
+async function* readMatches(topic, partitions, text, signal) {
+  const statement = `SELECT offset FROM [${topic.topic}${topic.table ? ":changes" : ""}]
+    WHERE partition = ? AND offset >= ? AND offset < ?
+    AND instr(CAST(value AS BLOB), CAST(? AS BLOB)) LIMIT ${BATCH_RECORDS}`;
+  for (const { partition, start, committed } of partitions) {
+    const route = path("topics", topic.topic, "partitions", partition, "records");
+    for (let first = start; first < committed;) {
+      const end = first + SCAN_RECORDS;
+      const { rows } = await runSql(statement, [partition, first, end, text], signal);
+      for (const [offset] of rows) { // SQL does not return a record's headers.
+        const found = await get(route, { offset, limit: 1 }, signal);
+        yield* found.records.filter((record) => record.offset === offset);
+      }
+      first = rows.length < BATCH_RECORDS ? end : rows.at(-1)[0] + 1;
+    }
+  }
+}
+
 /** Merge `readers` by timestamp, in ascending order if `sign` is 1 and descending if it is -1. */
 async function* merge(readers, sign) {
   const heads = await Promise.all(readers.map(async (reader) => (await reader.next()).value));
@@ -56,7 +76,8 @@ async function* merge(readers, sign) {
 
 /** Start the search that the form's `values` describe. Return its records, and a caveat. */
 async function search(name, values, signal) {
-  const all = (await get(path("topics", name), {}, signal)).partitions;
+  const topic = await get(path("topics", name), {}, signal);
+  const all = topic.partitions;
   const chosen = values.partition ? all.filter((row) => row.partition === +values.partition) : all;
   if (chosen.length === 0) throw new Error(`Topic ${name} has no partition ${values.partition}.`);
   const filled = chosen.filter((row) => row.committed > Math.max(row.start, values.offset ?? 0));
@@ -68,9 +89,10 @@ async function search(name, values, signal) {
     return values.mode === "newest" ? readBackward(read, row) : readForward(read, from, values.key);
   });
   const offline = chosen.filter((row) => row.committed == null).length;
-  const omitted = filled.length - readers.length;
+  const omitted = values.text ? 0 : filled.length - readers.length;
   const caveat = (offline > 0 ? ` · skipped ${plural(offline, "offline partition")}` : "") +
     (omitted > 0 ? ` · did not search ${plural(omitted, "more partition")}; choose one` : "");
+  if (values.text) return { results: readMatches(topic, filled, values.text, signal), caveat };
   return { results: merge(readers, values.mode === "newest" ? -1 : 1), caveat };
 }
 
@@ -92,9 +114,10 @@ export function records(page, content, name) {
     field("Offset", input("offset", { type: "number", min: 0, required: true })),
     field("Local time", input("time", { type: "datetime-local", step: 1, required: true })),
     field("Key", input("key", { required: true })),
+    field("Text (case-sensitive)", input("text", { required: true })),
     field("Partition", partitionInput("All", page.query.get("partition") ?? "")),
     h("button", "Search"), live);
-  showChosen(form, "mode", ["offset", "time", "key"]);
+  showChosen(form, "mode", ["offset", "time", "key", "text"]);
   content.append(card(null, form), table.element);
 
   let current = new AbortController();

@@ -487,5 +487,6 @@ void broker_close(struct broker_shard *broker)
     io_free(broker->io, broker->rows);
     io_free(broker->io, broker->compress_workspace.data);
     io_free(broker->io, broker->balance);
+    io_free(broker->io, broker->query_log);
     io_free(broker->io, broker);
 }

@@ -101,6 +101,7 @@ struct broker_shard {
     uint32_t in_sync_checks;
     struct leader_table *leaders; /* NULL except on shard 0. */
     struct balance *balance;
+    struct query_log *query_log; /* NULL until shard 0 gets a report of a slow SQL statement. */
     struct leader_changes leader_changes;
     struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
     uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */

@@ -25,6 +25,7 @@
 #include "profile/resources.h"
 #include "protocol/http/api.h"
 #include "protocol/http/login.h"
+#include "protocol/http/sql.h"
 #include "protocol/http/tables.h"
 #include "protocol/http/users.h"
 #include "server/access_setup.h"
@@ -631,9 +632,12 @@ static enum pyr_err start_http(struct server *server, struct pyr_error *reterr)
                    {http_node_routes, &server->api, http_api_prepare, .is_for_any_user = false},
                    {http_api_routes, &server->api, http_api_prepare, true, .has_changes = true},
                    {http_record_routes, &server->api, http_api_prepare, .is_for_any_user = true},
+                   {http_sql_routes, &server->api, http_api_prepare, .is_for_any_user = true},
                    {http_table_routes, &server->api, http_table_prepare, .is_for_any_user = true},
                    {http_user_routes, &server->api, http_api_prepare, true, .has_changes = true},
                    {http_session_routes, server->logins, NULL, .is_for_any_user = true}}};
+    server->api.tls_files =
+        (struct tls_files){config->tls_ca_file, config->tls_cert_file, config->tls_key_file};
     TRY(pages_start_history(&server->pages, reterr));
     enum pyr_err err = http_open(&options, &server->http, reterr);
     port_release(&server->http_port);

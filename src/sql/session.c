@@ -9,7 +9,9 @@
 #include <stdlib.h>
 
 #include "base/strbuf.h"
+#include "client/admin/slow_queries.h"
 #include "io/system.h"
+#include "sql/advisor.h"
 #include "sql/vtab.h"
 
 enum {
@@ -18,6 +20,7 @@ enum {
     RESULT_BYTES_MAX = 512 << 20,
     PROGRESS_INSTRUCTIONS = 1000,
     PLAN_DEPTH_MAX = 32,
+    SLOW_NS_DEFAULT = 100 * 1000 * 1000,
 };
 
 /* A result. The strings are used as growing buffers. */
@@ -36,6 +39,9 @@ struct pyr_sql {
     struct pyr_sql_options options;
     bool saw_volatile; /* SQLite has compiled a call, such as random(), that must not be cached. */
     struct result *results; /* The latest result, followed by the cached ones. */
+    uint64_t slow_ns;
+    struct pyr_sql_profile profile; /* Of the latest statement. */
+    struct query_log slow_log;
 };
 
 struct pyr_sql_statement {
@@ -44,6 +50,8 @@ struct pyr_sql_statement {
     sqlite3_stmt *plan;  /* Only for EXPLAIN. */
     uint64_t planning_ns;
     bool is_volatile;
+    bool has_run;
+    struct sql_advisor advisor;
 };
 
 static enum pyr_err statement_error(struct pyr_sql *sql, int status, struct pyr_error *reterr)
@@ -208,6 +216,44 @@ static int authorize(void *ctx,
     return is_denied ? SQLITE_DENY : SQLITE_OK;
 }
 
+/* -- Profiles -- */
+
+/* Complete the session's profile for the statement @text, and log it if it was slow. */
+static void finish_profile(struct pyr_sql *sql,
+                           const char *text,
+                           bool is_compiled,
+                           enum pyr_err err)
+{
+    struct pyr_sql_profile *profile = &sql->profile;
+
+    profile->runs = 1;
+    profile->failures = err != PYR_OK;
+    profile->max_ns = profile->planning_ns + profile->execution_ns;
+    profile->last_ms = kernel_now_wall_ms(NULL);
+    query_remove_literals(text, is_compiled, profile->statement, sizeof profile->statement);
+    if (profile->max_ns >= sql->slow_ns) {
+        query_log_add(&sql->slow_log, profile);
+        if (sql->catalog.client) {
+            client_report_query(sql->catalog.client, profile);
+        }
+    }
+}
+
+const struct pyr_sql_profile *pyr_sql_last_profile(const struct pyr_sql *sql)
+{
+    return &sql->profile;
+}
+
+void pyr_sql_set_slow_threshold(struct pyr_sql *sql, uint64_t ns)
+{
+    sql->slow_ns = ns;
+}
+
+void pyr_sql_session_top(const struct pyr_sql *sql, struct pyr_sql_top *ret_top)
+{
+    query_log_top(&sql->slow_log, ret_top);
+}
+
 /* -- Running -- */
 
 /* Bind copies of the parameters, which may be part of an old result, and append them to @key. */
@@ -327,6 +373,7 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     uint64_t start_ns = kernel_now_mono_ns(NULL);
     TRY(read_rows(sql, statement->query, NULL, &rows, reterr));
     uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
+    sql->profile.rows_returned = rows;
     while (result->column_count < COUNT_OF(columns)) {
         result_add_text(result, columns[result->column_count++]);
     }
@@ -353,8 +400,12 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
 {
     struct pyr_sql *sql = statement->sql;
     struct sql_catalog *catalog = &sql->catalog;
-    uint64_t rows = 0;
+    uint64_t start_ns = kernel_now_mono_ns(NULL);
 
+    sql->profile =
+        (struct pyr_sql_profile){.planning_ns = statement->has_run ? 0 : statement->planning_ns};
+    statement->has_run = true;
+    catalog->advisor = &statement->advisor;
     /* Local views and tables have no versions, so a change to them empties the cache. */
     if (!sqlite3_stmt_readonly(statement->query) || sqlite3_column_count(statement->query) == 0) {
         catalog->generation++;
@@ -370,12 +421,16 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     if (statement->plan) {
         err = explain(statement, result, reterr);
     } else {
-        err = read_rows(sql, statement->query, result, &rows, reterr);
+        err = read_rows(sql, statement->query, result, &sql->profile.rows_returned, reterr);
     }
     if (err == PYR_OK &&
         (sqlite3_str_errcode(result->values) || sqlite3_str_errcode(result->data))) {
         err = sql_no_memory(reterr);
     }
+    sql->profile.execution_ns = kernel_now_mono_ns(NULL) - start_ns;
+    sql_advisor_finish(catalog, &sql->profile);
+    catalog->advisor = NULL;
+    finish_profile(sql, sqlite3_sql(statement->query), true, err);
     statement->is_volatile |= sql->saw_volatile;
     result->versions = catalog->versions;
     result->versions.is_complete &= err == PYR_OK && !statement->is_volatile &&
@@ -497,10 +552,16 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
         return sql_no_memory(reterr);
     }
     *statement = (struct pyr_sql_statement){.sql = sql};
+    sql->catalog.advisor = &statement->advisor;
     sql->saw_volatile = false;
     enum pyr_err err = compile(sql, query, &statement->query, reterr);
     statement->is_volatile = sql->saw_volatile;
     statement->planning_ns = kernel_now_mono_ns(NULL) - start_ns;
+    sql->catalog.advisor = NULL;
+    if (err != PYR_OK && err != PYR_ERR_INVALID) { /* Any word of malformed SQL could be a value. */
+        sql->profile = (struct pyr_sql_profile){.planning_ns = statement->planning_ns};
+        finish_profile(sql, query, false, err);
+    }
     if (err == PYR_OK && is_explain) {
         char *plan = sqlite3_mprintf("EXPLAIN QUERY PLAN %s", query);
         if (plan) {
@@ -523,6 +584,7 @@ void pyr_sql_finalize(struct pyr_sql_statement *statement)
     if (statement) {
         (void)sqlite3_finalize(statement->query);
         (void)sqlite3_finalize(statement->plan);
+        sql_advisor_clear(&statement->advisor);
         sqlite3_free(statement);
     }
 }
@@ -577,6 +639,7 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
         return sql_no_memory(reterr);
     }
     memset(sql, 0, sizeof *sql);
+    sql->slow_ns = SLOW_NS_DEFAULT;
     pyr_sql_options_init(&sql->options);
     sql->options = options ? *options : sql->options;
     sql->catalog.client = client;
@@ -612,4 +675,13 @@ enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
                                struct pyr_error *reterr)
 {
     return sql_catalog_add(&sql->catalog, name, kv, reterr);
+}
+
+enum pyr_err pyr_sql_limit_memory(struct pyr_sql *sql, int64_t bytes, struct pyr_error *reterr)
+{
+    (void)sqlite3_hard_heap_limit64(bytes);
+    (void)sqlite3_set_authorizer(sql->catalog.db, NULL, NULL);
+    int status = sqlite3_exec(sql->catalog.db, "PRAGMA temp_store = MEMORY", NULL, NULL, NULL);
+    (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
+    return status == SQLITE_OK ? PYR_OK : statement_error(sql, status, reterr);
 }

@@ -7,6 +7,7 @@
 
 #include "base/limits.h"
 #include "sql/vtab.h"
+#include "wire/query_log.h"
 
 enum { KEY, VALUE, VERSION };
 
@@ -164,7 +165,7 @@ static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *ret
     if (!scan->reader) {
         /* Another statement's text could be freed while this cursor is open, so copy it. */
         const char *text = running_statement(cursor->vtab->catalog->db);
-        sqlite3_snprintf(sizeof scan->label, scan->label, "%s", text ? text : "");
+        query_remove_literals(text ? text : "", true, scan->label, sizeof scan->label);
         TRY(open_reader(cursor->vtab, scan->label, &scan->reader, reterr));
     }
     scan->is_lookup = key && sqlite3_value_type(key) == SQLITE_TEXT;

@@ -59,3 +59,24 @@ void pyr_sql_finalize(UNUSED struct pyr_sql_statement *statement)
 void pyr_sql_close(UNUSED struct pyr_sql *sql)
 {
 }
+
+enum pyr_err pyr_sql_limit_memory(UNUSED struct pyr_sql *sql,
+                                  UNUSED int64_t bytes,
+                                  struct pyr_error *reterr)
+{
+    return no_sqlite(reterr);
+}
+
+const struct pyr_sql_profile *pyr_sql_last_profile(UNUSED const struct pyr_sql *sql)
+{
+    return NULL;
+}
+
+void pyr_sql_set_slow_threshold(UNUSED struct pyr_sql *sql, UNUSED uint64_t ns)
+{
+}
+
+void pyr_sql_session_top(UNUSED const struct pyr_sql *sql, struct pyr_sql_top *ret_top)
+{
+    ret_top->count = 0;
+}

@@ -8,6 +8,7 @@
 #include "base/strbuf.h"
 #include "client/api.h"
 #include "io/system.h"
+#include "sql/advisor.h"
 
 enum {
     SAMPLE_ROWS = 100, /* The rows from which the fields are discovered. */
@@ -145,6 +146,7 @@ static int cursor_step(struct sql_cursor *cursor, bool is_first)
         cursor->scan->starts += is_first;
         cursor->scan->rows += !cursor->is_end;
         cursor->scan->duration_ns += start_ns ? kernel_now_mono_ns(NULL) - start_ns : 0;
+        sql_advisor_sample(cursor);
     }
     return SQLITE_OK;
 }
@@ -206,6 +208,10 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
         cursor->limit += MIN(rows, LIMIT_MAX);
     }
     cursor->scan = find_scan(cursor->vtab->catalog, plan_id, description);
+    if (cursor->scan && description && cursor->scan->starts == 0) {
+        sqlite3_snprintf(sizeof cursor->scan->step, cursor->scan->step, "%s:%s", cursor->vtab->name,
+                         description + strcspn(description, ",") + 1);
+    }
     record_version(&cursor->vtab->catalog->versions, cursor->vtab);
     cursor->is_end = has_null; /* A comparison with NULL matches no row. */
     return has_null ? SQLITE_OK : cursor_step(cursor, true);
@@ -588,6 +594,7 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
                         plan.terms[SQL_LIMIT] ? ", limit" : "");
     info->idxStr = sqlite3_str_finish(text);
     info->needToFreeIdxStr = true;
+    sql_advisor_plan(vtab, info);
     return info->idxStr ? SQLITE_OK : SQLITE_NOMEM;
 }
 

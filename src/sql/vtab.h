@@ -65,6 +65,7 @@ struct sql_plan {
 
 /* The measurements of one scan in a query plan. */
 struct sql_scan {
+    char step[256]; /* The table and the method, without any value. */
     int plan_id;
     uint64_t starts;
     uint64_t rows;
@@ -96,6 +97,7 @@ struct sql_catalog {
     size_t scan_count;
     struct sql_scan scans[SQL_SCANS_MAX];
     struct sql_versions versions;
+    struct sql_advisor *advisor; /* NULL between statements. */
 };
 
 struct sql_column {

@@ -549,6 +549,7 @@ TEST(help, matches_golden_files)
         "pyralog why",
         "pyralog doctor",
         "pyralog slow",
+        "pyralog slow-queries",
         "pyralog profile",
         "pyralog top",
         "pyralog cluster",

@@ -10,6 +10,7 @@ import struct
 import threading
 import time
 import traceback
+import urllib.request
 
 import harness
 import rdkafka
@@ -143,6 +144,23 @@ class Table(Workload):
                 "".join(json.dumps({"id": key, "step": self.steps, "text": os.urandom(250).hex()}) + "\n" for key in keys))
         expect(sorted(command(self.cluster, f"kv scan users --keys-only --index=step --first={self.steps}").split()), keys, "the new rows")
         expect(int(command(self.cluster, "kv incr users visits")), self.steps + 1, "the counter")
+
+
+class Sql(Workload):
+    """Queries a growing table over HTTP, on each node in turn, and reads the slow-query log."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "sql", 4)
+        command(cluster, "kv create sales")
+
+    def step(self):
+        command(self.cluster, f'kv put sales sale{self.steps} {{"amount":2}}')
+        nodes = list(self.cluster.nodes.values())
+        request = urllib.request.Request(f"http://{nodes[self.steps % len(nodes)].http}/api/v1/sql",
+                                         b'{"statement": "SELECT sum(amount) FROM sales"}', {"Content-Type": "application/json"})
+        with urllib.request.urlopen(request, timeout=60) as response:
+            expect(json.load(response)["rows"], [[2 * self.steps + 2]], "the sum")
+        command(self.cluster, "slow-queries")
 
 
 class TopicChurn(Workload):

@@ -22,6 +22,8 @@ test('users_cli', python, args: [python_runner, 'users_cli', meson.project_build
 test('doctor', python, args: [python_runner, 'doctor', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'doctor', timeout: 300)
 if dep_sqlite.found()
+  test('sql_http', python, args: [python_runner, 'sql_http', meson.project_build_root()], depends: programs,
+    env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
   test('sql', python, args: [python_runner, 'sql', meson.project_build_root()], depends: [programs, sql_extension],
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endif

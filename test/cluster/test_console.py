@@ -174,8 +174,36 @@ class Console(unittest.TestCase):
         expect(range(236, 240))
         search(mode="key", key="order-201")
         expect([201])
+        search(mode="text", text=": 23")
+        expect([*range(230, 240, 2), 23, *range(231, 240, 2)])
         search(mode="offset", offset="117", partition="1")
         expect([235, 237, 239])
+
+    def test_sql(self):
+        """the SQL page shows results, plans, errors and slow queries, and exports CSV"""
+        def run(statement, action="Run"):
+            browser.fill("main", statement=statement)
+            browser.click("button", action)
+
+        browser = self.open("sql")
+        statement = """SELECT key, 9007199254740993 AS big, '=a,"b' AS text, NULL AS none FROM orders WHERE offset = 3"""
+        run(statement)
+        self.wait_column(1, ["order-6", "order-7"])
+        browser.wait_text("pre", "orders: topic scan")
+        self.capture("sql")
+        browser.evaluate("URL.createObjectURL = (blob) => { window.saved = blob; }; HTMLAnchorElement.prototype.click = () => {}; 0")
+        browser.click("button", "Export CSV")
+        self.assertEqual(browser.evaluate("delete HTMLAnchorElement.prototype.click; saved.text()").splitlines()[:2],
+                         ['"key","big","text","none"', '"order-6",9007199254740993,"\'=a,""b",'])
+        run(statement, "Explain")
+        browser.wait_text("td", "planning")
+        run("SELECT FROM")
+        browser.wait_text(".problem", "syntax error")
+        self.cluster.type("sql", "--slow=0s", "SELECT count(*) FROM orders WHERE status = 'paid'")
+        browser.click(".tabs a", "Slow queries")
+        browser.click("td", "SELECT count(*) FROM orders WHERE status = ?")
+        browser.wait_text("dialog pre", "240 rows")
+        self.capture("sql-slow")
 
     def test_tables(self):
         """a table is created and searched, and its keys are added, edited and deleted without losing a concurrent write"""
@@ -443,7 +471,7 @@ class Login(test_http_auth.Secured):
         self.log_in("", token)
         self.wait_reloaded("#user")
         browser.wait_text(".empty", "Permission needed")
-        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "Consumer groups"])
+        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "SQL", "Consumer groups"])
         browser.click("aside a", "Overview")
         browser.wait_text(".stat", "1 of 1")
         self.capture("overview-limited")

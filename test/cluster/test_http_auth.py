@@ -38,6 +38,7 @@ PUBLIC = {"/", "/console/{file}", "/health", "/ready"}
 # What a user without ACLs gets instead of status 403: these fields, with status 200.
 FOR_ANY_USER = {("GET", "/openapi.json"): {}, ("GET", "/cluster"): {"partition_count": 0}, ("GET", "/topics"): {"topics": []},
                 ("GET", "/groups"): {"groups": []}, ("GET", "/session"): {"cluster_operations": []},
+                ("POST", "/sql"): {"rows": [[1]]}, ("GET", "/sql/slow"): {},
                 ("POST", "/session"): {"user": "nobody"}, ("DELETE", "/session"): {"user": None}}
 ARGUMENTS = {"file": "main.js", "node": "2", "page": "status", "page...": "slow", "topic": "orders", "partition": "0", "table": "stock",
              "key...": "k", "group": "billing", "user": "victim", "token": "ci", "operation": "decommission"}
@@ -45,7 +46,7 @@ ACL = {"user": "victim", "operation": "read", "resource": "topic", "name": "orde
 # Valid bodies, by the last segment of the path, so that only the permission can be what is missing.
 BODIES = {"topics": {"topic": "new"}, "records": {"value": "v"}, "offsets": {"topic": "orders", "to": "end"}, "{key...}": {"value": "v"},
           "multi-get": {"keys": ["k"]}, "batch": {"changes": [{"key": "k", "value": "v"}]}, "increment": {"key": "n"},
-          "{operation}": {"node": 2},
+          "{operation}": {"node": 2}, "sql": {"statement": "SELECT 1"},
           "password": {"password": "stolen-password"}, "tokens": {"name": "stolen"}, "quotas": {"requests": 1}, "acls": ACL, "delete": ACL}
 
 Response = collections.namedtuple("Response", "status headers value")
@@ -194,6 +195,21 @@ class HttpAuth(Secured):
                 wrong.append((method, pattern, response.status, response.value))
         self.assertEqual(wrong, [])
         self.wait_logged("access_denied", "nobody", "HTTP GET /metrics")
+
+    def test_sql(self):
+        """http: SQL has the caller's permissions, and users see only their own slow queries"""
+        def run(login, statement, **fields):
+            return self.send("POST", API + "/sql", login, {"statement": statement, **fields}).status
+
+        def users(login):
+            return {row["user"] for row in self.send("GET", API + "/sql/slow", login).value["queries"]}
+        analyst = self.create_user("analyst", ("read", "topic", "orders"), ("describe", "topic", "stock"))
+        for login in analyst, bearer(self.create_token("analyst", "sql")):
+            self.assertEqual([run(login, f"SELECT * FROM {name}") for name in ("orders", "stock")], [200, 403])
+        for login in analyst, ADMIN:
+            self.assertEqual(run(login, "WITH n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT max(i) FROM n", timeout_ms=150), 504)
+        harness.wait_for("both reports", lambda: users(ADMIN) >= {"analyst", "admin"})
+        self.assertEqual(users(analyst), {"analyst"})
 
     def test_acls(self):
         """http: an ACL allows exactly its operation, until it is deleted"""

@@ -141,11 +141,12 @@ class OrdinaryLife(unittest.TestCase):
                                     {"enable.idempotence": True, "compression.type": "lz4"}))
         for kind in (workloads.Compaction, workloads.Table, workloads.TopicChurn, workloads.Settings, workloads.Backup):
             self.start(kind(cluster))
+        sql = self.start(workloads.Sql(cluster))  # An HTTP client does not move to another node.
         monitor = self.start(workloads.Monitor(cluster))
 
         self.run_without_faults()
         # A restart is rightly reported, and a producer without idempotence may repeat a batch, as with Kafka.
-        self.finish(monitor, plain)
+        self.finish(monitor, plain, sql)
         self.restart_each_node()
         self.finish(*self.running)
         self.fill_the_disks()

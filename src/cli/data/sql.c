@@ -2,6 +2,8 @@
 /*
  * `pyralog sql`: runs statements from the command line or standard input, and prints their results.
  */
+#include "cli/data/sql.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
@@ -26,6 +28,8 @@ struct sql_options {
     int64_t level;
     int64_t cache_bytes;
     int64_t result_bytes;
+    int64_t slow_ns;
+    bool is_worker;
     struct args_list parameters;
 };
 
@@ -35,6 +39,7 @@ struct shell {
     struct pyr_sql *sql;
     bool is_interactive;
     sigset_t interrupt;   /* SIGINT, which an interactive shell blocks while a statement runs. */
+    sigset_t deferred;    /* The signals that end the command once the statement has been logged. */
     uint64_t progress_ns; /* When to draw the progress bar next. */
 };
 
@@ -120,6 +125,19 @@ static size_t put_value(const struct pyr_sql_value *value, enum format format, b
     return 0;
 }
 
+void sql_put_array(struct json *json,
+                   const char *name,
+                   const struct pyr_sql_value *values,
+                   size_t count)
+{
+    json_begin_array(json, name);
+    for (size_t index = 0; index < count; index++) {
+        json_put_raw(json, NULL, "");
+        (void)put_value(&values[index], FORMAT_JSON, true);
+    }
+    json_end(json);
+}
+
 /* Print @row, which is the column names or one row of @result. */
 static void put_row(const struct pyr_sql_result *result,
                     const struct pyr_sql_value *row,
@@ -177,6 +195,49 @@ static enum pyr_err put_result(const struct pyr_sql_result *result,
 
 /* -- Statements -- */
 
+static const int exit_signals[] = {SIGINT, SIGTERM};
+
+static void on_exit_signal(int number)
+{
+    (void)number;
+    (void)alarm(3); /* Exit even if the statement cannot be interrupted. */
+}
+
+static bool has_default_action(int number)
+{
+    struct sigaction action;
+    return sigaction(number, NULL, &action) == 0 && action.sa_handler == SIG_DFL;
+}
+
+/* Catch each exit signal once, so that the statement that it cancels reaches the slow-query log. */
+static void defer_exit(struct shell *shell)
+{
+    const struct sigaction once = {.sa_handler = on_exit_signal, .sa_flags = (int)SA_RESETHAND};
+
+    (void)sigemptyset(&shell->deferred);
+    for (size_t index = 0; index < COUNT_OF(exit_signals); index++) {
+        if (has_default_action(exit_signals[index])) {
+            (void)sigaddset(&shell->deferred, exit_signals[index]);
+            (void)sigaction(exit_signals[index], &once, NULL);
+        }
+    }
+}
+
+static bool is_exiting(const struct shell *shell, int number)
+{
+    return sigismember(&shell->deferred, number) && has_default_action(number);
+}
+
+static void resume_exit(const struct shell *shell)
+{
+    for (size_t index = 0; index < COUNT_OF(exit_signals); index++) {
+        int number = exit_signals[index];
+        if (sigismember(&shell->deferred, number) && signal(number, SIG_DFL) == SIG_DFL) {
+            (void)raise(number);
+        }
+    }
+}
+
 static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
 {
     struct shell *shell = ctx;
@@ -191,7 +252,8 @@ static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
                       format_count(rows_estimated).text,
                       format_bar((double)rows, (double)rows_estimated, 30).text);
     }
-    return sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0}) != SIGINT;
+    return !is_exiting(shell, SIGINT) && !is_exiting(shell, SIGTERM) &&
+           sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0}) != SIGINT;
 }
 
 /* A parameter is a number if it looks like one, and otherwise a text. Quotes force a text. */
@@ -227,10 +289,12 @@ static enum pyr_err run_statement(struct shell *shell, const char *text, struct 
     }
     shell->progress_ns = start_ns + PROGRESS_MS * NS_PER_MS;
     (void)pthread_sigmask(SIG_BLOCK, &shell->interrupt, NULL);
+    defer_exit(shell);
     enum pyr_err err = pyr_sql_prepare(shell->sql, text, &statement, reterr);
     if (err == PYR_OK) {
         err = pyr_sql_execute(statement, parameters, given->count, &result, reterr);
     }
+    resume_exit(shell);
     (void)sigtimedwait(&shell->interrupt, NULL, &(struct timespec){0});
     (void)pthread_sigmask(SIG_UNBLOCK, &shell->interrupt, NULL);
     uint64_t duration_ns = io_now_mono_ns(shell->client->io) - start_ns;
@@ -345,6 +409,10 @@ static enum pyr_err run_input(struct shell *shell, FILE *in, struct pyr_error *r
 static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reterr)
 {
     const char *operand = session->args.operands[0];
+    if (((struct sql_options *)session->options)->is_worker) {
+        sql_worker_run();
+        return PYR_OK;
+    }
     TRY(cli_connect(session, reterr));
     struct shell shell = {.options = *(struct sql_options *)session->options,
                           .client = session->api,
@@ -371,6 +439,7 @@ static enum pyr_err sql_run(struct cli_session *session, struct pyr_error *reter
         (void)puts("End each statement with a semicolon. Type .tables to list the tables and\n"
                    "topics, or .quit to exit. Ctrl-C cancels a running statement.");
     }
+    pyr_sql_set_slow_threshold(shell.sql, (uint64_t)shell.options.slow_ns);
     err = run_input(&shell, in, reterr);
     pyr_sql_close(shell.sql);
 done:
@@ -396,6 +465,10 @@ static const struct args_option sql_table[] = {
      FIELD(cache_bytes), .range = {0, INT64_MAX}},
     {"max-result", "BYTES", "256MiB", "memory limit for one result", ARGS_BYTES,
      FIELD(result_bytes), .range = {1, 512 << 20}},
+    {"slow", "TIME", "100ms", "report statements that take this long to pyralog slow-queries",
+     ARGS_DURATION, FIELD(slow_ns), .range = {0, INT64_MAX}},
+    {"http-worker", NULL, NULL, "internal: run a statement for a node's HTTP API", ARGS_FLAG,
+     FIELD(is_worker)},
     CONNECT_ROWS("print one JSON object per row"),
 };
 

@@ -15,6 +15,7 @@
 #include "node/service/group_host.h"
 #include "node/service/produce.h"
 #include "node/service/settings.h"
+#include "node/service/slow_queries.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
 #include "wire/schema.h"

@@ -12,19 +12,24 @@
 
 #include "base/node_id.h"
 #include "protocol/http/route.h"
+#include "security/tls_context.h"
 
 struct client_login;
 
-/* The context of the routes below. The caller sets all fields but the last two. */
+enum { HTTP_SQL_WORKERS_MAX = 4 };
+
+/* The context of the routes below. The caller sets all fields but the last three. */
 struct http_api {
     struct node_id node;        /* This node. */
     const char *client_address; /* Where this node accepts clients. */
     const char *http_address;   /* Where this node serves HTTP. */
     struct tls_context *tls;    /* The node's own; NULL without TLS. */
+    struct tls_files tls_files; /* The files of `tls`. */
     bool needs_login;
     pthread_mutex_t lock; /* Guards the fields below. */
     struct pyr_client *client;
     bool is_stopping;
+    const char *sql_users[HTTP_SQL_WORKERS_MAX]; /* The user of each running statement, or NULL. */
 };
 
 extern const struct http_route http_api_routes[];

@@ -479,8 +479,8 @@ TEST(access, refuses_every_native_request)
         }
         address_fields(&request);
         CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
-        bool is_listing =
-            kind == WIRE_METADATA || kind == WIRE_NODE_STATUS || kind == WIRE_GROUP_LIST;
+        bool is_listing = kind == WIRE_METADATA || kind == WIRE_NODE_STATUS ||
+                          kind == WIRE_GROUP_LIST || kind == WIRE_QUERY_LOG;
         bool is_denied = call(connect_as(0, "ann"), request) == PYR_ERR_DENIED;
         CHECK_TEXT(is_denied == is_listing ? wire_kind_name(kind) : "", "");
     }

@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog slow-queries`, and `pyralog kv add-index`, which it advises.
+ */
+#include <stdlib.h>
+
+#include "admin/format.h"
+#include "cli/commands.h"
+#include "client/admin/slow_queries.h"
+#include "client/admin/topics.h"
+
+struct index_options {
+    const char *index;
+};
+
+static void print_query(size_t rank, struct pyr_sql_profile *query)
+{
+    (void)printf("%s%zu. %s\n", rank > 1 ? "\n" : "", rank, PRINTABLE(query->statement));
+    (void)printf("   time    %s in total (planning %s, execution %s); longest run %s\n",
+                 format_duration(query->planning_ns + query->execution_ns).text,
+                 format_duration(query->planning_ns).text,
+                 format_duration(query->execution_ns).text, format_duration(query->max_ns).text);
+    (void)printf("   runs    %s (%s failed or canceled), last at %s%s%s\n",
+                 format_count(query->runs).text, format_count(query->failures).text,
+                 format_time(query->last_ms).text, query->user[0] ? " by " : "",
+                 PRINTABLE(query->user));
+    (void)printf("   rows    %s read, %s returned\n", format_count(query->rows_read).text,
+                 format_count(query->rows_returned).text);
+    for (char *rest = query->plan; rest && rest[0];) {
+        const char *line = strsep(&rest, "\n");
+        (void)printf("   %-8s%s\n", line == query->plan ? "plan" : "", PRINTABLE(line));
+    }
+    if (query->advice[0]) {
+        (void)printf("   advice  an index would read fewer rows: %s\n", query->advice);
+    }
+}
+
+static enum pyr_err slow_queries_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    TRY(cli_connect(session, reterr));
+    struct pyr_sql_top *top = malloc(sizeof *top);
+    if (!top) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the slow queries");
+    }
+    enum pyr_err err = pyr_sql_cluster_top(session->api, top, reterr);
+    if (err == PYR_OK && session->is_json) {
+        query_print_top(stdout, top);
+    } else if (err == PYR_OK) {
+        (void)fputs(top->count == 0 ? "No slow queries since the nodes started.\n" : "", stdout);
+        for (size_t index = 0; index < top->count; index++) {
+            print_query(index + 1, &top->queries[index]);
+        }
+        if (top->nodes_missing > 0) {
+            (void)printf("\n%s did not respond, so queries may be missing.\n",
+                         plural(top->nodes_missing, "node").text);
+        }
+    }
+    free(top);
+    return err;
+}
+
+static const struct args_option slow_queries_table[] = {CONNECT_ROWS("print JSON")};
+
+const struct args_command slow_queries_command = {
+    .words = "pyralog slow-queries",
+    .summary = "show slow SQL statements, and indexes that would help",
+    .usage = LINES("pyralog slow-queries [options]"),
+    .about = LINES("Shows the ten slow SQL statements with the highest total time, from pyralog",
+                   "sql, the library, HTTP and the console. Literals are replaced by ?. Users who",
+                   "may not describe the cluster see only their own statements."),
+    OPTIONS(slow_queries_table, struct index_options),
+    .examples = LINES("pyralog slow-queries"),
+    .run = slow_queries_run,
+};
+
+static enum pyr_err add_index_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *index = ((struct index_options *)session->options)->index;
+    struct client_topic_change change = {.name = session->args.operands[0]};
+    struct pyr_cluster *cluster = NULL;
+    char list[2 * PYR_TABLE_INDEXES_BYTES];
+
+    if (!index || !index[0]) {
+        return err_set(reterr, PYR_ERR_INVALID, "name the index, as in --index=city:text");
+    }
+    TRY(cli_connect(session, reterr));
+    TRY(pyr_cluster_read(session->api, change.name, &cluster, reterr));
+    const char *old = cluster->topics[0].options.table.indexes;
+    bool is_table = cluster->topics[0].options.table.is_enabled;
+    (void)snprintf(list, sizeof list, "%s%s%s", old, old[0] ? "," : "", index);
+    pyr_cluster_free(cluster);
+    if (!is_table) {
+        return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is not a table", change.name);
+    }
+    TRY(table_indexes_parse(bytes_of_text(list), &(struct table_indexes){0}, reterr));
+    client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, list);
+    TRY(client_topic_alter(session->api->client, &change, reterr));
+    if (session->is_json) {
+        json_print_one(stdout, "indexes", list);
+    } else {
+        (void)printf("The indexes of '%s' are now %s.\n", change.name, PRINTABLE(list));
+    }
+    return PYR_OK;
+}
+
+static const struct args_option add_index_table[] = {
+    {"index", "INDEX", NULL, "NAME:text[:FIELD], NAME:number[:FIELD] or NAME:bytes:FIRST:COUNT",
+     ARGS_TEXT, .field = offsetof(struct index_options, index)},
+    CONNECT_ROWS("print JSON"),
+};
+
+const struct args_command kv_add_index_command = {
+    .words = "pyralog kv add-index",
+    .summary = "add a secondary index to a table",
+    .usage = LINES("pyralog kv add-index [options] --index=INDEX TABLE"),
+    .about =
+        LINES("Adds an index, which covers the existing rows too, and keeps the other indexes.",
+              "To remove one, replace the list with pyralog topic alter --indexes."),
+    OPTIONS(add_index_table, struct index_options),
+    .operand = "TABLE",
+    .examples = LINES("pyralog kv add-index --index=city:text users"),
+    .run = add_index_run,
+};

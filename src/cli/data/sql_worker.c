@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog sql --http-worker`: the process in which a node runs a statement (protocol/http/sql.h).
+ */
+#include <math.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/time_units.h"
+#include "cli/data/sql.h"
+#include "client/admin/slow_queries.h"
+#include "io/system.h"
+#include "protocol/http/body.h"
+#include "protocol/http/sql.h"
+#include "security/tls_context.h"
+
+enum { RESULT_MIB = 8, SQLITE_MIB = 64, PROCESS_MIB = 384 };
+
+struct worker {
+    struct sql_job *job;
+    const char *texts[SQL_JOB_TEXTS];
+    cJSON *body;
+    uint64_t deadline_ns;
+    struct pyr_client *client;
+    struct pyr_sql *sql;
+    struct pyr_sql_result result;
+};
+
+static bool on_progress(void *ctx, uint64_t rows, uint64_t rows_estimated)
+{
+    const struct worker *worker = ctx;
+
+    (void)rows;
+    (void)rows_estimated;
+    return kernel_now_mono_ns(NULL) < worker->deadline_ns &&
+           poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, 0) <= 0;
+}
+
+/* Limit the growth of the process, since SQLite does not count the buffers of its scans. */
+static void limit_process(void)
+{
+    FILE *status = fopen("/proc/self/status", "re");
+    char line[128];
+
+    while (status && fgets(line, sizeof line, status)) {
+        rlim_t bytes = strncmp(line, "VmData:", 7) == 0 ? strtoull(line + 7, NULL, 10) << 10 : 0;
+        if (bytes > 0 && bytes >> 36 == 0) { /* A sanitizer maps terabytes, and needs more. */
+            bytes += (rlim_t)PROCESS_MIB << 20;
+            (void)setrlimit(RLIMIT_DATA, &(struct rlimit){bytes, bytes});
+        }
+    }
+    if (status) {
+        (void)fclose(status);
+    }
+}
+
+static enum pyr_err read_job(struct worker *worker, struct pyr_error *reterr)
+{
+    /* The spare zeros terminate the texts of any input. */
+    worker->job = calloc(1, sizeof *worker->job + SQL_JOB_TEXTS);
+    if (!worker->job || fread(worker->job, sizeof *worker->job, 1, stdin) != 1) {
+        (void)err_set(reterr, PYR_ERR_IO, "the SQL worker cannot read its job from the node");
+        return PYR_ERR_IO;
+    }
+    const char *text = worker->job->texts;
+    for (size_t index = 0; index < SQL_JOB_BODY; index++) {
+        worker->texts[index] = text[0] ? text : NULL;
+        text += strlen(text) + 1;
+    }
+    return body_parse_text("the request body", bytes_of_text(text), &worker->body, reterr);
+}
+
+static enum pyr_err open_session(struct worker *worker, struct pyr_error *reterr)
+{
+    const char *const *texts = worker->texts;
+    const struct client_login login = {texts[SQL_JOB_USER], texts[SQL_JOB_PASSWORD],
+                                       texts[SQL_JOB_MECHANISM], texts[SQL_JOB_TOKEN],
+                                       texts[SQL_JOB_CALLER]};
+    const struct tls_files files = {texts[SQL_JOB_CA], texts[SQL_JOB_CERT], texts[SQL_JOB_KEY]};
+    const struct pyr_sql_options limits = {.result_bytes_max = RESULT_MIB << 20,
+                                           .on_progress = on_progress,
+                                           .ctx = worker};
+    struct pyr_client_options options;
+    struct tls_context *tls = NULL;
+
+    pyr_client_options_init(&options);
+    options.name = "http-sql";
+    TRY(tls_context_open(&(struct tls_options){.files = files}, &tls, reterr));
+    enum pyr_err err =
+        api_client_open(texts[SQL_JOB_ADDRESS], &options, &login, tls, &worker->client, reterr);
+    tls_context_release(tls);
+    TRY(err);
+    TRY(pyr_sql_open(worker->client, &limits, &worker->sql, reterr));
+    limit_process();
+    return pyr_sql_limit_memory(worker->sql, SQLITE_MIB << 20, reterr);
+}
+
+static struct pyr_sql_value parameter_of(const cJSON *item)
+{
+    double number = cJSON_IsTrue(item) ? 1 : item->valuedouble;
+
+    if (cJSON_IsString(item)) {
+        return (struct pyr_sql_value){.type = PYR_SQL_TEXT,
+                                      .data = item->valuestring,
+                                      .bytes = strlen(item->valuestring)};
+    }
+    if (fabs(number) > 0x1p53 || number != (double)(int64_t)number) {
+        return (struct pyr_sql_value){.type = PYR_SQL_REAL, .real = number};
+    }
+    return (struct pyr_sql_value){.type = cJSON_IsNull(item) ? PYR_SQL_NULL : PYR_SQL_INTEGER,
+                                  .integer = (int64_t)number};
+}
+
+static enum pyr_err run_job(struct worker *worker, struct pyr_error *reterr)
+{
+    struct pyr_sql_value parameters[SQL_PARAMETERS_MAX] = {0};
+    struct pyr_sql_statement *statement = NULL;
+    size_t count = 0;
+
+    TRY(read_job(worker, reterr));
+    const char *text = body_take_text(worker->body, "statement", reterr);
+    const cJSON *list = body_take(worker->body, "parameters", cJSON_Array, reterr);
+    TRY(reterr->code);
+    for (const cJSON *item = list ? list->child : NULL; item && count < SQL_PARAMETERS_MAX;
+         item = item->next) {
+        if (cJSON_IsArray(item) || cJSON_IsObject(item)) {
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "a parameter must be a string, a number, true, false or null");
+        }
+        parameters[count++] = parameter_of(item);
+    }
+    TRY(open_session(worker, reterr));
+    worker->deadline_ns = kernel_now_mono_ns(NULL) + worker->job->timeout_ms * NS_PER_MS;
+    enum pyr_err err = pyr_sql_prepare(worker->sql, text, &statement, reterr);
+    if (err == PYR_OK) {
+        err = pyr_sql_execute(statement, parameters, count, &worker->result, reterr);
+    }
+    pyr_sql_finalize(statement);
+    if (err == PYR_ERR_CLOSED && !on_progress(worker, 0, 0)) {
+        return err_set(reterr, PYR_ERR_TIMEOUT, SQL_TIMEOUT_TEXT, (int)worker->job->timeout_ms);
+    }
+    if (err == PYR_ERR_NO_MEMORY || err == PYR_ERR_TOO_LARGE) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "over HTTP, a statement may use %d MiB of memory and return %d MiB; select "
+                       "or sort fewer rows, or use pyralog sql",
+                       SQLITE_MIB, RESULT_MIB);
+    }
+    return err;
+}
+
+void sql_worker_run(void)
+{
+    struct worker worker = {.deadline_ns = UINT64_MAX};
+    const struct pyr_sql_result *result = &worker.result;
+    struct pyr_error outcome = {.code = PYR_OK};
+
+    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+    (void)prctl(PR_SET_NAME, "pyr-sql");
+    outcome.code = run_job(&worker, &outcome);
+    (void)fwrite(&outcome, sizeof outcome, 1, stdout);
+    if (outcome.code == PYR_OK) {
+        struct json json = json_start(stdout);
+        sql_put_array(&json, "columns", result->columns, result->column_count);
+        json_begin_array(&json, "rows");
+        for (size_t row = 0; row < result->row_count; row++) {
+            sql_put_array(&json, NULL, &result->values[row * result->column_count],
+                          result->column_count);
+        }
+        json_end(&json);
+        query_put_json(&json, "profile", pyr_sql_last_profile(worker.sql));
+        json_finish(&json);
+    }
+    (void)fflush(stdout);
+    pyr_sql_close(worker.sql);
+    pyr_client_close(worker.client);
+    cJSON_Delete(worker.body);
+    free(worker.job);
+}

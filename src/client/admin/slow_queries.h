@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Reports slow SQL statements to a node, and reads those of all nodes (wire/query_log.h).
+ */
+#pragma once
+
+#include "base/json.h"
+#include "client/api.h"
+#include "wire/query_log.h"
+
+/** Try once to send @profile to a node, unless a node is too old. Blocks for up to a second. */
+void client_report_query(struct pyr_client *client, const struct pyr_sql_profile *profile);
+
+/** Write @profile as the object @name. */
+void query_put_json(struct json *json, const char *name, const struct pyr_sql_profile *profile);
+
+/** Print @top as one JSON object. */
+void query_print_top(FILE *out, const struct pyr_sql_top *top);

@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The slow SQL statements that clients have reported to this node (wire/query_log.h). They are
+ * kept only in memory.
+ *
+ * Threads: the thread of shard 0.
+ */
+#pragma once
+
+#include "node/service/service.h"
+
+/** Run OP_QUERY_LOG. Users who may not describe the cluster see only their own statements. */
+void slow_queries_start(struct broker_shard *broker, struct op *op);

@@ -1,0 +1,141 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Tests SQL over HTTP and its limits, the slow-query log, and the index advice. test_http_auth.py tests the permissions."""
+import contextlib
+import http.client
+import json
+import os
+import signal
+import subprocess
+import unittest
+from pathlib import Path
+
+import harness
+from test_http_api import check_response
+
+NUMBERS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)"
+# One function call that takes hours, and that SQLite cannot interrupt.
+STUCK = "SELECT instr(hex(zeroblob(8000000)), hex(zeroblob(4000000)) || 'secret')"
+
+
+def cpu_ticks(pid):
+    return int(Path(f"/proc/{pid}/stat").read_text().split()[13])
+
+
+class SqlOverHttp(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(harness.Cluster(2, with_proxy=False))
+        cls.cluster.start()
+        cls.node = cls.cluster.nodes[1]
+        cls.ok("kv", "create", "--indexes=id:number", "users")
+        cls.ok("produce", "-K=", "users", lines="".join(f'u{n}={{"id":{n},"city":"secret{n % 50}"}}\n' for n in range(500)))
+
+    @classmethod
+    def ok(cls, *words, lines=""):
+        done = cls.cluster.type(*words, lines=lines)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def start(self, statement, node=1, **fields):
+        connection = http.client.HTTPConnection(str(self.cluster.nodes[node].http), timeout=60)
+        self.addCleanup(connection.close)
+        connection.request("POST", "/api/v1/sql", json.dumps({"statement": statement, "timeout_ms": 300000, **fields}),
+                           {"Content-Type": "application/json"})
+        return connection
+
+    def sql(self, statement, status=200, **fields):
+        response = self.start(statement, **fields).getresponse()
+        value = json.load(response)
+        self.assertEqual(response.status, status, f"{statement[:200]}: {str(value)[:300]}")
+        check_response("POST", "/sql", status, value)
+        return value if status == 200 else value["error"]["message"]
+
+    def workers(self):
+        found = []
+        for path in Path("/proc").glob("[0-9]*/stat"):
+            with contextlib.suppress(OSError):
+                if path.read_text().split()[1:4:2] == ["(pyr-sql)", str(self.node.process.pid)]:
+                    found.append(int(path.parent.name))
+        return found
+
+    def logged(self, part, runs=1):
+        """Wait until the slow-query log has @runs of the statement that contains @part."""
+        def find():
+            output = self.ok("slow-queries", "--json")
+            self.assertNotIn("secret", output)
+            return [row for row in json.loads(output)["queries"] if part in row["statement"] and row["runs"] >= runs]
+        return harness.wait_for(f"'{part}' is logged", find)[0]
+
+    def test_advice(self):
+        """sql: separate commands share one log entry, and its advice makes the statement read fewer rows"""
+        for city in "secret1", "secret2":
+            self.ok("sql", "--slow=0s", f"SELECT key /* secret */ FROM users WHERE city = '{city}'")
+        entry = self.logged("SELECT key FROM users WHERE city = ?", runs=2)
+        self.assertEqual((entry["rows_read"], entry["rows_returned"], entry["failures"]), (1000, 20, 0))
+        self.assertRegex(self.ok("slow-queries"), "users: full scan.*\n.*pyralog kv add-index --index=city:text users\n")
+        self.assertIn("id:number,city:text", self.ok(*entry["advice"].split()[1:]))
+        profile = self.sql("SELECT key FROM users WHERE city = 'secret1'")["profile"]
+        self.assertEqual((profile["rows_read"], profile["rows_returned"], profile["advice"]), (10, 10, ""))
+
+    def test_cancel(self):
+        """sql: statements that time out or are canceled end and are logged, even if SQLite cannot interrupt them"""
+        for node in self.cluster.nodes:
+            self.assertIn("limit of 200 ms", self.sql(NUMBERS + " SELECT max(i) FROM n", 504, timeout_ms=200, node=node))
+        self.assertEqual(self.logged("max(i)", runs=2)["failures"], 2)
+        self.sql(STUCK, 504, timeout_ms=200)
+        self.assertEqual((self.logged("instr")["failures"], self.workers()), (1, []))
+        connection = self.start(NUMBERS + " SELECT min(i) FROM n")
+        harness.wait_for("the statement runs", lambda: any(cpu_ticks(pid) > 40 for pid in self.workers()))
+        connection.close()
+        self.assertEqual(self.logged("min(i)")["failures"], 1)
+        with subprocess.Popen(self.cluster.command("sql", "--slow=0s", NUMBERS + " SELECT avg(i) FROM n"), stderr=subprocess.DEVNULL) as command:
+            try:
+                harness.wait_for("the statement runs", lambda: cpu_ticks(command.pid) > 40)
+            finally:
+                command.terminate()
+        self.assertEqual(self.logged("avg(i)")["failures"], 1)
+
+    def test_files(self):
+        """sql: a statement can reach no file"""
+        file = self.cluster.directory / "stolen.db"
+        for statement in (f"ATTACH '{file}' AS other", f"VACUUM INTO '{file}'", "PRAGMA temp_store = FILE", "SELECT * FROM pragma_database_list",
+                          f"PRAGMA temp_store_directory = '{file.parent}'", "SELECT load_extension('libm.so.6')", "SELECT readfile('/etc/passwd')"):
+            self.assertRegex(self.sql(statement, 400), "not authorized|authorization denied|no such function")
+        self.assertFalse(file.exists())
+
+    def test_memory(self):
+        """sql: sorts, temporary tables, strings, recursion and results are limited, and do not spill to files"""
+        blobs = "SELECT i, zeroblob(100000) || i AS b FROM n LIMIT 1000"
+        for statement in (f"{NUMBERS} SELECT count(*) FROM ({blobs}) GROUP BY b", f"CREATE TEMP TABLE t AS {NUMBERS} {blobs}",
+                          "SELECT length(hex(zeroblob(50000000)))", f"{NUMBERS} SELECT * FROM n",
+                          "WITH RECURSIVE s(t) AS (SELECT 'x' UNION SELECT t || t FROM s LIMIT 28) SELECT count(*) FROM s"):
+            self.assertIn("64 MiB of memory", self.sql(statement, 413))
+
+    def test_results(self):
+        """sql: parameters and results keep their types, and bad requests get errors"""
+        values = [7, 0.5, 'é"', None, True]
+        self.assertEqual(self.sql("SELECT ?, ?, ?, ?, ?, x'ff'", parameters=values)["rows"], [[*values, "x'ff'"]])
+        self.assertEqual(self.sql("EXPLAIN SELECT * FROM users")["columns"][0], "step")
+        self.assertEqual(self.sql("")["rows"], [])
+        self.assertIn("syntax error", self.sql("SELECT FROM", 400))
+        self.assertIn("a parameter must be", self.sql("SELECT ?", 400, parameters=[[]]))
+        self.sql("SELECT 1" + " " * 70000, 413)
+
+    def test_stop(self):
+        """sql: four statements run at once, outside the node's process, and do not delay its shutdown"""
+        def freeze():
+            return len([os.kill(pid, signal.SIGSTOP) for pid in self.workers()]) == 4
+        crashing = self.start(STUCK)
+        harness.wait_for("a worker", self.workers)
+        os.kill(self.workers()[0], signal.SIGKILL)
+        self.assertEqual(crashing.getresponse().status, 500)
+        for _ in range(4):
+            self.start(STUCK)
+        harness.wait_for("four workers", freeze)
+        self.assertIn("at most 4", self.sql("SELECT 1", 429))
+        self.ok("kv", "get", "users", "u1")
+        workers = self.workers()
+        for file in Path(f"/proc/{workers[0]}/fd").iterdir():
+            self.assertNotIn(str(self.node.data), os.path.realpath(file))
+        self.cluster.stop(1)
+        self.assertEqual([pid for pid in workers if Path(f"/proc/{pid}").exists()], [])
