@@ -110,6 +110,14 @@ static double figure_value(const struct saved_result *kept,
     return cJSON_IsNumber(value) && value->valuedouble >= 0 ? value->valuedouble : -1;
 }
 
+double saved_result_score(const struct saved_result *result, bool is_latency)
+{
+    const struct figure p99 = {.field = "p99", .kind = FIGURE_TIME};
+    const char *role = cJSON_HasObjectItem(result->root, "read") ? "read" : "append";
+    double value = figure_value(result, role, is_latency ? &p99 : &figures[0]);
+    return is_latency && value > 0 ? 1 / value : fmax(value, 0);
+}
+
 static double change_percent(double before, double now)
 {
     ASSERT(before > 0);

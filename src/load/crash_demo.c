@@ -60,6 +60,14 @@ static int entry_remove(const char *path, const struct stat *stat, int kind, str
     return remove(path);
 }
 
+void load_remove_tree(const char *dir)
+{
+    if (dir[0] && nftw(dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0 &&
+        errno != ENOENT) {
+        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", dir, strerror(errno));
+    }
+}
+
 static enum pyr_err dir_make(struct demo *demo, struct pyr_error *reterr)
 {
     const char *base = getenv("TMPDIR");
@@ -250,10 +258,7 @@ enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr)
     acks_deinit(&demo.acks);
     free(demo.result);
     load_stats_destroy(demo.stats);
-    if (demo.dir[0] && nftw(demo.dir, entry_remove, DIRS_OPEN_MAX, FTW_DEPTH | FTW_PHYS) != 0) {
-        (void)fprintf(stderr, "pyralog-load: could not remove '%s': %s\n", demo.dir,
-                      strerror(errno));
-    }
+    load_remove_tree(demo.dir);
     if (demo.signal) {
         watch_signal_die(demo.signal);
     }

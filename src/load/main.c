@@ -18,6 +18,9 @@ static enum pyr_err run_mode(struct cli_session *session, struct pyr_error *rete
     if (options->is_compare) {
         return results_compare(session, reterr);
     }
+    if (options->tune != LOAD_GOAL_NONE) {
+        return load_tune(session, reterr);
+    }
     if (options->table > 0) {
         return load_table(session, reterr);
     }

@@ -11,6 +11,7 @@
 #include "cli/common/connect.h"
 #include "load/kv_mix.h"
 #include "load/record.h"
+#include "load/tune_search.h"
 #include "record/adaptive_compress.h"
 
 enum {
@@ -29,11 +30,13 @@ enum {
 /* 31 years. */
 #define DURATION_MAX_NS INT64_C(1000000000000000000)
 #define DURATION_NS     (INT64_C(10000) * NS_PER_MS)
+#define TUNE_RUN_NS     (INT64_C(2000) * NS_PER_MS)
 #define TIMEOUT_MAX_NS  (INT64_C(3600000) * NS_PER_MS)
 
 /* "produce" and "consume" are aliases of the first two modes. */
 static const char *const mode_names[] = {"append", "read", "mixed", "produce", "consume"};
 static const char *const table_names[] = {"none", "a", "b", "c", "d", "e", "f", "mixed"};
+static const char *const goal_names[] = {"none", "latency", "throughput"};
 static const char *const skew_names[] = {"zipf", "uniform"};
 static const char *const order_names[] = {"sequential", "random"};
 static const char *const backend_names[] = {"auto", "posix", "uring"};
@@ -157,6 +160,20 @@ static const struct args_option load_table[] = {
     {"verify-against", "FILE", NULL,
      "generate no load; verify the log against a file written by --ack-file", ARGS_TEXT,
      FIELD(verify_against)},
+    {"tune", "GOAL", "none",
+     "find node settings that improve the workload's latency (p99) or throughput, in runs of "
+     "--duration (2s if omitted) on temporary nodes",
+     ARGS_CHOICE, FIELD(tune), NAMES(goal_names), .heading = "Tuning:"},
+    {"config", "FILE", NULL, "node configuration to start from", ARGS_TEXT, FIELD(config)},
+    {"output", "FILE", "tuned.json", "new file for the configuration", ARGS_TEXT, FIELD(output)},
+    {"scratch", "DIR", NULL, "directory on the disk to measure (default: the current directory)",
+     ARGS_TEXT, FIELD(scratch)},
+    {"time-limit", "TIME", "10m", "finish tuning within this time", ARGS_DURATION,
+     FIELD(time_limit_ns), .range = {NS_PER_S, 100 * TIMEOUT_MAX_NS}},
+    {"only", "TEXT", NULL, "try only the settings whose key contains TEXT", ARGS_TEXT, FIELD(only)},
+    {"allow-data-loss", NULL, NULL,
+     "also try settings with which a crash can lose more acknowledged records", ARGS_FLAG,
+     FIELD(may_weaken)},
     {"report", "FILE", NULL,
      "also write the results to FILE: .html (with plots), .json, or .csv (one row per second); can "
      "be repeated",
@@ -182,6 +199,7 @@ const struct args_command load_command = {
               "pyralog-load --embedded=DIR|--cluster=ADDRESS --table=MIX [options]",
               "pyralog-load --embedded=DIR|--cluster=ADDRESS --verify-against=FILE",
               "pyralog-load --compare A.json B.json [--fail-over=PERCENT] [--report=FILE.html]",
+              "pyralog-load --tune=latency|throughput [--config=FILE] [options]",
               "pyralog-load --demo [options]"),
     .about = LINES(
         "Latency is the time from an append (with --batch, a batch) to its acknowledgement.",
@@ -317,10 +335,37 @@ static enum pyr_err check_table_options(const struct load_options *options,
     return PYR_OK;
 }
 
+static enum pyr_err check_tune(const struct load_options *options, struct pyr_error *reterr)
+{
+    if (options->cluster || has_storage_options(options) || options->sync_text) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--tune starts its own nodes from --config; remove --cluster, --embedded, "
+                       "--demo, --sync and storage options");
+    }
+    if (options->table > 0 || options->mode == LOAD_MODE_READ || options->is_json ||
+        options->baseline || options->ack_file || options->verify_against) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--tune cannot be combined with --table, --mode=read, --json, --baseline, "
+                       "--ack-file or --verify-against");
+    }
+    if (options->only && !tune_has_key(options->only)) {
+        return err_set(
+            reterr, PYR_ERR_INVALID,
+            "--only: no tuned key contains '%s'; try sync, cache, wal, shards or backend",
+            options->only);
+    }
+    return PYR_OK;
+}
+
 /* Reject options that contradict each other. */
 static enum pyr_err check_combinations(const struct load_options *options, struct pyr_error *reterr)
 {
-    TRY(check_target(options, reterr));
+    if (!options->tune &&
+        (options->config || options->scratch || options->only || options->may_weaken)) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--config, --scratch, --only and --allow-data-loss need --tune");
+    }
+    TRY(options->tune ? check_tune(options, reterr) : check_target(options, reterr));
     TRY(check_table_options(options, reterr));
     if (options->verify_against && options->ack_file) {
         return err_set(reterr, PYR_ERR_INVALID,
@@ -394,7 +439,7 @@ static enum pyr_err check_result_options(struct load_options *options,
                        "--compare takes two results: pyralog-load --compare A.json B.json");
     }
     if (options->is_compare && (options->dir || options->cluster || options->is_demo ||
-                                options->baseline || options->is_json)) {
+                                options->baseline || options->is_json || options->tune)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--compare can be combined only with --fail-over and --report");
     }
@@ -405,7 +450,7 @@ static enum pyr_err check_result_options(struct load_options *options,
             return err_set(reterr, PYR_ERR_INVALID,
                            "--report: '%s' must end in .html, .json or .csv", path);
         }
-        if (options->is_compare && kind != LOAD_REPORT_HTML) {
+        if ((options->is_compare || options->tune) && kind != LOAD_REPORT_HTML) {
             return err_set(reterr, PYR_ERR_INVALID,
                            "--report: a comparison can be written only as .html");
         }
@@ -429,7 +474,7 @@ static void apply_defaults(struct load_options *options)
         options->threads = options->is_demo ? DEMO_THREADS : 1;
     }
     if (options->duration_ns == 0 && options->count == 0 && !is_one_pass) {
-        options->duration_ns = DURATION_NS;
+        options->duration_ns = options->tune ? TUNE_RUN_NS : DURATION_NS;
     }
     options->is_soak = options->must_verify && !options->is_demo && !options->verify_against &&
                        options->duration_ns >= options->soak_after_ns;

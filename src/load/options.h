@@ -21,6 +21,8 @@ enum load_order {
     LOAD_ORDER_RANDOM,
 };
 
+enum load_goal { LOAD_GOAL_NONE, LOAD_GOAL_LATENCY, LOAD_GOAL_THROUGHPUT };
+
 /* The format of a --report file. */
 enum load_report_kind {
     LOAD_REPORT_HTML,
@@ -52,6 +54,7 @@ struct load_options {
     bool is_quiet;
     bool must_verify;
     bool must_exist; /* Do not create the store or topic. */
+    bool may_weaken;
     bool use_mmap;
     bool without_cache;
     /* The key-value workload to run, as an index into load_mixes plus 1; 0 to test a log
@@ -83,6 +86,12 @@ struct load_options {
     int64_t cache_bytes;
     int64_t retention_bytes;
     int64_t soak_after_ns;
+    int64_t tune; /* enum load_goal */
+    int64_t time_limit_ns;
+    const char *config;
+    const char *output;
+    const char *scratch;
+    const char *only;
     /* Derived from the options above. */
     struct load_sizes sizes;
     int64_t record_bytes; /* The largest value size. */

@@ -76,8 +76,11 @@ static enum pyr_err read_tail(struct load_worker *worker,
     struct load_stats *stats = worker->workers->stats;
     enum pyr_err err = PYR_OK;
     ASSERT(stats->run != 0);
+    /* Tuning needs a latency even if no record becomes visible before the writers finish. */
+    bool needs_record = worker->workers->options->tune != LOAD_GOAL_NONE && worker->number == 0;
     for (;;) {
-        bool is_last = atomic_load(&stats->writers_left) == 0;
+        bool is_last = atomic_load(&stats->writers_left) == 0 &&
+                       (!needs_record || atomic_load(&stats->must_stop));
         struct pyr_record record;
         err = reading->target->ops->reader_next(reading->reader, is_last ? 0 : TAIL_WAIT_MS,
                                                 &record, reterr);
@@ -91,6 +94,7 @@ static enum pyr_err read_tail(struct load_worker *worker,
         struct bytes value = {record.value, record.value_bytes};
         bool is_ours = load_record_get(value, &view) == LOAD_RECORD_GOOD && view.run == stats->run;
         if (is_ours) {
+            needs_record = false;
             load_stats_record(worker->lane, 1, record.key_bytes + record.value_bytes, view.sent_ns,
                               load_now_ns());
         }

@@ -165,11 +165,17 @@ enum pyr_err results_compare(struct cli_session *session, struct pyr_error *rete
     struct saved_result results[2] = {0};
 
     TRY(saved_result_read(options->compared[0], &results[0], reterr));
-    enum pyr_err err = saved_result_read(options->compared[1], &results[1], reterr);
-    if (err == PYR_OK) {
-        err = write_files(&(struct load_report){.options = options}, results, 2, reterr);
+    size_t count = options->compared[1] ? 2 : 1;
+    enum pyr_err err =
+        count == 2 ? saved_result_read(options->compared[1], &results[1], reterr) : PYR_OK;
+    if (options->tune != LOAD_GOAL_NONE) {
+        results[0].name = "original";
+        results[1].name = "tuned";
     }
     if (err == PYR_OK) {
+        err = write_files(&(struct load_report){.options = options}, results, count, reterr);
+    }
+    if (err == PYR_OK && count == 2) {
         saved_result_compare(&results[0], &results[1], stdout);
         session->status = report_regressions(options, &results[0], &results[1]);
     }

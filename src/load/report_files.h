@@ -31,5 +31,5 @@ MUST_CHECK enum pyr_err results_check_baseline(const struct load_report *report,
                                                int *ret_status,
                                                struct pyr_error *reterr);
 
-/** Compare the two results that --compare names. */
+/** Compare the two results in options->compared. If there is only one, just write its report. */
 MUST_CHECK enum pyr_err results_compare(struct cli_session *session, struct pyr_error *reterr);

@@ -18,3 +18,9 @@ MUST_CHECK enum pyr_err load_table(struct cli_session *session, struct pyr_error
 
 /** Run the crash demo: append in a child process, kill it, recover and verify. */
 MUST_CHECK enum pyr_err load_demo(struct cli_session *session, struct pyr_error *reterr);
+
+/** Search for a better node configuration, and write it to --output. */
+MUST_CHECK enum pyr_err load_tune(struct cli_session *session, struct pyr_error *reterr);
+
+/** Remove the temporary directory @dir if it exists. Print a message on failure. */
+void load_remove_tree(const char *dir);

@@ -272,6 +272,9 @@ static enum pyr_err cluster_reader_open(struct load_target *target,
     reader->lane =
         cluster_of(target)->lane_count + atomic_fetch_add(&cluster_of(target)->reader_count, 1);
     reader->is_following = place == PYR_READ_END;
+    if (reader->is_following && reader->cluster->options->tune) {
+        place = PYR_READ_FIRST; /* The topic is new, and the writers may have started. */
+    }
     enum pyr_err err = cluster_reader_seek(reader, place, reterr);
     if (err != PYR_OK) {
         free(reader);

@@ -131,7 +131,7 @@ static enum pyr_err ports_choose(struct dev_cluster *dev_cluster, struct pyr_err
         return err_set(reterr, PYR_ERR_BUSY, "some of the ports starting at %" PRId64 " are in use",
                        asked);
     }
-    bool are_free = ports_reserve(dev_cluster, PORT_CLIENTS);
+    bool are_free = asked == 0 && ports_reserve(dev_cluster, PORT_CLIENTS);
     struct prng prng = prng_of(io_random_seed(dev_cluster->io), 0);
     for (int tries = 0; tries < PORT_TRIES && !are_free; tries++) {
         int64_t further = (int64_t)prng_below(&prng, PORT_LAST - PORT_ANY);
@@ -228,10 +228,11 @@ static enum pyr_err node_prepare(struct dev_cluster *dev_cluster,
     if (!node_settings) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for the settings of a node");
     }
+    const char *const *defaults = dev_cluster->options.defaults;
     node->dev_cluster = dev_cluster;
     fill_settings(dev_cluster, index, node_settings);
     enum pyr_err err =
-        settings_load(&(struct settings_sources){.defaults = small,
+        settings_load(&(struct settings_sources){.defaults = defaults ? defaults : small,
                                                  .file = dev_cluster->options.file,
                                                  .assignments = node_settings->all,
                                                  .assignment_count = node_settings->count},

@@ -31,8 +31,9 @@ struct dev_cluster_options {
     const char *secure_dir;
     int64_t nodes; /* 1 to DEV_CLUSTER_NODES_MAX. */
     /* First of the ports that the nodes listen on. If 0, the ports start at PORT_CLIENTS when those
-     * are free, and otherwise a free range of ports is chosen. */
+     * are free, and otherwise a free range of ports is chosen. If -1, it is always chosen. */
     int64_t port;
+    const char *const *defaults;    /* As in settings_sources; NULL selects small limits. */
     const char *const *assignments; /* "key=value" overrides for all nodes. */
     size_t assignment_count;
     void *ctx; /* Passed to `failed`. */

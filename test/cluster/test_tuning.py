@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import re
+import signal
 import subprocess
 import tempfile
 import time
@@ -223,3 +224,50 @@ class Tuning(unittest.TestCase):
             self.succeed(cluster.type("produce", "--compression=auto", "t", lines=text))
             harness.wait_for(f"the producer's codec {number}", lambda number=number: codecs()[-1] == number, 30)
         self.assertIn(digits, self.succeed(cluster.type("consume", "t")))
+
+
+class Measured(unittest.TestCase):
+    """pyralog-load --tune, with a configuration in which consumers wait a second for the fsync timer."""
+
+    SLOW = """// A comment.
+    {"node": {"data_dir": "data"}, "log": {"audit_file": "%s/data/audit"}, "storage": {"shards": 1, "must_exist": true},
+     "replication": {"election_timeout_ms": 2000}, "topics": {"defaults": {"sync": "batch", "sync_interval_ms": 1000}}}"""
+
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory(prefix="pyralog-tuning-")
+        self.addCleanup(directory.cleanup)
+        self.dir = Path(directory.name)
+        (self.dir / "data").mkdir()
+        (self.dir / "slow.json").write_text(self.SLOW % self.dir)
+
+    def start(self, *words):
+        process = subprocess.Popen([os.path.abspath(f"{harness.program()}-load"), "--tune=latency", "--config=slow.json", *words],
+                                   cwd=self.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        self.addCleanup(process.kill)
+        return process
+
+    def finish(self, process, status, *files):
+        output = process.communicate(timeout=200)[0]
+        self.assertEqual(process.returncode, status, output)
+        self.assertEqual({path.name for path in self.dir.rglob("*")}, {"data", "slow.json", *files})
+        return output
+
+    def test_repair(self):
+        """--tune repairs a slow timer, and keeps the rest of the file"""
+        process = self.start("--mode=mixed", "--count=2", "--only=sync_interval", "--report=r.html", "--time-limit=1h")
+        self.assertIn("confirmed: ", self.finish(process, 0, "tuned.json", "r.html"))
+        self.assertIn((self.dir / "tuned.json").read_text(), [self.SLOW.replace("1000", ms) % self.dir for ms in ("1", "50")])
+        self.assertEqual(pyralog("config", "check", self.dir / "tuned.json").returncode, 0)
+        self.assertIn('"tuned"', (self.dir / "r.html").read_text())
+
+    def test_cleanup(self):
+        """--tune leaves nothing behind after Ctrl-C, the time limit or a refusal"""
+        process = self.start("--duration=1h", "--rate=1")
+        harness.wait_for("a temporary node", lambda: list(self.dir.glob("pyralog-tune-*/data/node1")))
+        process.send_signal(signal.SIGINT)
+        process.wait(timeout=200)
+        self.assertIn(process.returncode, (-signal.SIGINT, 1))  # 1 if the test runner ignores SIGINT.
+        self.finish(process, process.returncode)
+        self.assertIn("raise --time-limit", self.finish(self.start("--duration=1h", "--rate=1", "--time-limit=1s"), 1))
+        self.assertIn("is in the data directory", self.finish(self.start("--scratch=data"), 2))
+        self.assertIn("exists", self.finish(self.start("--output=slow.json"), 1))

@@ -7,4 +7,5 @@ test('load_unit', executable('test_load',
   'test_record.c',
   'test_sizes.c',
   'test_stats.c',
+  'test_tune_search.c',
   dependencies: [load_dep, case_dep]), protocol: 'tap', suite: 'unit')
