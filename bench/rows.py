@@ -27,7 +27,8 @@ comparison and a number. Without a name, it applies to the ratio if there is one
 microseconds.
 """
 from cluster.nodes import READ_RECORDS
-from common.programs import LOAD, TCP
+from common.programs import LOAD, SQL, TCP
+from tables.sql import QUERIES
 
 
 def entry(row, case, program, aim="", **more):
@@ -272,6 +273,7 @@ for clients in ("1 client", "64 clients"):
 LARGER = "four times the memory limit"
 ROWS += [entry("L17", f"{LARGER}, {figure}", "bench_kv", "ratio>=1", program_case=LARGER, figure=figure,
                peer=("peer_rocksdb_kv", LARGER, figure), against="RocksDB") for figure in ("YCSB A", "YCSB B", "YCSB C")]
+ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 
 
 def kafka(row, count, case, experiment, figure, aim, against="Kafka"):

@@ -67,7 +67,7 @@ typedef bool pyr_sql_progress_fn(void *ctx, uint64_t rows, uint64_t rows_estimat
 /* Session options. Initialize them with pyr_sql_options_init, then change what you need. */
 struct pyr_sql_options {
     enum pyr_level level;
-    uint64_t result_bytes_max; /* Memory limit for one result; at most 512 MiB. */
+    uint64_t result_bytes_max; /* For one result, and again for its hash joins; at most 512 MiB. */
     /* Memory for the result cache; 0 disables it. A cached result is returned only if no table or
      * topic that it was read from has a new version. PYR_LEVEL_LOCAL disables the cache. */
     uint64_t cache_bytes_max;
@@ -109,6 +109,7 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_add_table(struct pyr_sql *sql,
  * and actual rows and times, instead of its rows.
  *
  * PYR_ERR_INVALID: @text is malformed, names an unknown table or column, or modifies a table.
+ * PYR_ERR_CLOSED: on_progress canceled the search of a table for its fields.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
                                                     const char *text,

@@ -208,6 +208,55 @@ static bool find_path(struct bytes value, struct bytes path, struct cursor *ret_
     return is_found;
 }
 
+struct bytes kv_field_find(struct bytes value, struct bytes path, bool is_flat)
+{
+    if (value.count == 0) {
+        return (struct bytes){NULL, 0};
+    }
+    struct cursor cursor = {value.data, value.data + value.count};
+    if (!(is_flat ? enter_member(&cursor, path) : find_path(value, path, &cursor))) {
+        return (struct bytes){NULL, 0};
+    }
+    const uint8_t *first = cursor.at;
+    skip_value(&cursor);
+    return (struct bytes){cursor.at > first ? first : NULL, (size_t)(cursor.at - first)};
+}
+
+void kv_field_walk(struct bytes value,
+                   void (*visit)(void *ctx, const char *path, bool is_nested),
+                   void *ctx)
+{
+    struct cursor cursor = {value.data, value.data + value.count};
+    uint8_t path[1024];
+    size_t starts[16] = {0}; /* Where the name at each depth begins in `path`. */
+    size_t depth = skip_char(&cursor, '{');
+
+    while (depth > 0) {
+        (void)skip_char(&cursor, ',');
+        struct bytes key = skip_string(&cursor);
+        if (!key.data || !skip_char(&cursor, ':')) {
+            depth = skip_char(&cursor, '}') ? depth - 1 : 0;
+            continue;
+        }
+        size_t end = starts[depth - 1];
+        if (end + key.count + 4 > sizeof path) {
+            skip_value(&cursor);
+            continue;
+        }
+        for (struct cursor name = {key.data, key.data + key.count}; name.at < name.end;) {
+            end += decode_char(&name, path + end);
+        }
+        path[end] = '\0';
+        visit(ctx, (const char *)path, depth > 1);
+        if (depth < COUNT_OF(starts) && skip_char(&cursor, '{')) {
+            path[end] = '.';
+            starts[depth++] = end + 1;
+        } else {
+            skip_value(&cursor);
+        }
+    }
+}
+
 /* -- Text -- */
 
 /* Copy @count bytes to @out, escaping zero bytes. */

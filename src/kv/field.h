@@ -54,3 +54,13 @@ MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                               uint8_t *out,
                                               size_t *ret_bytes,
                                               struct pyr_error *reterr);
+
+/** Return the JSON text of the field at the dot-separated @path in @value; data is NULL if there
+ * is none. If @is_flat, @path is the name of one top-level member, even if it has dots. */
+struct bytes kv_field_find(struct bytes value, struct bytes path, bool is_flat);
+
+/** Call @visit with the dot-separated path of each field of the JSON object @value, except those in
+ * arrays, more than 16 levels deep, or with a path of about 1 KiB or more. */
+void kv_field_walk(struct bytes value,
+                   void (*visit)(void *ctx, const char *path, bool is_nested),
+                   void *ctx);

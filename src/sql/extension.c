@@ -14,6 +14,9 @@ SQLITE_EXTENSION_INIT1
 
 enum { SQLITE_VERSION_MIN = 3038000 }; /* The first with sqlite3_vtab_rhs_value. */
 
+/* SQLite does not tell an extension about unknown columns, so it cannot search for them later. */
+enum { SAMPLE_ROWS = 250000 };
+
 struct extension {
     struct sql_catalog catalog;
     char *addresses; /* The addresses or the profile; NULL until pyralog_connect succeeds. */
@@ -42,6 +45,7 @@ static enum pyr_err extension_connect(struct extension *extension,
             "already connected to %s; open another SQLite connection to use another cluster",
             extension->addresses);
     }
+    catalog->sample_rows = SAMPLE_ROWS;
     catalog->level = (enum pyr_level)index;
     if (extension->addresses) {
         return sql_catalog_refresh(catalog, reterr);

@@ -206,6 +206,10 @@ static int authorize(void *ctx,
 
     (void)database;
     (void)view;
+    if (action == SQLITE_PRAGMA && sqlite3_stricmp(first, "writable_schema") == 0 &&
+        sqlite3_stricmp(second, "RESET") == 0) {
+        return SQLITE_OK; /* It only reloads the schema; see prepare_query. */
+    }
     sql->saw_volatile |= action == SQLITE_PRAGMA;
     for (size_t index = 0; index < COUNT_OF(patterns); index++) {
         sql->saw_volatile |= sqlite3_strlike(patterns[index], function, 0) == 0;
@@ -345,18 +349,20 @@ static void explain_step(struct pyr_sql *sql, struct result *result, int depth, 
     long plan_id = found ? strtol(found + strlen(mark), &rest, 0) : 0;
     const char *method = found && strncmp(rest, ":~", 2) == 0 ? strchr(rest, ',') : NULL;
     int64_t numbers[4] = {method ? strtoll(rest + 2, NULL, 10) : -1, -1, -1, -1};
+    const char *join = "";
 
     for (size_t index = 0; method && index < sql->catalog.scan_count; index++) {
         const struct sql_scan *scan = &sql->catalog.scans[index];
         if (scan->plan_id == plan_id) {
+            join = scan->is_hashed ? ", then hash join" : "";
             numbers[1] = (int64_t)scan->starts;
             numbers[2] = (int64_t)scan->rows;
             numbers[3] = (int64_t)scan->duration_ns;
         }
     }
-    char *text =
-        method ? sqlite3_mprintf("%*s%.*s:%s", 2 * depth, "", (int)(found - step), step, method + 1)
-               : sqlite3_mprintf("%*s%s", 2 * depth, "", step);
+    char *text = method ? sqlite3_mprintf("%*s%.*s:%s%s", 2 * depth, "", (int)(found - step), step,
+                                          method + 1, join)
+                        : sqlite3_mprintf("%*s%s", 2 * depth, "", step);
     explain_row(result, text ? text : step, numbers);
     sqlite3_free(text);
 }
@@ -506,6 +512,57 @@ static const char *skip_keyword(const char *text, const char *word)
                : NULL;
 }
 
+/* If @message is SQLite's error for an unknown column, copy the name to @out and return it. */
+static const char *parse_unknown_column(const char *message, char *out, int bytes)
+{
+    static const char *const forms[][2] = {{"no such column: \"", "\" - should this be"},
+                                           {"no such column: ", NULL},
+                                           {"cannot join using column ", " - column not present"}};
+
+    for (size_t index = 0; index < COUNT_OF(forms); index++) {
+        if (strncmp(message, forms[index][0], strlen(forms[index][0])) == 0) {
+            const char *name = message + strlen(forms[index][0]);
+            const char *end = forms[index][1] ? strstr(name, forms[index][1]) : NULL;
+            return sqlite3_snprintf(bytes, out, "%.*s", end ? (int)(end - name) : bytes, name);
+        }
+    }
+    return NULL;
+}
+
+/* An unknown table may be newer than the catalog, and an unknown column may be a rare field. Reopen
+ * the statement's tables, which then search for the field, for as long as that finds something. */
+static enum pyr_err prepare_query(struct pyr_sql *sql,
+                                  const char *text,
+                                  sqlite3_stmt **ret_query,
+                                  const char **tail,
+                                  struct pyr_error *reterr)
+{
+    struct sql_catalog *catalog = &sql->catalog;
+    int status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, tail);
+    size_t searched_at = SIZE_MAX; /* The number of notes before the latest search. */
+    char name[1024];
+
+    for (bool is_first = true; status == SQLITE_ERROR && catalog->err == PYR_OK; is_first = false) {
+        const char *message = sqlite3_errmsg(catalog->db);
+        const char *wanted = parse_unknown_column(message, name, sizeof name);
+        if (wanted ? searched_at == catalog->note_count
+                   : !is_first || sqlite3_strglob("no such *", message) != 0) {
+            break;
+        }
+        searched_at = wanted ? catalog->note_count : searched_at;
+        TRY(sql_catalog_refresh(catalog, reterr));
+        /* Views remember the positions of their tables' columns. */
+        status = sqlite3_exec(catalog->db, "PRAGMA writable_schema = RESET", NULL, NULL, NULL);
+        if (status == SQLITE_OK) {
+            catalog->plan_count = 0;
+            catalog->wanted = wanted;
+            status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, tail);
+            catalog->wanted = NULL;
+        }
+    }
+    return status == SQLITE_OK ? PYR_OK : statement_error(sql, status, reterr);
+}
+
 static enum pyr_err compile(struct pyr_sql *sql,
                             const char *text,
                             sqlite3_stmt **ret_query,
@@ -517,17 +574,7 @@ static enum pyr_err compile(struct pyr_sql *sql,
 
     catalog->err = PYR_OK;
     catalog->plan_count = 0;
-    int status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
-    /* An unknown table or field may be newer than the catalog. */
-    if (status == SQLITE_ERROR && catalog->client &&
-        sqlite3_strglob("no such *", sqlite3_errmsg(catalog->db)) == 0) {
-        TRY(sql_catalog_refresh(catalog, reterr));
-        catalog->plan_count = 0;
-        status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, &tail);
-    }
-    if (status != SQLITE_OK) {
-        return statement_error(sql, status, reterr);
-    }
+    TRY(prepare_query(sql, text, ret_query, &tail, reterr));
     if (sqlite3_prepare_v2(catalog->db, tail, -1, &second, NULL) != SQLITE_OK || second) {
         (void)sqlite3_finalize(second);
         return err_set(reterr, PYR_ERR_INVALID, "expected one statement, but found more: %.60s",
@@ -649,6 +696,8 @@ enum pyr_err pyr_sql_open(struct pyr_client *client,
         pyr_sql_close(sql);
         return err;
     }
+    sql->catalog.options = &sql->options;
+    sql->catalog.join_bytes_max = sql->options.result_bytes_max;
     (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
     sqlite3_progress_handler(sql->catalog.db, PROGRESS_INSTRUCTIONS,
                              sql->options.on_progress ? report_progress : NULL, sql);

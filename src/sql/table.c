@@ -250,6 +250,7 @@ const struct sql_source sql_table_source = {
     .primary_key = "key",
     .state_bytes = sizeof(struct table_scan),
     .plan = table_plan,
+    .estimate = estimate_rows,
     .start = table_start,
     .next = table_next,
     .end = table_end,

@@ -4,7 +4,9 @@
  * that it had when the scan reached it.
  *
  * Producers choose timestamps, so a later record may be older. A lower bound on the time skips to
- * the first record that satisfies it, but an upper bound cannot end the scan.
+ * the first record that satisfies it. The time index knows only maximums, so an upper bound can end
+ * the scan only if the user has declared the topic's lateness: how much older a record can be than
+ * any before it in its partition. No match can follow a record that exceeds the bound by more.
  */
 #include <math.h>
 
@@ -33,6 +35,32 @@ struct topic_scan {
     struct pyr_batch batch;
     size_t next;
 };
+
+void sql_topic_set_lateness(sqlite3_context *context, int count, sqlite3_value **values)
+{
+    struct sql_catalog *catalog = sqlite3_user_data(context);
+    const char *topic = (const char *)sqlite3_value_text(values[0]);
+
+    if (count != 2 || !topic || strlen(topic) > UINT8_MAX ||
+        sqlite3_value_type(values[1]) != SQLITE_INTEGER) {
+        sqlite3_result_error(context, "usage: pyralog_max_lateness('TOPIC', MILLISECONDS)", -1);
+        return;
+    }
+    struct sql_note *note = sql_catalog_note(catalog, topic, "", true);
+    if (!note) {
+        sqlite3_result_error_nomem(context);
+        return;
+    }
+    note->lateness_ms = sqlite3_value_int64(values[1]);
+    catalog->generation++;
+    sqlite3_result_value(context, values[1]);
+}
+
+static int64_t find_lateness_ms(struct sql_vtab *vtab)
+{
+    const struct sql_note *note = sql_catalog_note(vtab->catalog, vtab->name, "", false);
+    return note ? note->lateness_ms : -1;
+}
 
 static void narrow(struct interval *interval, int64_t first, int64_t last)
 {
@@ -88,9 +116,33 @@ static enum pyr_err find_offsets(struct sql_vtab *vtab,
                                  time_ms > 0 ? CLIENT_POSITION_TIME : CLIENT_POSITION_START,
                                  time_ms, &first, reterr);
     }
+    int64_t lateness_ms = find_lateness_ms(vtab);
+    int64_t last_ms = bounds[TIMESTAMP].last;
+    if (err == PYR_OK && lateness_ms >= 0 && last_ms >= 0 && last_ms < INT64_MAX - lateness_ms) {
+        int64_t beyond = -1;
+        err = client_find_offset(client, partition, CLIENT_POSITION_TIME, last_ms + lateness_ms + 1,
+                                 &beyond, reterr);
+        end = beyond >= 0 && beyond < end ? beyond : end;
+    }
     *ret_offsets = (struct interval){first < 0 ? end : first, end - 1};
     narrow(ret_offsets, bounds[OFFSET].first, bounds[OFFSET].last);
     return err;
+}
+
+static double topic_estimate(struct sql_vtab *vtab, const struct sql_plan *plan)
+{
+    struct interval bounds[KEY];
+    double rows = 0;
+
+    read_bounds(vtab, plan, bounds);
+    for (int64_t number = bounds[PARTITION].first; number <= bounds[PARTITION].last; number++) {
+        struct interval offsets;
+        if (find_offsets(vtab, number, bounds, &offsets, NULL) != PYR_OK) {
+            break; /* The scan will report the error. */
+        }
+        rows += offsets.first <= offsets.last ? (double)(offsets.last - offsets.first + 1) : 0;
+    }
+    return rows;
 }
 
 static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
@@ -101,17 +153,11 @@ static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
     for (int column = 0; column < KEY; column++) {
         (void)sql_plan_add_column(&plan, info, column);
     }
-    for (int slot = SQL_LT; slot <= SQL_LE; slot++) {
+    for (int slot = SQL_LT; slot <= SQL_LE && find_lateness_ms(vtab) < 0; slot++) {
         plan.terms[TIMESTAMP * SQL_COMPARISONS + slot] = NULL;
     }
     read_bounds(vtab, &plan, bounds);
-    for (int64_t number = bounds[PARTITION].first; number <= bounds[PARTITION].last; number++) {
-        struct interval offsets;
-        if (find_offsets(vtab, number, bounds, &offsets, NULL) != PYR_OK) {
-            break; /* The scan will report the error. */
-        }
-        plan.rows += offsets.first <= offsets.last ? (double)(offsets.last - offsets.first + 1) : 0;
-    }
+    plan.rows = topic_estimate(vtab, &plan);
     for (int slot = 0; slot < SQL_LIMIT; slot++) { /* Guess for values that are not known yet. */
         bool is_equality = slot % SQL_COMPARISONS == SQL_EQ && slot != SQL_EQ;
         plan.rows /= !plan.terms[slot] || plan.values[slot] ? 1 : is_equality ? 1000 : 4;
@@ -238,6 +284,7 @@ const struct sql_source sql_topic_source = {
     .primary_key = "\"partition\", \"offset\"",
     .state_bytes = sizeof(struct topic_scan),
     .plan = topic_plan,
+    .estimate = topic_estimate,
     .start = topic_start,
     .next = topic_next,
     .end = topic_end,

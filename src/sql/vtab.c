@@ -8,10 +8,17 @@
 #include "base/strbuf.h"
 #include "client/api.h"
 #include "io/system.h"
+#include "kv/field.h"
 #include "sql/advisor.h"
 
 enum {
-    SAMPLE_ROWS = 100, /* The rows from which the fields are discovered. */
+    SAMPLE_ROWS = 100,
+    /* Discovery leaves space for top-level fields, and for the fields that queries name. */
+    NESTED_COLUMNS_MAX = 128,
+    SAMPLED_COLUMNS_MAX = 256,
+    NOTES_MAX = 4096,
+    PROGRESS_ROWS = 128,
+    JOIN_BYTES_DEFAULT = 256 << 20,
     LIMIT_MAX = 1 << 20,
     /* SQLite passes a plan to execution as one int. Its low bits say which slots are used, and
      * these are the positions of its other bits. */
@@ -31,6 +38,17 @@ enum pyr_err sql_no_memory(struct pyr_error *reterr)
 {
     (void)err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for an SQL statement");
     return PYR_ERR_NO_MEMORY;
+}
+
+enum pyr_err sql_report_progress(struct sql_catalog *catalog,
+                                 uint64_t rows,
+                                 uint64_t rows_estimated,
+                                 struct pyr_error *reterr)
+{
+    const struct pyr_sql_options *options = catalog->options;
+    bool continues = rows % PROGRESS_ROWS != 1 || !options || !options->on_progress ||
+                     options->on_progress(options->ctx, rows, rows_estimated);
+    return continues ? PYR_OK : err_set(reterr, PYR_ERR_CLOSED, "interrupted");
 }
 
 /* Pass @error to SQLite through @message, and return the status for the callback. */
@@ -111,6 +129,7 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     cursor->vtab = vtab;
     cursor->state = cursor + 1;
     vtab->cursor_count++;
+    vtab->opened = cursor;
     *ret_cursor = &cursor->base;
     return SQLITE_OK;
 }
@@ -118,29 +137,31 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
 static int cursor_close(sqlite3_vtab_cursor *base)
 {
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
+    struct sql_cursor *successor = cursor->vtab->opened;
+
+    if (successor && successor != cursor) { /* A subquery moves on to its next outer row. */
+        successor->joins = cursor->joins;
+        cursor->joins = NULL;
+    }
+    cursor->vtab->opened = NULL;
+    sql_join_free(cursor);
     cursor->vtab->source->end(cursor);
     cursor->vtab->cursor_count--;
     sqlite3_free(cursor);
     return SQLITE_OK;
 }
 
-static int cursor_step(struct sql_cursor *cursor, bool is_first)
+enum pyr_err sql_cursor_read(struct sql_cursor *cursor, bool is_first, struct pyr_error *reterr)
 {
     struct sql_vtab *vtab = cursor->vtab;
     uint64_t start_ns = vtab->catalog->is_timed ? kernel_now_mono_ns(NULL) : 0;
-    struct pyr_error error;
 
-    cursor->is_end = false;
-    enum pyr_err err = PYR_OK;
+    cursor->is_end = cursor->is_json = false;
     if (is_first) {
-        err = vtab->source->start(cursor, &error);
+        TRY(vtab->source->start(cursor, reterr));
     }
-    if (err == PYR_OK && !cursor->is_end) {
-        err = vtab->source->next(cursor, &error);
-    }
-    if (err != PYR_OK) {
-        err_wrap(&error, "cannot read '%s'", vtab->name);
-        return report(vtab->catalog, &error, &vtab->base.zErrMsg);
+    if (!cursor->is_end) {
+        TRY(vtab->source->next(cursor, reterr));
     }
     if (cursor->scan) {
         cursor->scan->starts += is_first;
@@ -148,7 +169,26 @@ static int cursor_step(struct sql_cursor *cursor, bool is_first)
         cursor->scan->duration_ns += start_ns ? kernel_now_mono_ns(NULL) - start_ns : 0;
         sql_advisor_sample(cursor);
     }
-    return SQLITE_OK;
+    return PYR_OK;
+}
+
+static int report_read(struct sql_vtab *vtab, struct pyr_error *error)
+{
+    err_wrap(error, "cannot read '%s'", vtab->name);
+    return report(vtab->catalog, error, &vtab->base.zErrMsg);
+}
+
+static int cursor_step(struct sql_cursor *cursor, bool is_first)
+{
+    struct pyr_error error;
+
+    if (cursor->join->is_probing) {
+        sql_join_next(cursor);
+        return SQLITE_OK;
+    }
+    cursor->join->cost++;
+    return sql_cursor_read(cursor, is_first, &error) == PYR_OK ? SQLITE_OK
+                                                               : report_read(cursor->vtab, &error);
 }
 
 static struct sql_scan *find_scan(struct sql_catalog *catalog, int plan_id, const char *description)
@@ -191,8 +231,10 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
 {
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
     struct sql_plan *plan = &cursor->plan;
+    struct pyr_error error;
     bool has_null = false;
 
+    cursor->vtab->opened = NULL;
     *plan = (struct sql_plan){.column = plan_id >> ID_COLUMN & 15,
                               .is_backward = plan_id >> ID_BACKWARD & 1,
                               .is_keys_only = plan_id >> ID_KEYS_ONLY & 1};
@@ -200,8 +242,10 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
     for (int slot = 0, used = 0; slot < SQL_SLOTS && used < count; slot++) {
         if (plan_id >> slot & 1) {
             plan->values[slot] = values[used++];
-            has_null = has_null || sqlite3_value_type(plan->values[slot]) == SQLITE_NULL;
         }
+    }
+    for (int index = 0; index < count; index++) {
+        has_null = has_null || sqlite3_value_type(values[index]) == SQLITE_NULL;
     }
     for (int slot = SQL_LIMIT; slot < SQL_SLOTS && plan->values[slot]; slot++) {
         uint64_t rows = (uint64_t)sqlite3_value_int64(plan->values[slot]);
@@ -213,6 +257,9 @@ static int cursor_filter(sqlite3_vtab_cursor *base,
                          description + strcspn(description, ",") + 1);
     }
     record_version(&cursor->vtab->catalog->versions, cursor->vtab);
+    if (!has_null && sql_join_start(cursor, description, values, &error) != PYR_OK) {
+        return report_read(cursor->vtab, &error);
+    }
     cursor->is_end = has_null; /* A comparison with NULL matches no row. */
     return has_null ? SQLITE_OK : cursor_step(cursor, true);
 }
@@ -235,26 +282,106 @@ static int bind_value(sqlite3_stmt *statement, struct bytes value)
                                SQLITE_UTF8);
 }
 
-static int read_field(struct sql_cursor *cursor,
-                      sqlite3_context *context,
-                      const struct sql_column *column)
+/* Returns SQLITE_ERROR if the value of the current row is neither NULL nor JSON. */
+static int validate_json(struct sql_cursor *cursor)
 {
-    struct sql_vtab *vtab = cursor->vtab;
-    sqlite3_stmt *statement = vtab->catalog->json_field;
+    sqlite3_stmt *statement = cursor->vtab->catalog->json_valid;
+
+    if (cursor->is_json || !cursor->value.data) {
+        return SQLITE_OK;
+    }
+    (void)bind_value(statement, cursor->value);
+    cursor->is_json = sqlite3_step(statement) == SQLITE_ROW && sqlite3_column_int(statement, 0);
+    int status = sqlite3_reset(statement);
+    return status == SQLITE_OK && !cursor->is_json ? SQLITE_ERROR : status;
+}
+
+/* Return the JSON text of @column in @value. Its data is NULL if the field is missing. */
+static struct bytes find_field(struct bytes value, const struct sql_column *column)
+{
+    struct bytes json = kv_field_find(value, bytes_of_text(column->name), false);
+
+    if (!json.data && !column->index && strchr(column->name, '.')) {
+        return kv_field_find(value, bytes_of_text(column->name), true);
+    }
     /* An index holds only fields of its type. The column must agree, or else the result of a query
      * would depend on its plan. */
-    const char *types = !column->index                             ? NULL
-                        : column->index->kind == PYR_KV_INDEX_TEXT ? "text"
-                                                                   : "integer real";
-    (void)bind_value(statement, cursor->value);
-    (void)sqlite3_bind_text(statement, 2, column->path, -1, SQLITE_STATIC);
-    (void)sqlite3_bind_text(statement, 3, types, -1, SQLITE_STATIC);
-    if (sqlite3_step(statement) == SQLITE_ROW) {
-        sqlite3_result_value(context, sqlite3_column_value(statement, 0));
+    if (json.data && column->index &&
+        !strchr(column->index->kind == PYR_KV_INDEX_TEXT ? "\"" : "-0123456789", json.data[0])) {
+        return (struct bytes){NULL, 0};
     }
-    int status = sqlite3_reset(statement);
+    return json;
+}
+
+sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
+{
+    const struct sql_vtab *vtab = cursor->vtab;
+    sqlite3_stmt *statement = vtab->catalog->json_field;
+
+    (void)sqlite3_reset(statement);
+    (void)sqlite3_bind_int(statement, 2, vtab->columns[column].is_field);
+    if (vtab->columns[column].is_field) {
+        (void)bind_value(statement, find_field(cursor->value, &vtab->columns[column]));
+    } else if (column == vtab->source->key_column) {
+        (void)bind_value(statement, cursor->key);
+    } else {
+        (void)sqlite3_bind_int64(statement, 1, cursor->integers[column]);
+    }
+    return sqlite3_step(statement) == SQLITE_ROW ? sqlite3_column_value(statement, 0) : NULL;
+}
+
+/* Convert the valid @json if it is a short unsigned number with at most two decimals. With more,
+ * SQLite's own conversion could round differently. */
+static bool convert_number(sqlite3_context *context, struct bytes json)
+{
+    int64_t digits = 0;
+    int64_t scale = 0;
+
+    for (size_t index = 0; index < json.count; index++) {
+        uint8_t ch = json.data[index];
+        if (index == 15 || scale == 100 || (ch != '.' && (ch < '0' || ch > '9'))) {
+            return false;
+        }
+        digits = ch == '.' ? digits : 10 * digits + (ch - '0');
+        scale = ch == '.' ? 1 : 10 * scale;
+    }
+    if (scale > 0) {
+        sqlite3_result_double(context, (double)digits / (double)scale);
+    } else {
+        sqlite3_result_int64(context, digits);
+    }
+    return true;
+}
+
+/* Convert a field of a valid value. Short numbers and plain strings need no parser. */
+static int convert_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
+{
+    struct bytes json = find_field(cursor->value, &cursor->vtab->columns[column]);
+
+    if (!json.data || convert_number(context, json)) {
+        return SQLITE_OK;
+    }
+    if (json.count >= 2 && json.data[json.count - 1] == '"' &&
+        !memchr(json.data, '\\', json.count)) {
+        sqlite3_result_text64(context, (const char *)json.data + 1, json.count - 2, sql_copy,
+                              SQLITE_UTF8);
+    } else {
+        sqlite3_value *value = sql_cursor_value(cursor, column);
+        if (!value) {
+            return SQLITE_NOMEM;
+        }
+        sqlite3_result_value(context, value);
+    }
+    return SQLITE_OK;
+}
+
+static int read_field(struct sql_cursor *cursor, sqlite3_context *context, int column)
+{
+    struct sql_vtab *vtab = cursor->vtab;
+    int status = validate_json(cursor);
+
     if (status != SQLITE_ERROR) {
-        return status;
+        return status == SQLITE_OK ? convert_field(cursor, context, column) : status;
     }
     char buffer[128];
     struct pyr_error error;
@@ -270,7 +397,7 @@ static int read_field(struct sql_cursor *cursor,
     (void)err_set(&error, PYR_ERR_INVALID,
                   "cannot read the field '%s' in '%s': the value at %s is malformed JSON; "
                   "skip such rows with WHERE json_valid(value)",
-                  column->name, vtab->name, buffer);
+                  vtab->columns[column].name, vtab->name, buffer);
     return report(vtab->catalog, &error, &vtab->base.zErrMsg);
 }
 
@@ -280,8 +407,8 @@ static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, in
     int key_column = cursor->vtab->source->key_column;
     struct bytes bytes = column == key_column ? cursor->key : cursor->value;
 
-    if (cursor->vtab->columns[column].path) {
-        return read_field(cursor, context, &cursor->vtab->columns[column]);
+    if (cursor->vtab->columns[column].is_field) {
+        return read_field(cursor, context, column);
     }
     if (column != key_column && column != key_column + 1) {
         sqlite3_result_int64(context, cursor->integers[column]);
@@ -304,49 +431,78 @@ static bool add_field(struct sql_vtab *vtab, const char *field, const struct pyr
     struct sql_column *column = vtab->columns;
     for (; column < vtab->columns + vtab->column_count; column++) {
         if (sqlite3_stricmp(column->name, field) == 0) {
-            return column->path && strcmp(column->name, field) == 0;
+            return column->is_field && strcmp(column->name, field) == 0;
         }
     }
-    if (vtab->column_count == SQL_COLUMNS_MAX || !field[0] || strchr(field, '"')) {
+    if (vtab->column_count == SQL_COLUMNS_MAX || !field[0]) {
         return false;
     }
-    sqlite3_str *path = sqlite3_str_new(NULL);
-    sqlite3_str_appendall(path, "$");
-    for (const char *at = field; *at; at += *at == '.') {
-        size_t bytes = strcspn(at, ".");
-        sqlite3_str_appendf(path, ".\"%.*s\"", (int)bytes, at);
-        at += bytes;
-    }
-    *column = (struct sql_column){sqlite3_mprintf("%s", field), sqlite3_str_finish(path), index};
-    if (!column->name || !column->path) {
-        sqlite3_free(column->name);
-        sqlite3_free(column->path);
-        return false;
-    }
-    vtab->column_count++;
-    return true;
+    *column =
+        (struct sql_column){.name = sqlite3_mprintf("%s", field), .is_field = true, .index = index};
+    vtab->column_count += column->name != NULL;
+    return column->name != NULL;
 }
 
-static void add_fields_of(struct sql_vtab *vtab, struct bytes value)
+static void visit_sampled(void *ctx, const char *field, bool is_nested)
 {
-    sqlite3_stmt *names = vtab->catalog->json_names;
+    struct sql_vtab *vtab = ctx;
+    int count = vtab->column_count;
 
-    (void)bind_value(names, value);
-    while (sqlite3_step(names) == SQLITE_ROW) {
-        bool is_member = sqlite3_column_type(names, 0) == SQLITE_TEXT;
-        const char *name = (const char *)sqlite3_column_text(names, 0);
-        /* A JSON path in SQLite does not match a name that is written with escapes. */
-        if (!is_member || !name || strchr(name, '.') ||
-            !memmem(value.data, value.count, name, strlen(name)) || !add_field(vtab, name, NULL)) {
-            vtab->shows_value = true;
-        }
-    }
-    if (sqlite3_reset(names) != SQLITE_OK) {
-        vtab->shows_value = vtab->hides_fields = true;
+    if (count >= (is_nested ? NESTED_COLUMNS_MAX : SAMPLED_COLUMNS_MAX) ||
+        !add_field(vtab, field, NULL)) {
+        vtab->shows_value |= !is_nested;
+    } else if (vtab->column_count > count) {
+        vtab->columns[count].is_hidden = is_nested;
     }
 }
 
-/* Add a column for each top-level field in the first rows. */
+/* Take a note if @field may be the wanted column. SQLite reports both t.a and "t.a" as t.a, so a
+ * suffix matches too. If that is the wrong field, the next search goes past it. */
+static void visit_searched(void *ctx, const char *field, bool is_nested)
+{
+    struct sql_vtab *vtab = ctx;
+    struct sql_catalog *catalog = vtab->catalog;
+    size_t count = catalog->note_count;
+
+    (void)is_nested;
+    for (const char *name = catalog->wanted; *name; name += *name == '.') {
+        if (sqlite3_stricmp(name, field) == 0) {
+            (void)sql_catalog_note(catalog, vtab->name, field, true);
+            vtab->has_wanted |= name == catalog->wanted || catalog->note_count > count;
+        }
+        name += strcspn(name, ".");
+    }
+}
+
+/* Read the sample, and then as many rows as it takes to find the wanted column. */
+static enum pyr_err scan_fields(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct sql_vtab *vtab = cursor->vtab;
+    struct sql_catalog *catalog = vtab->catalog;
+    uint64_t total = catalog->wanted ? (uint64_t)vtab->source->estimate(vtab, &cursor->plan)
+                                     : catalog->sample_rows;
+
+    vtab->has_wanted = !catalog->wanted;
+    cursor->limit = catalog->wanted ? 0 : total;
+    for (uint64_t row = 1; row <= catalog->sample_rows || !vtab->has_wanted; row++) {
+        TRY(sql_report_progress(catalog, row, total, reterr));
+        TRY(sql_cursor_read(cursor, row == 1, reterr));
+        if (cursor->is_end) {
+            break;
+        }
+        if (cursor->value.data && row <= catalog->sample_rows) {
+            vtab->hides_fields |= validate_json(cursor) != SQLITE_OK;
+            vtab->shows_value |= !cursor->is_json || cursor->value.data[0] != '{';
+            kv_field_walk(cursor->value, visit_sampled, vtab);
+        }
+        if (cursor->value.data && !vtab->has_wanted) {
+            kv_field_walk(cursor->value, visit_searched, vtab);
+        }
+    }
+    return PYR_OK;
+}
+
+/* Add a column for each field in the first rows, and for each that a search has found. */
 static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *reterr)
 {
     sqlite3_vtab_cursor *base = NULL;
@@ -357,17 +513,15 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *ret
         return sql_no_memory(reterr);
     }
     struct sql_cursor *cursor = container_of(base, struct sql_cursor, base);
-    cursor->limit = SAMPLE_ROWS;
-    enum pyr_err err = vtab->source->start(cursor, reterr);
-    for (int row = 0; row < SAMPLE_ROWS && err == PYR_OK && !cursor->is_end; row++) {
-        err = vtab->source->next(cursor, reterr);
-        if (err == PYR_OK && !cursor->is_end) {
-            add_fields_of(vtab, cursor->value);
+    enum pyr_err err = scan_fields(cursor, reterr);
+    for (const struct sql_note *note = vtab->catalog->notes; note; note = note->next) {
+        if (strcmp(note->table, vtab->name) == 0) {
+            (void)add_field(vtab, note->field, NULL);
         }
     }
     (void)cursor_close(&cursor->base);
     /* An embedded table that is not ordered cannot be scanned, but has lookups by key. */
-    vtab->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].path;
+    vtab->shows_value |= err != PYR_OK || !vtab->columns[vtab->column_count - 1].is_field;
     return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err;
 }
 
@@ -381,8 +535,10 @@ static enum pyr_err declare_columns(struct sql_vtab *vtab, struct pyr_error *ret
         /* The type BLOB means that SQLite never converts the values. */
         const struct sql_column *column = &vtab->columns[index];
         int after_key = index - vtab->source->key_column;
-        const char *type = column->path || after_key == 1 ? "BLOB" : after_key ? "INTEGER" : "TEXT";
-        bool is_hidden = column->path     ? vtab->hides_fields
+        const char *type = column->is_field || after_key == 1 ? "BLOB"
+                           : after_key                        ? "INTEGER"
+                                                              : "TEXT";
+        bool is_hidden = column->is_field ? vtab->hides_fields || column->is_hidden
                          : after_key == 1 ? !vtab->shows_value
                                           : after_key > 1;
         sqlite3_str_appendf(schema, "\"%w\" %s%s, ", column->name, type,
@@ -409,9 +565,8 @@ static int vtab_disconnect(sqlite3_vtab *base)
         client_topic_close(vtab->catalog->client->client, vtab->topic);
     }
     for (int index = 0; index < vtab->column_count; index++) {
-        if (vtab->columns[index].path) {
+        if (vtab->columns[index].is_field) {
             sqlite3_free(vtab->columns[index].name);
-            sqlite3_free(vtab->columns[index].path);
         }
     }
     sqlite3_free(vtab->name);
@@ -592,6 +747,10 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
     sqlite3_str_appendf(text, "%s%s%s", plan.is_backward ? ", backward" : "",
                         plan.is_keys_only ? ", keys only" : "",
                         plan.terms[SQL_LIMIT] ? ", limit" : "");
+    struct sql_join_plan join = {.count = 0};
+    sql_join_plan(&plan, info, vtab->source->key_column, &join);
+    sqlite3_str_appendchar(text, 1, '\0');
+    sqlite3_str_append(text, (const char *)&join, sizeof join);
     info->idxStr = sqlite3_str_finish(text);
     info->needToFreeIdxStr = true;
     sql_advisor_plan(vtab, info);
@@ -599,6 +758,32 @@ static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
 }
 
 /* -- The catalog -- */
+
+struct sql_note *sql_catalog_note(struct sql_catalog *catalog,
+                                  const char *table,
+                                  const char *field,
+                                  bool creates)
+{
+    struct sql_note **link = &catalog->notes;
+    size_t table_bytes = strlen(table) + 1;
+    size_t field_bytes = strlen(field) + 1;
+
+    while (*link && (strcmp((*link)->table, table) != 0 || strcmp((*link)->field, field) != 0)) {
+        link = &(*link)->next;
+    }
+    if (*link || !creates || catalog->note_count == NOTES_MAX) {
+        return *link;
+    }
+    *link = sqlite3_malloc64(sizeof **link + table_bytes + field_bytes);
+    if (*link) {
+        char *texts = (char *)(*link + 1);
+        **link = (struct sql_note){.table = memcpy(texts, table, table_bytes),
+                                   .field = memcpy(texts + table_bytes, field, field_bytes),
+                                   .lateness_ms = -1};
+        catalog->note_count++;
+    }
+    return *link;
+}
 
 enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
                              const char *name,
@@ -622,6 +807,10 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
     if (!registration) {
         return sql_no_memory(reterr);
     }
+    struct sql_note *note = kv ? sql_catalog_note(catalog, name, "", true) : NULL;
+    if (note) {
+        note->kv = kv;
+    }
     *registration = (struct registration){catalog, kv};
     catalog->generation++;
     int status = sqlite3_create_module_v2(catalog->db, name, &module, registration, sqlite3_free);
@@ -631,6 +820,15 @@ enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
 enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr)
 {
     struct pyr_cluster *cluster = NULL;
+
+    for (const struct sql_note *note = catalog->notes; note; note = note->next) {
+        if (note->kv) {
+            TRY(sql_catalog_add(catalog, note->table, note->kv, reterr));
+        }
+    }
+    if (!catalog->client) {
+        return PYR_OK;
+    }
     enum pyr_err err = pyr_cluster_read(catalog->client, NULL, &cluster, reterr);
 
     for (size_t index = 0; err == PYR_OK && index < cluster->topic_count; index++) {
@@ -648,23 +846,34 @@ enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *
 
 enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct pyr_error *reterr)
 {
-    static const char field[] =
-        "SELECT json_extract(?1, ?2) WHERE ?3 IS NULL OR instr(?3, json_type(?1, ?2))";
-    static const char names[] = "SELECT key FROM json_each(?1)";
+    static const char field[] = "SELECT iif(?2, json_extract(?1, '$'), ?1)";
+    static const char valid[] = "SELECT json_valid(?1)";
 
     catalog->db = db;
-    if (sqlite3_open(":memory:", &catalog->json_db) != SQLITE_OK ||
+    catalog->sample_rows = SAMPLE_ROWS;
+    catalog->join_bytes_max = JOIN_BYTES_DEFAULT;
+    /* By default, SQLite takes an unknown name in double quotes for a string. */
+    (void)sqlite3_db_config(db, SQLITE_DBCONFIG_DQS_DML, 0, NULL);
+    if (sqlite3_open_v2(":memory:", &catalog->json_db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX,
+                        NULL) != SQLITE_OK ||
         sqlite3_prepare_v2(catalog->json_db, field, -1, &catalog->json_field, NULL) != SQLITE_OK ||
-        sqlite3_prepare_v2(catalog->json_db, names, -1, &catalog->json_names, NULL) != SQLITE_OK) {
+        sqlite3_prepare_v2(catalog->json_db, valid, -1, &catalog->json_valid, NULL) != SQLITE_OK) {
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
                        sqlite3_errmsg(catalog->json_db));
     }
-    return PYR_OK;
+    int status =
+        sqlite3_create_function(db, "pyralog_max_lateness", 2, SQLITE_UTF8 | SQLITE_DIRECTONLY,
+                                catalog, sql_topic_set_lateness, NULL, NULL);
+    return status == SQLITE_OK ? PYR_OK : sql_no_memory(reterr);
 }
 
 void sql_catalog_deinit(struct sql_catalog *catalog)
 {
+    for (struct sql_note *next; catalog->notes; catalog->notes = next) {
+        next = catalog->notes->next;
+        sqlite3_free(catalog->notes);
+    }
     (void)sqlite3_finalize(catalog->json_field);
-    (void)sqlite3_finalize(catalog->json_names);
+    (void)sqlite3_finalize(catalog->json_valid);
     (void)sqlite3_close(catalog->json_db);
 }

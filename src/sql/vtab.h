@@ -27,7 +27,8 @@ SQLITE_EXTENSION_INIT3
 static const sqlite3_destructor_type sql_copy = SQLITE_TRANSIENT;
 
 enum {
-    SQL_COLUMNS_MAX = 128,
+    SQL_COLUMNS_MAX = 512,
+    SQL_JOIN_COLUMNS_MAX = 4,
     SQL_SCANS_MAX = 64,         /* EXPLAIN measures this many scans of a statement. */
     SQL_VERSIONS_MAX = 16,      /* A result that depends on more tables is not cached. */
     SQL_BOUND_BYTES_MAX = 1000, /* Less than the length at which an index truncates a text. */
@@ -63,10 +64,47 @@ struct sql_plan {
     double cost;
 };
 
+/* The equalities of a plan whose values may differ from scan to scan. SQLite passes this struct to
+ * execution behind the NUL byte of the plan's description. */
+struct sql_join_plan {
+    int count;
+    int columns[SQL_JOIN_COLUMNS_MAX];
+    int arguments[SQL_JOIN_COLUMNS_MAX]; /* The positions of their values in xFilter. */
+    uint32_t literal_slots;              /* A bit for each slot whose value never changes. */
+    bool is_sorted;
+};
+
+/* The repeated scans of one plan (join.c). A cursor has one for each branch of an OR. */
+struct sql_join {
+    struct sql_join *next;
+    const char *description; /* Its address identifies the plan. */
+    struct sql_join_plan plan;
+    uint64_t cost; /* Of the scans so far, in rows. */
+    uint64_t rows_estimated;
+    bool was_tried;
+    size_t bytes;
+    size_t row_count;
+    struct sql_join_row *newest;
+    struct sql_join_row **buckets; /* NULL unless the hash table is complete. */
+    bool is_probing; /* The current scan reads the rows with `hash` from the hash table. */
+    uint32_t hash;
+    struct sql_join_row *current;
+};
+
+/* A fact about a table or topic that must survive when its virtual table is reopened. */
+struct sql_note {
+    struct sql_note *next;
+    char *table;
+    char *field;         /* A field that a search found, or "" for the members below. */
+    struct pyr_kv *kv;   /* The table, if the application supplied it. */
+    int64_t lateness_ms; /* See topic.c. Negative if unknown. */
+};
+
 /* The measurements of one scan in a query plan. */
 struct sql_scan {
     char step[256]; /* The table and the method, without any value. */
     int plan_id;
+    bool is_hashed; /* Later scans used a hash table, and are not counted below. */
     uint64_t starts;
     uint64_t rows;
     uint64_t rows_estimated;
@@ -88,7 +126,14 @@ struct sql_catalog {
     enum pyr_level level;
     sqlite3 *json_db; /* A private connection that parses JSON. */
     sqlite3_stmt *json_field;
-    sqlite3_stmt *json_names;
+    sqlite3_stmt *json_valid;
+    uint64_t sample_rows; /* The number of rows from which fields are discovered. */
+    const char *wanted;   /* An unknown column to search all rows for, or NULL. */
+    struct sql_note *notes;
+    size_t note_count;
+    uint64_t join_bytes; /* The memory of all hash joins. */
+    uint64_t join_bytes_max;
+    const struct pyr_sql_options *options; /* NULL in the extension. */
     uint64_t generation; /* Incremented when a virtual table is closed or replaced. */
     /* The remaining fields describe the current statement. The extension does not use them. */
     enum pyr_err err;   /* The code of the latest error in a virtual table. */
@@ -102,7 +147,8 @@ struct sql_catalog {
 
 struct sql_column {
     char *name;
-    char *path;                       /* The JSON path of a field; NULL for a built-in column. */
+    bool is_field;                    /* False for a built-in column. */
+    bool is_hidden;                   /* `SELECT *` leaves the field out. */
     const struct pyr_kv_index *index; /* The secondary index on the field, or NULL. */
 };
 
@@ -116,6 +162,8 @@ struct sql_vtab {
     uint32_t definition_crc;    /* Covers the topic's ID and its indexes. */
     bool is_compacted;
     int cursor_count;
+    struct sql_cursor *opened; /* The newest cursor, until any cursor starts or closes. */
+    bool has_wanted;           /* The search for sql_catalog.wanted has succeeded. */
     bool shows_value;  /* `SELECT *` includes the value, because the fields do not cover it. */
     bool hides_fields; /* `SELECT *` leaves out the fields, because some values are not JSON. */
     int column_count;
@@ -128,8 +176,11 @@ struct sql_cursor {
     struct sql_plan plan;
     uint64_t limit; /* The number of rows that the query is expected to need; 0 if unknown. */
     struct sql_scan *scan; /* May be NULL. */
+    struct sql_join *joins;
+    struct sql_join *join; /* The element of `joins` for the current plan. */
     /* The current row. `integers` is indexed by column. */
     bool is_end;
+    bool is_json; /* The value has been validated. */
     struct bytes key;
     struct bytes value;
     int64_t integers[3];
@@ -146,6 +197,8 @@ struct sql_source {
     size_t state_bytes;
     /* Choose the cheapest plan for the constraints in @info. */
     struct sql_plan (*plan)(struct sql_vtab *vtab, sqlite3_index_info *info);
+    /* Estimate the number of rows that @plan reads. */
+    double (*estimate)(struct sql_vtab *vtab, const struct sql_plan *plan);
     /* Start the cursor's plan, whose values are valid only during this call. */
     enum pyr_err (*start)(struct sql_cursor *cursor, struct pyr_error *reterr);
     /* Move to the first or next row, or set is_end. */
@@ -175,7 +228,7 @@ MUST_CHECK enum pyr_err sql_catalog_add(struct sql_catalog *catalog,
                                         struct pyr_kv *kv,
                                         struct pyr_error *reterr);
 
-/** Register the cluster's tables and topics. Their columns are discovered at their next use. */
+/** Register all tables and topics again. Their columns are discovered at their next use. */
 MUST_CHECK enum pyr_err sql_catalog_refresh(struct sql_catalog *catalog, struct pyr_error *reterr);
 
 /** Check that @vtab's topic was not recreated and has the same indexes, and learn of new
@@ -184,6 +237,49 @@ MUST_CHECK enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *
 
 /** Put the usable comparisons on @column into the slots of @plan. Returns whether there are any. */
 bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int column);
+
+/** Return the note on @field of @table. If there is none, add it if @creates and it fits, and
+ * otherwise return NULL. */
+struct sql_note *sql_catalog_note(struct sql_catalog *catalog,
+                                  const char *table,
+                                  const char *field,
+                                  bool creates);
+
+/** Report a row that was read outside SQLite's loop. Returns PYR_ERR_CLOSED to cancel. */
+MUST_CHECK enum pyr_err sql_report_progress(struct sql_catalog *catalog,
+                                            uint64_t rows,
+                                            uint64_t rows_estimated,
+                                            struct pyr_error *reterr);
+
+/** Read the first or the next row of @cursor's plan from its source. */
+MUST_CHECK enum pyr_err sql_cursor_read(struct sql_cursor *cursor,
+                                        bool is_first,
+                                        struct pyr_error *reterr);
+
+/** Return @column, which is not `value`, of the current row, or NULL if it is malformed or memory
+ * runs out. The result is valid until the next call or row. */
+sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column);
+
+/** Fill the zeroed @join, and request its values in @info after those of @plan. */
+void sql_join_plan(struct sql_plan *plan,
+                   sqlite3_index_info *info,
+                   int key_column,
+                   struct sql_join_plan *join);
+
+/** Set cursor->join for the arguments of xFilter, and decide whether to probe a hash table. */
+MUST_CHECK enum pyr_err sql_join_start(struct sql_cursor *cursor,
+                                       const char *description,
+                                       sqlite3_value **values,
+                                       struct pyr_error *reterr);
+
+/** Move to the first or next row of a probe, or set is_end. */
+void sql_join_next(struct sql_cursor *cursor);
+
+/** Free the joins of @cursor. */
+void sql_join_free(struct sql_cursor *cursor);
+
+/** The SQL function pyralog_max_lateness(topic, milliseconds). Its user data is the catalog. */
+void sql_topic_set_lateness(sqlite3_context *context, int count, sqlite3_value **values);
 
 /** Return PYR_ERR_NO_MEMORY, with a message in @reterr. */
 enum pyr_err sql_no_memory(struct pyr_error *reterr);

@@ -39,6 +39,8 @@ CREATE TABLE users(key TEXT, value, note AS (value ->> 'note'),
 CREATE TABLE orders(key TEXT, value, total AS (value ->> 'total'),
     user AS (iif(json_type(value, '$.user') = 'text', value ->> 'user', NULL)));
 CREATE TABLE events(partition INTEGER, offset INTEGER, timestamp INTEGER, value, user AS (value ->> 'user'));
+CREATE TABLE sales(key TEXT, value, user AS (value ->> 'user'), shop AS (value ->> 'shop'), coupon AS (value ->> 'coupon'),
+    [gift.to.zip] AS (value ->> '$.gift.to.zip'));
 """
 
 
@@ -114,6 +116,11 @@ class Sql(unittest.TestCase):
         cls.fill("users", "--indexes=city:text,age:number,zip:number:home.zip",
                  {key: random_object(rng, city=TEXTS, age=NUMBERS, home=homes, note=TEXTS) for key in KEYS})
         cls.fill("orders", "--indexes=user:text", {f"u{number}": random_object(rng, user=KEYS, total=NUMBERS) for number in range(60)})
+        mixed = [*TEXTS[:8], *NUMBERS[:13], 12.0, -0.0, " 12", "1.2e1", 'a"\n', False]
+        rare = {"coupon": mixed, "gift": [{"to": {"zip": value}} for value in mixed]}
+        cls.fill("sales", "--indexes=shop:number", {"u5": "{}", "u7": "[]"} | {
+            f"s{number:03}": json.dumps({"user": KEYS[number % 100], "shop": number % 40}) if number < 200 else random_object(rng, **rare)
+            for number in range(300)})
         cls.ok("topic", "create", "--partitions=3", "events")
         with cls.cluster.connect(1) as client:
             for partition in (0, 2):
@@ -175,6 +182,46 @@ class Sql(unittest.TestCase):
         self.compare([f"SELECT count(*) AS n FROM {table} WHERE {column} {operator} {literal(value)}"
                       for table, columns in bounds.items() for column, values in columns.items()
                       for value in values for operator in ("<", "<=", "=", ">=", ">")], self.run_script)
+
+    def test_sparse_fields_and_joins(self):
+        """sql: rare, nested and mixed-type fields filter, group and join as in plain SQLite, also in the extension"""
+        queries = []
+        for field in '"coupon"', '"gift.to.zip"':
+            queries += [f"SELECT count(*) n FROM sales WHERE {field} {test}" for test in ("= 'Oslo'", "> 12", "IS NULL", "IN (1, '12')")]
+            queries += [f"SELECT quote({field}) q, count(*) n FROM sales GROUP BY 1 ORDER BY 1"]
+            for table, column in ("users", "key"), ("users", "age"), ("users", "note"), ("events", "offset"), ("sales", "coupon"):
+                match = f"a.{field} = b.{column}"
+                queries += [f"SELECT count(*) n FROM sales a CROSS JOIN {table} b ON {match}",
+                            f"SELECT count(*) n FROM {table} b LEFT JOIN sales a ON {match} AND a.key > 's210'",
+                            f"SELECT sum((SELECT count(*) FROM sales a WHERE {match} OR a.shop = b.{column})) n FROM {table} b"]
+        queries += ["SELECT (SELECT key FROM sales a WHERE a.user = b.key ORDER BY key DESC LIMIT 1) k, 1 n FROM users b ORDER BY key"]
+        self.compare(queries, self.run_script)
+        self.need_extension()
+        start = f".load {self.extension}\n.output /dev/null\nSELECT pyralog_connect('{self.address}');\n.output\n"
+        self.compare(queries, lambda script: self.sqlite3(start + script))
+        done = subprocess.run(["sqlite3"], input=start + 'SELECT "cupon" FROM sales;', capture_output=True, text=True, timeout=120, check=False)
+        self.assertIn("no such column", done.stderr)
+
+    def test_join_requests(self):
+        """sql: a large join reads its inner table a few times, and a small join only looks up its rows"""
+        for source, scans, rows in (("sales s CROSS JOIN users u ON u.key = s.user", 4, 430),
+                                    ("events e LEFT JOIN sales s ON s.shop = e.offset", 4, 400),
+                                    ("sales a JOIN sales b USING (user)", 4, 4 * 302),
+                                    ("users u WHERE EXISTS (SELECT 1 FROM sales s WHERE s.user = u.key)", 4, 440),
+                                    ("sales s LEFT JOIN events e ON e.user = s.user", 4, 302 + 3 * 80),
+                                    ("sales s JOIN users u ON u.key = s.user WHERE s.key = 's001'", 2, 2)):
+            steps = [json.loads(line) for line in self.ok("sql", "--json", f"EXPLAIN SELECT count(*) FROM {source}").splitlines()]
+            self.assertLessEqual(sum(step["scans"] or 0 for step in steps), scans, steps)
+            self.assertLessEqual(sum(step["rows"] for step in steps if step["scans"]), rows, steps)
+
+    def test_lateness(self):
+        """sql: with a declared lateness, an upper bound on the time ends the scan and still finds the late records"""
+        declare = "CREATE TEMP TABLE t AS SELECT pyralog_max_lateness('events', 60);"
+        self.compare([f"SELECT count(*) n FROM events WHERE timestamp {operator} {time_ms}" for time_ms in (*TIMES[:7], 0, 9999)
+                      for operator in ("<", "<=", "=")], lambda script: self.run_script(declare + script))
+        for start, rows in (declare, 10), ("", 80):
+            output = self.ok("sql", "--json", start + "EXPLAIN SELECT * FROM events WHERE timestamp <= 1030")
+            self.assertEqual(json.loads(output.splitlines()[0])["rows"], rows)
 
     def test_random_queries_in_sqlite3(self):
         """sql: so do random queries through the extension, in the sqlite3 shell"""

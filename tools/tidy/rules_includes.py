@@ -36,7 +36,7 @@ MAY_INCLUDE = {
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "wire", "security", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],
-    "sql": ["base", "wire", "io", "client"],
+    "sql": ["base", "wire", "io", "client", "kv"],
     "protocol": _TO_7,
     "protocol/http": ["base", "record", "wire", "io", "security", "transport", "client", "embed", "admin", "protocol"],
     "console": ["base", "protocol"],

@@ -2,8 +2,8 @@
 /*
  * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
  *
- * Covers sql/vtab.c and sql/table.c. test/cluster/test_sql.py compares random queries with plain
- * SQLite, and covers sql/topic.c, sql/extension.c and cli/data/sql.c.
+ * Covers sql/vtab.c, sql/join.c and sql/table.c. test/cluster/test_sql.py compares random
+ * queries with plain SQLite, and covers sql/topic.c, sql/extension.c and cli/data/sql.c.
  */
 #include <stdio.h>
 #include <string.h>
@@ -203,6 +203,49 @@ TEST(sql, caches_a_result_until_the_table_changes)
 static bool cancel_halfway(void *ctx, uint64_t rows, uint64_t rows_estimated)
 {
     return !*(bool *)ctx || rows <= rows_estimated / 2;
+}
+
+TEST(sql, searches_for_rare_fields)
+{
+    bool cancels = false;
+    struct fixture fixture;
+    fixture_open(&fixture, &(struct pyr_sql_options){.result_bytes_max = 2000,
+                                                     .on_progress = cancel_halfway,
+                                                     .ctx = &cancels});
+
+    put(&fixture, "v", "{\"coupon\":\"XMAS\",\"caf\\u00e9\":1,\"a.b\":2,\"tag\":3}");
+    put(&fixture, "w", "{\"e\":{},\"l\":[{\"listed\":1}],\"deep\":{\"age\":4 },\"last\":5}");
+    CHECK_TEXT(run(&fixture, "CREATE VIEW wide AS SELECT *, 7 AS seven FROM users"), "");
+    CHECK_TEXT(run(&fixture, "SELECT max(seven) FROM wide"), "7|");
+    CHECK_TEXT(run(&fixture, "SELECT key, u.café, [a.b] FROM users u WHERE \"coupon\" = 'XMAS'"),
+               "v|1|2|");
+    CHECK_TEXT(run(&fixture, "SELECT max(seven), max([deep.age]), max(LAST) FROM wide"), "7|4|5|");
+    CHECK_TEXT(run(&fixture, "SELECT a.key FROM users a JOIN users b USING (tag)"), "v|");
+    CHECK(strstr(run(&fixture, "SELECT \"listed\" FROM users"), "INVALID: no such column"));
+    cancels = true;
+    CHECK_TEXT(run(&fixture, "SELECT absent FROM users"),
+               "PYR_ERR_CLOSED: cannot open 'users': interrupted");
+    CHECK_TEXT(run(&fixture, "SELECT coupon FROM users WHERE key = 'v'"), "XMAS|");
+    fixture_close(&fixture);
+}
+
+TEST(sql, hashes_a_join_only_within_the_memory_limit)
+{
+    static const char query[] =
+        "EXPLAIN SELECT 1 FROM users a CROSS JOIN users b USING (home) WHERE a.key < 'u007'";
+    struct fixture fixture;
+    fixture_open(&fixture, &(struct pyr_sql_options){.result_bytes_max = 200000});
+
+    for (int round = 0; round < 3; round++) { /* The second needs the memory of the first. */
+        CHECK_INT(strstr(run(&fixture, query), "then hash join") != NULL, round < 2);
+        CHECK_INT(fixture.result.values[5 + 2].integer, round < 2 ? 2 : 8); /* Scans of b. */
+        CHECK(strstr(fixture.text, "execution|1000|"));
+        for (int number = 0; round == 1 && number < USERS; number++) {
+            (void)snprintf(fixture.text, sizeof fixture.text, "v%d", number);
+            put(&fixture, fixture.text, "{}");
+        }
+    }
+    fixture_close(&fixture);
 }
 
 TEST(sql, reports_errors_and_stays_usable)

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Adaptive hash joins. SQLite starts the inner scan of a join once per outer row, and builds no
+ * automatic index on a virtual table. A cursor therefore adds up what its scans have cost. Once
+ * that exceeds the cost of reading all candidate rows, it copies them into a hash table, which
+ * answers the remaining scans. Unlike a choice during planning, this needs no estimate of the
+ * number of outer rows.
+ *
+ * If the rows do not fit in the memory limit, the cursor goes on reading from its source.
+ */
+#include "base/checksum.h"
+#include "sql/vtab.h"
+
+/* The cost of starting a remote scan, in rows. It may take a request to each partition. */
+enum { START_COST = 8 * SQL_REQUEST_COST };
+
+struct sql_join_row {
+    struct sql_join_row *older; /* The row that was read before this one. */
+    struct sql_join_row *next;  /* In the bucket, which keeps the order of the scan. */
+    uint32_t hash;
+    struct bytes key;
+    struct bytes value;
+    int64_t integers[3];
+    bool is_json;
+    uint8_t data[];
+};
+
+void sql_join_plan(struct sql_plan *plan,
+                   sqlite3_index_info *info,
+                   int key_column,
+                   struct sql_join_plan *join)
+{
+    int arguments = 0;
+    bool is_lookup = false;
+
+    join->is_sorted = plan->is_sorted;
+    for (int slot = 0; slot < SQL_SLOTS; slot++) {
+        arguments += plan->terms[slot] != NULL;
+        join->literal_slots |= (uint32_t)(slot < SQL_LIMIT && plan->values[slot]) << slot;
+    }
+    for (int index = 0; index < info->nConstraint && join->count < SQL_JOIN_COLUMNS_MAX; index++) {
+        const struct sqlite3_index_constraint *constraint = &info->aConstraint[index];
+        int *argument = &info->aConstraintUsage[index].argvIndex;
+        sqlite3_value *literal = NULL;
+        /* Accepting an IN that the source cannot look up would turn one scan into several. */
+        if (!constraint->usable || constraint->op != SQLITE_INDEX_CONSTRAINT_EQ ||
+            constraint->iColumn == key_column + 1 ||
+            sqlite3_vtab_rhs_value(info, index, &literal) == SQLITE_OK ||
+            sqlite3_stricmp(sqlite3_vtab_collation(info, index), "BINARY") != 0 ||
+            (!*argument && sqlite3_vtab_in(info, index, -1))) {
+            continue;
+        }
+        is_lookup |= *argument != 0;
+        *argument = *argument ? *argument : ++arguments;
+        join->columns[join->count] = constraint->iColumn;
+        join->arguments[join->count++] = *argument - 1;
+    }
+    if (join->count > 0 && !is_lookup) {
+        /* SQLite has no notion of a one-time cost. A discount that shrinks with the size makes it
+         * choose this plan over a plain scan, and hash the smaller of two tables. */
+        info->estimatedCost -= plan->rows * __builtin_clzll((uint64_t)plan->rows | 1) / 64;
+        info->estimatedRows = info->estimatedRows / 100 + 1;
+    }
+}
+
+/* Add @value to @hash. A text such as '12' is hashed as a number, since SQLite may convert it for a
+ * comparison. Returns false if memory runs out. */
+static bool hash_value(sqlite3_value *value, uint32_t *hash)
+{
+    int type = value ? sqlite3_value_type(value) : SQLITE_NULL;
+    const uint8_t *text = type == SQLITE_TEXT ? sqlite3_value_text(value) : NULL;
+
+    if (text && text[0] <= '9') {
+        sqlite3_value *copy = sqlite3_value_dup(value);
+        if (!copy) {
+            return false;
+        }
+        type = sqlite3_value_numeric_type(copy);
+        sqlite3_value_free(copy);
+    }
+    if (type == SQLITE_INTEGER || type == SQLITE_FLOAT) {
+        double number = sqlite3_value_double(value) + 0.0; /* Turns -0.0 into 0.0. */
+        *hash = checksum_crc32c(*hash, (struct bytes){(const uint8_t *)&number, sizeof number});
+    } else if (text) {
+        *hash = checksum_crc32c(*hash, bytes_of_text((const char *)text));
+    }
+    return value && (text || type != SQLITE_TEXT);
+}
+
+static struct bytes copy_bytes(uint8_t *to, struct bytes from)
+{
+    return (struct bytes){from.data ? memcpy(to, from.data, from.count) : NULL, from.count};
+}
+
+/* Copy the current row of @cursor. Returns false if it does not fit. */
+static bool add_row(struct sql_cursor *cursor, struct sql_join *join)
+{
+    struct sql_catalog *catalog = cursor->vtab->catalog;
+    size_t bytes = sizeof(struct sql_join_row) + cursor->key.count + cursor->value.count;
+    size_t charged = bytes + 4 * sizeof(void *); /* The bucket and the allocator's overhead. */
+    bool fits = catalog->join_bytes + charged <= catalog->join_bytes_max;
+    uint32_t hash = 0;
+
+    for (int index = 0; index < join->plan.count && fits; index++) {
+        fits = hash_value(sql_cursor_value(cursor, join->plan.columns[index]), &hash);
+    }
+    struct sql_join_row *row = fits ? sqlite3_malloc64(bytes) : NULL;
+    if (!row) {
+        return false;
+    }
+    *row = (struct sql_join_row){.older = join->newest, .hash = hash};
+    row->key = copy_bytes(row->data, cursor->key);
+    row->value = copy_bytes(row->data + cursor->key.count, cursor->value);
+    memcpy(row->integers, cursor->integers, sizeof row->integers);
+    join->newest = row;
+    join->row_count++;
+    join->bytes += charged;
+    catalog->join_bytes += charged;
+    return true;
+}
+
+static void free_rows(struct sql_catalog *catalog, struct sql_join *join)
+{
+    for (struct sql_join_row *older; join->newest; join->newest = older) {
+        older = join->newest->older;
+        sqlite3_free(join->newest);
+    }
+    catalog->join_bytes -= join->bytes;
+    join->bytes = 0;
+}
+
+/* Run the cursor's plan, and build the hash table from its rows if they fit. */
+static enum pyr_err build(struct sql_cursor *cursor,
+                          struct sql_join *join,
+                          struct pyr_error *reterr)
+{
+    struct sql_catalog *catalog = cursor->vtab->catalog;
+
+    TRY(sql_cursor_read(cursor, true, reterr));
+    while (!cursor->is_end && add_row(cursor, join)) {
+        TRY(sql_report_progress(catalog, join->row_count, join->rows_estimated, reterr));
+        TRY(sql_cursor_read(cursor, false, reterr));
+    }
+    size_t bytes = (join->row_count | 1) * sizeof(void *);
+    join->buckets = cursor->is_end ? sqlite3_malloc64(bytes) : NULL;
+    if (!join->buckets) {
+        free_rows(catalog, join);
+        return PYR_OK;
+    }
+    memset(join->buckets, 0, bytes);
+    for (struct sql_join_row *row = join->newest; row; row = row->older) {
+        struct sql_join_row **bucket = &join->buckets[row->hash % (join->row_count | 1)];
+        row->next = *bucket;
+        *bucket = row;
+    }
+    if (cursor->scan) {
+        cursor->scan->is_hashed = true;
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err build_if_cheaper(struct sql_cursor *cursor,
+                                     struct sql_join *join,
+                                     struct pyr_error *reterr)
+{
+    const struct sql_plan original = cursor->plan;
+    struct sql_plan all = original;
+
+    for (int slot = 0; slot < SQL_SLOTS; slot++) {
+        all.values[slot] = join->plan.literal_slots >> slot & 1 ? all.values[slot] : NULL;
+    }
+    all.column = join->plan.literal_slots || join->plan.is_sorted ? all.column : 0;
+    if (join->rows_estimated == 0) {
+        join->rows_estimated = (uint64_t)cursor->vtab->source->estimate(cursor->vtab, &all) + 1;
+    }
+    if (join->cost < join->rows_estimated) {
+        return PYR_OK;
+    }
+    join->was_tried = true;
+    cursor->plan = all;
+    cursor->limit = 0;
+    enum pyr_err err = build(cursor, join, reterr);
+    cursor->plan = original;
+    return err == PYR_ERR_UNSUPPORTED ? PYR_OK : err; /* An unordered table cannot be scanned. */
+}
+
+enum pyr_err sql_join_start(struct sql_cursor *cursor,
+                            const char *description,
+                            sqlite3_value **values,
+                            struct pyr_error *reterr)
+{
+    struct sql_join *join = cursor->joins;
+
+    while (join && join->description != description) {
+        join = join->next;
+    }
+    if (!join) {
+        join = sqlite3_malloc64(sizeof *join);
+        if (!join) {
+            return sql_no_memory(reterr);
+        }
+        *join = (struct sql_join){.next = cursor->joins, .description = description};
+        memcpy(&join->plan, description + strlen(description) + 1, sizeof join->plan);
+        cursor->joins = join;
+    }
+    cursor->join = join;
+    if (join->plan.count > 0 && !join->was_tried && join->cost > 2ULL * START_COST) {
+        TRY(build_if_cheaper(cursor, join, reterr));
+    }
+    join->cost += cursor->vtab->topic ? START_COST : 1;
+    join->is_probing = join->buckets != NULL;
+    join->hash = 0;
+    join->current = NULL;
+    for (int index = 0; index < join->plan.count && join->is_probing; index++) {
+        sqlite3_value *value = values[join->plan.arguments[index]];
+        /* To compare a real with a key, SQLite may round it to a text. */
+        join->is_probing = (join->plan.columns[index] != cursor->vtab->source->key_column ||
+                            sqlite3_value_type(value) != SQLITE_FLOAT) &&
+                           hash_value(value, &join->hash);
+    }
+    return PYR_OK;
+}
+
+void sql_join_next(struct sql_cursor *cursor)
+{
+    struct sql_join *join = cursor->join;
+    struct sql_join_row *row =
+        join->current ? join->current->next : join->buckets[join->hash % (join->row_count | 1)];
+
+    if (join->current) {
+        join->current->is_json = cursor->is_json;
+    }
+    while (row && row->hash != join->hash) {
+        row = row->next;
+    }
+    join->current = row;
+    cursor->is_end = !row;
+    if (row) {
+        cursor->key = row->key;
+        cursor->value = row->value;
+        cursor->is_json = row->is_json;
+        memcpy(cursor->integers, row->integers, sizeof row->integers);
+    }
+}
+
+void sql_join_free(struct sql_cursor *cursor)
+{
+    for (struct sql_join *next; cursor->joins; cursor->joins = next) {
+        next = cursor->joins->next;
+        free_rows(cursor->vtab->catalog, cursor->joins);
+        sqlite3_free(cursor->joins->buckets);
+        sqlite3_free(cursor->joins);
+    }
+}
