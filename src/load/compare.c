@@ -26,8 +26,9 @@ enum pyr_err saved_result_parse(const char *name,
     struct saved_result kept = {.name = name, .text = text, .root = cJSON_Parse(text)};
     const cJSON *program = cJSON_GetObjectItemCaseSensitive(kept.root, "program");
     const cJSON *format = cJSON_GetObjectItemCaseSensitive(kept.root, "format");
-    bool has_figures =
-        cJSON_HasObjectItem(kept.root, "append") || cJSON_HasObjectItem(kept.root, "read");
+    bool has_figures = cJSON_HasObjectItem(kept.root, "append") ||
+                       cJSON_HasObjectItem(kept.root, "read") ||
+                       cJSON_HasObjectItem(kept.root, "table");
     bool is_ours = cJSON_IsString(program) && strcmp(program->valuestring, "pyralog-load") == 0;
     if (!is_ours || !cJSON_IsNumber(format) || format->valueint != 1 || !has_figures) {
         saved_result_free(&kept);
@@ -95,7 +96,7 @@ static const struct figure figures[] = {
     {"max", "max", FIGURE_TIME, false},
 };
 
-static const char *const roles[] = {"append", "read"};
+static const char *const roles[] = {"append", "read", "table"};
 
 /* Return the metric @figure (such as records/s) of the writers or readers (@role) in the saved
  * result @kept, or a negative number if it is absent. */
@@ -114,6 +115,7 @@ double saved_result_score(const struct saved_result *result, bool is_latency)
 {
     const struct figure p99 = {.field = "p99", .kind = FIGURE_TIME};
     const char *role = cJSON_HasObjectItem(result->root, "read") ? "read" : "append";
+    role = cJSON_HasObjectItem(result->root, "table") ? "table" : role;
     double value = figure_value(result, role, is_latency ? &p99 : &figures[0]);
     return is_latency && value > 0 ? 1 / value : fmax(value, 0);
 }

@@ -41,7 +41,7 @@ MUST_CHECK enum pyr_err saved_result_parse(const char *name,
 void saved_result_free(struct saved_result *saved_result);
 
 /** Return the records per second, or with @is_latency the inverse of p99, of the readers if there
- * are any and otherwise of the writers. Return 0 if nothing was measured. */
+ * are any and otherwise of the writers or the table. Return 0 if nothing was measured. */
 double saved_result_score(const struct saved_result *result, bool is_latency);
 
 /** Print the figures of @before and @now side by side, and the options that differ. */

@@ -3,12 +3,14 @@
  * The benchmark first fills its key-value table, unless an earlier run left enough keys. Each
  * thread then runs random operations, in the workload's proportions, and measures their latency.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "admin/format.h"
 #include "base/histogram.h"
@@ -304,6 +306,32 @@ static void print(const struct kv_workload *workload, struct worker *workers, st
     print_hits(json, workload);
 }
 
+/* Save the figures of all operations together for --tune, as compare.h reads them. print() has
+ * merged the threads' @latencies. */
+static enum pyr_err save(const struct load_options *options,
+                         struct histogram *latencies,
+                         struct pyr_error *reterr)
+{
+    FILE *file = fopen(options->reports.texts[0], "we");
+    if (!file) {
+        return err_set_errno(reterr, errno, "create '%s'", options->reports.texts[0]);
+    }
+    for (int op = 1; op < LOAD_OP_COUNT; op++) {
+        histogram_merge(latencies, &latencies[op]);
+    }
+    double seconds = (double)options->duration_ns / (double)NS_PER_S;
+    struct json json = json_start(file);
+    json_put_text(&json, "program", "pyralog-load");
+    json_put_int(&json, "format", 1);
+    json_put_text(&json, "started", format_time((time(NULL) - (time_t)seconds) * 1000).text);
+    json_begin_object(&json, "table");
+    json_put_double(&json, "records_per_second", (double)latencies->count / seconds, 1);
+    print_op(&json, options, "latency_ns", latencies);
+    json_end(&json);
+    json_finish(&json);
+    return err_check_errno(reterr, fclose(file) == 0 ? 0 : errno, "save the result");
+}
+
 static enum pyr_err open_table(struct kv_workload *workload, struct pyr_error *reterr)
 {
     const struct load_options *options = workload->options;
@@ -383,6 +411,7 @@ enum pyr_err load_table(struct cli_session *session, struct pyr_error *reterr)
     if (err == PYR_OK && workers) {
         session->is_json = options->is_json;
         print(&workload, workers, cli_json(session));
+        err = options->tune ? save(options, workers->latencies, reterr) : PYR_OK;
     }
     pyr_kv_close(workload.kv);
     pyr_store_close(workload.store);

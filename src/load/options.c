@@ -23,6 +23,7 @@ enum {
     SYNC_INTERVAL_MS = 5,
     WORSE_MAX = 1000, /* Percent. */
     TABLE_KEYS = 1000000,
+    TUNE_TABLE_KEYS = 10000, /* Every run fills a new table. */
     SOAK_RETENTION_BYTES = 256 << 20,
     RETENTION_SEGMENTS = 8,
 };
@@ -322,15 +323,16 @@ static enum pyr_err check_table_options(const struct load_options *options,
     bool has_verify_options = options->must_verify || options->ack_file ||
                               options->verify_against || options->reports.count > 0 ||
                               options->baseline;
-    bool suits_target = options->cluster ? !options->preset && options->compression == 0 &&
-                                               options->retention_bytes == 0
-                                         : options->dir && options->partitions == 0;
+    bool is_served = options->cluster || options->tune;
+    bool suits_target =
+        is_served ? !options->preset && options->compression == 0 && options->retention_bytes == 0
+                  : options->dir && options->partitions == 0;
     if (options->table > 0 && (!suits_target || has_log_options || has_verify_options)) {
         return err_set(reterr, PYR_ERR_INVALID,
                        "--table accepts only --keys, --skew, --size, --threads, --duration, "
                        "--topic, --seed, --sync and --json; "
-                       "with --embedded also --preset and storage options; with --cluster also "
-                       "--partitions, --level and --timeout");
+                       "with --embedded also --preset and storage options; with --cluster or "
+                       "--tune also --partitions, --level and --timeout");
     }
     return PYR_OK;
 }
@@ -342,10 +344,10 @@ static enum pyr_err check_tune(const struct load_options *options, struct pyr_er
                        "--tune starts its own nodes from --config; remove --cluster, --embedded, "
                        "--demo, --sync and storage options");
     }
-    if (options->table > 0 || options->mode == LOAD_MODE_READ || options->is_json ||
-        options->baseline || options->ack_file || options->verify_against) {
+    if (options->mode == LOAD_MODE_READ || options->is_json || options->baseline ||
+        options->ack_file || options->verify_against) {
         return err_set(reterr, PYR_ERR_INVALID,
-                       "--tune cannot be combined with --table, --mode=read, --json, --baseline, "
+                       "--tune cannot be combined with --mode=read, --json, --baseline, "
                        "--ack-file or --verify-against");
     }
     if (options->only && !tune_has_key(options->only)) {
@@ -465,7 +467,7 @@ static void apply_defaults(struct load_options *options)
 {
     bool is_one_pass = options->mode == LOAD_MODE_READ && options->order == LOAD_ORDER_SEQUENTIAL;
     if (options->table > 0 && options->keys == 0) {
-        options->keys = TABLE_KEYS;
+        options->keys = options->tune ? TUNE_TABLE_KEYS : TABLE_KEYS;
     }
     if (options->batch == 0) {
         options->batch = is_one_pass ? READ_BATCH : 1;

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -96,12 +97,16 @@ enum pyr_err results_prepare(const struct load_options *options, struct pyr_erro
 {
     for (size_t index = 0; index < options->reports.count; index++) {
         const char *path = options->reports.texts[index];
-        /* No O_TRUNC: keep an existing report until the new one is ready. */
+        /* The run may be interrupted, so keep an existing report and leave no empty one. */
+        bool is_new = lstat(path, &(struct stat){0}) != 0 && errno == ENOENT;
         int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0666);
         if (fd < 0) {
             return err_set_errno(reterr, errno, "--report: create '%s'", path);
         }
         (void)close(fd);
+        if (is_new) {
+            (void)unlink(path);
+        }
     }
     if (!options->baseline) {
         return PYR_OK;

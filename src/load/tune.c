@@ -92,7 +92,7 @@ static enum pyr_err child_run(struct tuner *tuner,
     options->sync = (enum pyr_sync)config->topic.sync;
     options->sync_interval_ms = (uint32_t)config->topic.sync_interval_ms;
     options->is_quiet = true;
-    return load_run(tuner->session, reterr);
+    return (options->table > 0 ? load_table : load_run)(tuner->session, reterr);
 }
 
 /* Return whether @child succeeded. A signal uses up the remaining time, which ends the search. */
@@ -202,7 +202,7 @@ static enum pyr_err prepare(struct tuner *tuner, struct pyr_error *reterr)
     }
     settings_free(settings);
     TRY(err);
-    char empty[] = "{ }\n";
+    char empty[] = "{}\n";
     FILE *file = path ? fopen(path, "re") : fmemopen(empty, strlen(empty), "r");
     if (!file) {
         return err_set_errno(reterr, errno, "--config: open the file");
@@ -241,6 +241,7 @@ static enum pyr_err tune(struct tuner *tuner, FILE *output, struct pyr_error *re
     struct tune_search *search = &tuner->search;
     search->limit_ns = (uint64_t)options->time_limit_ns;
     search->may_weaken = options->may_weaken;
+    search->is_table = options->table > 0;
     search->only = options->only;
     search->ctx = tuner;
     search->measure = measure;

@@ -14,7 +14,7 @@ static const struct change {
     const char *key;
     const char *value;
 
-    enum { IF_ANY, IF_RELAXED, IF_REPLICATED } condition;
+    enum { IF_ANY, IF_RELAXED, IF_REPLICATED, IF_ONE_NODE, IF_TABLE } condition;
 } changes[] = {
     {"topics.defaults.sync", "\"batch\"", IF_ANY},
     {"storage.segment_config.sync_on_write", "false", IF_ANY},
@@ -22,6 +22,9 @@ static const struct change {
     {"topics.defaults.sync_interval_ms", "50", IF_RELAXED},
     {"topics.defaults.sync", "\"always\"", IF_ANY},
     {"storage.cache_config.enabled", "true", IF_ANY},
+    {"limits.table_bytes", "\"1GiB\"", IF_TABLE},
+    {"limits.table_bytes", "\"4GiB\"", IF_TABLE},
+    {"storage.segment_config.use_mmap", "true", IF_TABLE},
     {"network.backend", "\"socket\"", IF_REPLICATED},
     {"storage.cache_config.max_buffer_time_ms", "1000", IF_ANY},
     {"storage.backend", "\"posix\"", IF_ANY},
@@ -29,6 +32,7 @@ static const struct change {
     {"storage.shards", "1", IF_ANY},
     {"storage.shards", "2", IF_ANY},
     {"storage.shards", "4", IF_ANY},
+    {"storage.pin_shards", "true", IF_ONE_NODE}, /* Several nodes would pick the same cores. */
     {"storage.cache_config.max_size", "\"64MiB\"", IF_ANY},
     {"storage.cache_config.max_size", "\"512MiB\"", IF_ANY},
     {"storage.wal.bypass_bytes", "0", IF_ANY},
@@ -98,19 +102,33 @@ static bool make_candidate(struct tune_search *search, const struct change *chan
     int start = (int)((const char *)token->source.data - search->scan.plain);
     struct strbuf text = strbuf_of(search->candidate.text, sizeof search->candidate.text);
     strbuf_format(&text, "%.*s", start, search->best.text);
-    int depth = 0;
+    /* Indent like the file's first key, if that starts a line. */
+    const char *first = search->scan.plain + strcspn(search->scan.plain, "\"");
+    const char *line = memrchr(search->scan.plain, '\n', (size_t)(first - search->scan.plain));
+    int step = line && line[1] == ' ' ? (int)strspn(line + 1, " ") : 2;
+    int outer = 0;
+    for (const char *at = change->key; at < path; at++) {
+        outer += *at == '.';
+    }
+    bool is_new = *path != '\0';
+    int depth = outer;
     for (; *path; depth++) {
         int bytes = (int)strcspn(path, ".");
-        strbuf_format(&text, "{ \"%.*s\": ", bytes, path);
+        strbuf_format(&text, "{\n%*s\"%.*s\": ", (depth + 1) * step, "", bytes, path);
         path += bytes + (path[bytes] == '.');
     }
     strbuf_put(&text, change->value);
-    for (; depth > 1; depth--) {
-        strbuf_put(&text, " }");
+    for (; depth > outer + 1; depth--) {
+        strbuf_format(&text, "\n%*s}", (depth - 1) * step, "");
     }
     bool has_members = search->scan.tokens + token->end > token + 1;
     strbuf_put(&text, has_members ? "," : "");
-    strbuf_put(&text, search->best.text + start + token->source.count);
+    const char *rest = search->best.text + start + token->source.count;
+    if (is_new && !strchr("\r\n", rest[strspn(rest, " ")])) {
+        rest += strspn(rest, " ");
+        strbuf_format(&text, "\n%*s", (outer + has_members) * step, "");
+    }
+    strbuf_put(&text, rest);
     return !text.is_truncated && parse(search, &search->candidate);
 }
 
@@ -155,7 +173,9 @@ static bool try_change(struct tune_search *search, const struct change *change)
     const struct config_key *key = &config_table()->keys[config_index(change->key)];
     const bool applies[] = {[IF_ANY] = true,
                             [IF_RELAXED] = best->topic.sync != PYR_SYNC_ALWAYS,
-                            [IF_REPLICATED] = best->topic.replication_factor > 1};
+                            [IF_REPLICATED] = best->topic.replication_factor > 1,
+                            [IF_ONE_NODE] = best->topic.replication_factor == 1,
+                            [IF_TABLE] = search->is_table};
     if (!applies[change->condition] || (search->only && !strstr(change->key, search->only)) ||
         !make_candidate(search, change) ||
         config_number(key, best) == config_number(key, candidate)) {

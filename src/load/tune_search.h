@@ -44,6 +44,7 @@ struct tune_search {
     /* Set by the caller, who zeroes the other fields. */
     uint64_t limit_ns;
     bool may_weaken;
+    bool is_table;
     const char *only; /* Try only keys that contain this text; NULL: all. */
     void *ctx;
     /** Run the workload, and advance elapsed_ns, at most to limit_ns. Return a score for which

@@ -262,7 +262,7 @@ class Measured(unittest.TestCase):
 
     def test_cleanup(self):
         """--tune leaves nothing behind after Ctrl-C, the time limit or a refusal"""
-        process = self.start("--duration=1h", "--rate=1")
+        process = self.start("--duration=1h", "--rate=1", "--report=r.html")
         harness.wait_for("a temporary node", lambda: list(self.dir.glob("pyralog-tune-*/data/node1")))
         process.send_signal(signal.SIGINT)
         process.wait(timeout=200)

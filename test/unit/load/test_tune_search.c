@@ -100,6 +100,19 @@ TEST(tune_search, finds_a_gain_and_keeps_the_rest_of_the_file)
     CHECK_INT(tune(&machine, "{\"storage\": {\"shards\": 2}}", 1), TUNE_FAILED);
 }
 
+TEST(tune_search, indents_new_keys)
+{
+    struct machine machine = {.relaxed_gain = 1, .may_weaken = true, .only = "defaults.sync"};
+    CHECK_INT(tune(&machine, "{}", 1), TUNE_BETTER);
+    CHECK_TEXT(machine.text,
+               "{\n  \"topics\": {\n    \"defaults\": {\n"
+               "      \"sync_interval_ms\": 50,\n      \"sync\": \"batch\"\n    }\n  }\n}");
+    CHECK_INT(tune(&machine, "{\n \"topics\": {\"defaults\": { \"sync\": \"batch\"}}}", 1),
+              TUNE_BETTER);
+    CHECK_TEXT(machine.text, "{\n \"topics\": {\"defaults\": {\n"
+                             "   \"sync_interval_ms\": 50,\n   \"sync\": \"batch\"}}}");
+}
+
 TEST(tune_search, confirms_in_fresh_runs)
 {
     struct machine machine = {.cache_gain = 1, .gain_runs = 1 + 10 + 16, .only = "enabled"};
