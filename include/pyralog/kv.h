@@ -138,7 +138,8 @@ struct pyr_kv_range {
     struct pyr_kv_key after;
     bool is_backward;
     /* Name of a secondary index to scan, or NULL. With an index, prefix, first and end refer to the
-     * indexed field: a string, a JSON number such as "17.5", or raw bytes. */
+     * indexed field: a string, a JSON number such as "17.5", or raw bytes. A colon before the name
+     * selects instead all values whose field is neither null nor of the index's type. */
     const char *index;
     uint64_t limit;    /* Stop after this many entries; 0 means no limit. */
     bool is_keys_only; /* Return every value as empty, which saves reading and sending it. */

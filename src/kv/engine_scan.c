@@ -97,6 +97,20 @@ static enum pyr_err resolve_bounds(struct kv_scan *scan,
     return PYR_OK;
 }
 
+/* Limit an index scan to the fields of the index's type, or to the others (kv/field.h). */
+static void select_types(struct kv_scan *scan, bool wants_others)
+{
+    static const uint8_t lowest[] = {0, 1};
+    bool has_types = scan->index->field.kind != PYR_KV_INDEX_BYTES;
+
+    if (wants_others) {
+        scan->end = (struct bytes){lowest, sizeof lowest};
+        scan->first = (struct bytes){lowest, has_types ? 0 : sizeof lowest};
+    } else if (has_types && scan->first.count == 0) {
+        scan->first = (struct bytes){lowest, sizeof lowest};
+    }
+}
+
 /* Register with the secondary index, and pin the index and the table to the same version. */
 static enum pyr_err pin_index(struct kv_scan *scan, struct pyr_error *reterr)
 {
@@ -127,8 +141,10 @@ enum pyr_err kv_scan_begin(struct kv_scan *scan,
                             .is_backward = range->is_backward,
                             .is_active = true};
     enum pyr_err err = PYR_OK;
+    bool wants_others = false;
     if (range->index) {
-        err = find_index(&fresh, range->index, reterr);
+        wants_others = range->index[0] == ':' && find_index(&fresh, range->index, NULL) != PYR_OK;
+        err = find_index(&fresh, range->index + wants_others, reterr);
     } else if (!engine->table->is_ordered) {
         err = err_set(reterr, PYR_ERR_UNSUPPORTED,
                       "cannot scan a table that is not ordered; open it with is_ordered");
@@ -140,6 +156,7 @@ enum pyr_err kv_scan_begin(struct kv_scan *scan,
     kv_scan_end(scan);
     *scan = fresh;
     if (err == PYR_OK && scan->index) {
+        select_types(scan, wants_others);
         err = pin_index(scan, reterr);
     }
     if (err != PYR_OK) {

@@ -208,14 +208,17 @@ static bool find_path(struct bytes value, struct bytes path, struct cursor *ret_
     return is_found;
 }
 
-struct bytes kv_field_find(struct bytes value, struct bytes path, bool is_flat)
+struct bytes kv_field_find(struct bytes value, struct bytes path)
 {
     if (value.count == 0) {
         return (struct bytes){NULL, 0};
     }
     struct cursor cursor = {value.data, value.data + value.count};
-    if (!(is_flat ? enter_member(&cursor, path) : find_path(value, path, &cursor))) {
-        return (struct bytes){NULL, 0};
+    if (!find_path(value, path, &cursor)) {
+        cursor.at = value.data;
+        if (!memchr(path.data, '.', path.count) || !enter_member(&cursor, path)) {
+            return (struct bytes){NULL, 0};
+        }
     }
     const uint8_t *first = cursor.at;
     skip_value(&cursor);
@@ -409,6 +412,17 @@ size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_
     }
     memcpy(out, value.data + field->first, field->bytes);
     return field->bytes;
+}
+
+size_t kv_field_index_key(const struct kv_field *field, struct bytes value, uint8_t *out)
+{
+    size_t bytes = kv_field_extract(field, value, out);
+    if (bytes > 0 || field->kind == PYR_KV_INDEX_BYTES) {
+        return bytes;
+    }
+    struct bytes json = kv_field_find(value, field->path);
+    out[0] = out[1] = 0;
+    return json.data && json.data[0] != 'n' ? 2 : 0;
 }
 
 enum pyr_err kv_field_encode_bound(const struct kv_field *field,

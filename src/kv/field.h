@@ -15,7 +15,8 @@
  *     0.5 + key x         82 80 00 35 00 78        0.5 is 0.5 * 10^0
  *
  * JSON is parsed only as far as needed to find the field, without building a tree. A value in which
- * the field is missing or has another type is not indexed. All functions are pure.
+ * the field is missing or null is not indexed. A field of another type is indexed as 00 00, which
+ * sorts before every text and number, and which ordinary scans skip. All functions are pure.
  *
  * Invariants:
  *   KV-16  For secondary index fields of one type, comparing the encoded bytes gives the same order
@@ -40,6 +41,9 @@ struct kv_field {
  * Returns the encoded length, or 0 if @value has no such field. */
 size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out);
 
+/** Like kv_field_extract, but encode a field of another type as 00 00. */
+size_t kv_field_index_key(const struct kv_field *field, struct bytes value, uint8_t *out);
+
 /**
  * Encode @bound, one end of a range scan over the secondary index on @field, into @out. The
  * encoding is that of kv_field_extract. @bound is plain text, a JSON number or raw bytes, depending
@@ -56,8 +60,8 @@ MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                               struct pyr_error *reterr);
 
 /** Return the JSON text of the field at the dot-separated @path in @value; data is NULL if there
- * is none. If @is_flat, @path is the name of one top-level member, even if it has dots. */
-struct bytes kv_field_find(struct bytes value, struct bytes path, bool is_flat);
+ * is none. A top-level member whose name has dots is the second choice. */
+struct bytes kv_field_find(struct bytes value, struct bytes path);
 
 /** Call @visit with the dot-separated path of each field of the JSON object @value, except those in
  * arrays, more than 16 levels deep, or with a path of about 1 KiB or more. */

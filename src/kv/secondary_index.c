@@ -22,7 +22,7 @@ static struct bytes make_key(const struct kv_secondary *secondary,
         bytes = field.count;
         memcpy(out, field.data, bytes);
     } else {
-        bytes = kv_field_extract(&secondary->field, change->value, out);
+        bytes = kv_field_index_key(&secondary->field, change->value, out);
     }
     if (bytes == 0) {
         return (struct bytes){NULL, 0};

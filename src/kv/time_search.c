@@ -11,6 +11,8 @@ enum {
     SCAN_BYTES = 64 * 1024,
     /* Maximum number of retries when the segment being searched is deleted or rewritten. */
     RETRIES_MAX = 8,
+    /* A search for an end stops after this many scans, so that other searches get their turn. */
+    END_SCANS_MAX = 256,
 };
 
 static void skip_to(struct time_search *search, int64_t offset)
@@ -40,6 +42,53 @@ void time_search_begin(struct time_search *search,
     }
 }
 
+void time_search_want_end(struct time_search *search, struct time_minimums *minimums, int32_t epoch)
+{
+    int64_t start = search->partition->offset_start;
+
+    skip_to(search, start);
+    /* Also start again once half of the covered records are deleted, to keep the ranges short. */
+    if (minimums->width == 0 || minimums->epoch != epoch || search->offset < minimums->scan_first ||
+        start - minimums->scan_first > minimums->scan_end - start) {
+        minimums->epoch = epoch;
+        minimums->scan_first = minimums->scan_end = search->offset;
+        minimums->width = 0;
+    }
+    search->minimums = minimums;
+    search->offset = minimums->scan_end;
+    search->offset_goal = search->partition->offset_committed;
+}
+
+static void add_minimum(struct time_minimums *minimums, int64_t offset, int64_t timestamp_ms)
+{
+    int64_t *min_ms = minimums->min_ms;
+
+    minimums->base = minimums->width > 0 ? minimums->base : offset;
+    int64_t distance = MAX(offset - minimums->base, 0);
+    while (distance / TIME_RANGES >= minimums->width) { /* Merge neighboring ranges. */
+        size_t kept = minimums->width > 0 ? TIME_RANGES / 2 : 0;
+        for (size_t index = 0; index < TIME_RANGES; index++) {
+            min_ms[index] =
+                index < kept ? MIN(min_ms[2 * index], min_ms[2 * index + 1]) : INT64_MAX;
+        }
+        minimums->width = MAX(2 * minimums->width, 1);
+    }
+    min_ms += distance / MAX(minimums->width, 1);
+    *min_ms = MIN(*min_ms, timestamp_ms);
+}
+
+static int64_t find_end(const struct time_search *search)
+{
+    const struct time_minimums *minimums = search->minimums;
+    int64_t end = partition_record_bounds(search->partition).committed.value;
+    int64_t count = TIME_RANGES;
+
+    while (count > 0 && minimums->min_ms[count - 1] > search->wanted_ms) {
+        count--;
+    }
+    return minimums->width > 0 ? MIN(end, minimums->base + count * minimums->width) : end;
+}
+
 bool time_search_next(struct time_search *search)
 {
     struct partition *partition = search->partition;
@@ -50,6 +99,12 @@ bool time_search_next(struct time_search *search)
         return false;
     }
     skip_to(search, partition->offset_start);
+    bool is_covered = search->offset >= search->offset_goal;
+    if (search->minimums && (is_covered || ++search->scans > END_SCANS_MAX)) {
+        search->minimums->scan_end = search->offset;
+        search->offset = is_covered ? find_end(search) : INT64_MAX;
+        return false;
+    }
     if (search->offset >= partition->offset_committed) {
         search->offset = partition_record_bounds(partition).committed.value;
         return false;
@@ -72,7 +127,9 @@ static enum pyr_err scan_records(struct time_search *search, struct bytes batch)
     kv_replay_begin(&replay, search->io, batch, search->offset);
     while (!search->is_found && kv_replay_next(&replay, &record)) {
         int64_t offset = record.offset - search->internal_count;
-        if (record.timestamp >= search->wanted_ms && offset >= search->record_start.value) {
+        if (search->minimums) {
+            add_minimum(search->minimums, offset, record.timestamp);
+        } else if (record.timestamp >= search->wanted_ms && offset >= search->record_start.value) {
             search->is_found = true;
             search->offset = offset;
             search->found_ms = record.timestamp;
@@ -92,7 +149,7 @@ static void scan_batches(struct time_search *search, struct bytes batches, int64
             return;
         }
         const struct bytes batch = {batches.data, header.bytes};
-        if (header.max_timestamp >= search->wanted_ms &&
+        if ((search->minimums || header.max_timestamp >= search->wanted_ms) &&
             (scan_records(search, batch) != PYR_OK || search->is_found)) {
             return;
         }
@@ -110,7 +167,9 @@ static void scan_segment(struct time_search *search)
     struct pyr_error error;
     int64_t offset = 0;
 
-    enum pyr_err err = segment_view_find_time(view, search->wanted_ms, &offset, &error);
+    enum pyr_err err = search->minimums
+                           ? PYR_OK
+                           : segment_view_find_time(view, search->wanted_ms, &offset, &error);
     if (err == PYR_ERR_OUT_OF_RANGE) { /* No batch of this segment is new enough. */
         scan_batches(search, (struct bytes){0}, view->info.end.offset);
         return;

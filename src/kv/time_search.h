@@ -14,10 +14,25 @@
  * The segment indexes and the batch headers lead to the first batch whose max timestamp is high
  * enough. If that batch's matching records have been deleted or compacted away, the search
  * continues with later batches.
+ *
+ * The log stores no minimum timestamps. To find where the records up to a time end, a search reads
+ * the rest of the log once, and keeps the minimums in memory for later searches.
  */
 #pragma once
 
 #include "partition/log/partition.h"
+
+enum { TIME_RANGES = 1024 };
+
+/* The minimum timestamps of equal ranges of committed records. Zeroed before its first use. */
+struct time_minimums {
+    int32_t epoch;      /* Another leader epoch may have other records. */
+    int64_t scan_first; /* The part of the log that is covered, counting control batches. */
+    int64_t scan_end;
+    int64_t base;  /* The record offset at which the first range starts. */
+    int64_t width; /* Offsets per range; 0 until there is a record. */
+    int64_t min_ms[TIME_RANGES];
+};
 
 struct time_search {
     /* The next four fields hold the result once time_search_next() has returned false. On success,
@@ -37,6 +52,9 @@ struct time_search {
      * The offsets that users see do not count these entries. */
     int64_t internal_count;
     uint32_t retries;
+    struct time_minimums *minimums; /* This and the next two are for time_search_want_end(). */
+    int64_t offset_goal;
+    uint32_t scans;
     struct partition_view view;
 };
 
@@ -45,6 +63,13 @@ void time_search_begin(struct time_search *search,
                        struct io *io,
                        struct partition *partition,
                        int64_t timestamp_ms);
+
+/** Make the new @search find an offset from which all committed records are later than its
+ * timestamp, at most one range after the lowest such offset. The result is INT64_MAX if the search
+ * has reached its limit of work; another with the same @minimums and @epoch continues it. */
+void time_search_want_end(struct time_search *search,
+                          struct time_minimums *minimums,
+                          int32_t epoch);
 
 /** Choose the next part of the log to scan. Call this on the shard's thread. Returns false when the
  * search is over; @search then needs no cleanup. */

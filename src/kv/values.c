@@ -94,7 +94,8 @@ uint32_t kv_values_fingerprint(const struct kv_table *table)
     uint64_t hash = 0;
     for (uint32_t index = 0; table->values && index < table->values->field_count; index++) {
         const struct kv_field *field = &table->values->fields[index];
-        const uint64_t numbers[] = {field->kind, field->first, field->bytes};
+        const uint64_t revision = 1; /* Of the encoding in kv_field_index_key. */
+        const uint64_t numbers[] = {field->kind, field->first, field->bytes, revision};
         hash = checksum_hash64(hash, (struct bytes){(const uint8_t *)numbers, sizeof numbers});
         hash = checksum_hash64(hash, field->path);
     }
@@ -109,7 +110,7 @@ static struct kv_change summarize(struct kv_values *values, struct kv_change cha
     put_le32(values->summary, (uint32_t)change.value.count);
     for (uint32_t index = 0; index < values->field_count; index++) {
         size_t bytes =
-            kv_field_extract(&values->fields[index], change.value, at + sizeof(uint16_t));
+            kv_field_index_key(&values->fields[index], change.value, at + sizeof(uint16_t));
         put_le16(at, (uint16_t)bytes);
         at += sizeof(uint16_t) + bytes;
     }

@@ -430,6 +430,7 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
         hosted->all_next->all_prev = hosted->all_prev;
     }
     broker->hosted_count--;
+    io_free(broker->io, hosted->time_minimums);
     io_free(broker->io, hosted);
     return PYR_OK;
 }

@@ -71,10 +71,11 @@ struct hosted_partition {
     uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
     /* Committed deletions of records, waiting for the log start offset to advance. */
     struct op_queue awaiting_trim;
-    struct op_queue fetching; /* Fetches waiting for records. */
-    uint32_t pending_reads;   /* Reads, searches and validation jobs in progress. */
-    struct groups *groups;    /* NULL unless this is a partition of `__offsets`. */
-    struct table_host *table; /* NULL unless this is a partition of a served table. */
+    struct op_queue fetching;            /* Fetches waiting for records. */
+    uint32_t pending_reads;              /* Reads, searches and validation jobs in progress. */
+    struct groups *groups;               /* NULL unless this is a partition of `__offsets`. */
+    struct table_host *table;            /* NULL unless this is a partition of a served table. */
+    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
 
     /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
      * configuration, when the heartbeats to all peers were last updated. */

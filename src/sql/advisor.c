@@ -106,7 +106,7 @@ static uint64_t rows_saved(const struct sql_catalog *catalog,
     const struct sql_scan *scan = catalog->scans;
     uint64_t matches = sample->matches;
 
-    /* An index hides the values of other types, and so would change the results. */
+    /* An index scan reads all rows of other types. */
     if (sample->rows < SAMPLES_MIN || (sample->types != 1 && sample->types != 2)) {
         return 0;
     }
@@ -134,8 +134,9 @@ void sql_advisor_finish(const struct sql_catalog *catalog, struct pyr_sql_profil
     for (size_t index = 0; index < catalog->scan_count; index++) {
         const struct sql_scan *scan = &catalog->scans[index];
         profile->rows_read += scan->rows;
-        strbuf_format(&plan, "%s%s (%s in %s)", index > 0 ? "\n" : "", scan->step,
-                      plural(scan->rows, "row").text, plural(scan->starts, "scan").text);
+        strbuf_format(&plan, "%s%s%s (%s in %s)", index > 0 ? "\n" : "", scan->step,
+                      scan->is_hashed ? ", then hash join" : "", plural(scan->rows, "row").text,
+                      plural(scan->starts, "scan").text);
     }
     for (size_t index = 0; index < catalog->advisor->count; index++) {
         struct sql_candidate *candidate = &catalog->advisor->candidates[index];

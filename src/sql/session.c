@@ -436,7 +436,9 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
     sql->profile.execution_ns = kernel_now_mono_ns(NULL) - start_ns;
     sql_advisor_finish(catalog, &sql->profile);
     catalog->advisor = NULL;
-    finish_profile(sql, sqlite3_sql(statement->query), true, err);
+    /* In a definition, such as that of a view, a word in double quotes can still be a value. */
+    finish_profile(sql, sqlite3_sql(statement->query), sqlite3_stmt_readonly(statement->query),
+                   err);
     statement->is_volatile |= sql->saw_volatile;
     result->versions = catalog->versions;
     result->versions.is_complete &= err == PYR_OK && !statement->is_volatile &&

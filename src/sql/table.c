@@ -2,6 +2,9 @@
 /*
  * A key-value table, embedded or served, as a virtual table. A plan is a lookup of one key, or a
  * scan of a range of the keys or of one secondary index.
+ *
+ * SQL compares values of any types, so that "x" > 30. An index scan therefore first returns the
+ * rows whose field does not have the index's type, and leaves it to SQLite to filter them.
  */
 #include <math.h>
 
@@ -10,6 +13,8 @@
 #include "wire/query_log.h"
 
 enum { KEY, VALUE, VERSION };
+
+enum { OTHERS_NAME_BYTES = 258 };
 
 /* A range and the memory that it points to. */
 struct bounds {
@@ -21,8 +26,10 @@ struct bounds {
 struct table_scan {
     struct pyr_kv_reader *reader;
     char label[256];
+    char others_name[OTHERS_NAME_BYTES];
     struct bounds bounds;
     bool is_lookup;
+    bool is_in_others;         /* Reading the rows of other types, which come before `bounds`. */
     struct pyr_kv_entry entry; /* For a lookup, its value is NULL once there is no further row. */
     uint64_t rows;             /* Rows read since pyr_kv_scan. */
     void *after;               /* The position at which the range's limit was reached. */
@@ -112,6 +119,34 @@ static double estimate_rows(struct sql_vtab *vtab, const struct sql_plan *plan)
     return rows;
 }
 
+/* Return the range of the rows whose field does not have the type of @index. */
+static struct pyr_kv_range others_range(const char *index, char name[OTHERS_NAME_BYTES])
+{
+    return (struct pyr_kv_range){.index = sqlite3_snprintf(OTHERS_NAME_BYTES, name, ":%s", index)};
+}
+
+/* Return whether @plan is exact, which an index scan on an old node is not. Rows of other types
+ * would be out of order, so leave the sorting to SQLite if there are any. */
+static bool check_types(struct sql_vtab *vtab, struct sql_plan *plan)
+{
+    const struct pyr_kv_index *index = vtab->columns[plan->column].index;
+    struct pyr_kv_reader *reader = NULL;
+    char name[OTHERS_NAME_BYTES];
+
+    if (!index) {
+        return true;
+    }
+    struct pyr_kv_range range = others_range(index->name, name);
+    range.limit = 1;
+    bool is_exact = open_reader(vtab, NULL, &reader, NULL) == PYR_OK &&
+                    pyr_kv_scan(reader, &range, NULL) == PYR_OK;
+    if (is_exact && pyr_kv_next(reader, &(struct pyr_kv_entry){0})) {
+        plan->is_sorted = plan->is_backward = false;
+    }
+    pyr_kv_reader_close(reader);
+    return is_exact;
+}
+
 static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan best = {.cost = INFINITY};
@@ -140,7 +175,7 @@ static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
         plan.is_sorted = info->nOrderBy > 0 && info->aOrderBy[0].iColumn == column &&
                          (!index || (index->kind == PYR_KV_INDEX_NUMBER && info->nOrderBy == 1));
         plan.is_backward = plan.is_sorted && info->aOrderBy[0].desc;
-        best = plan.cost < best.cost ? plan : best;
+        best = plan.cost < best.cost && check_types(vtab, &plan) ? plan : best;
     }
     best.is_keys_only =
         best.cost > SQL_REQUEST_COST && !(info->colUsed & ~(1ULL << KEY | 1ULL << VERSION));
@@ -168,6 +203,7 @@ static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *ret
         query_remove_literals(text ? text : "", true, scan->label, sizeof scan->label);
         TRY(open_reader(cursor->vtab, scan->label, &scan->reader, reterr));
     }
+    scan->is_in_others = cursor->plan.column != KEY && !cursor->join->has_one_type;
     scan->is_lookup = key && sqlite3_value_type(key) == SQLITE_TEXT;
     if (scan->is_lookup) {
         const void *text = sqlite3_value_text(key);
@@ -178,7 +214,32 @@ static enum pyr_err table_start(struct sql_cursor *cursor, struct pyr_error *ret
     make_bounds(cursor->vtab, &cursor->plan, &scan->bounds);
     scan->bounds.range.limit = cursor->limit;
     scan->rows = 0;
-    return pyr_kv_scan(scan->reader, &scan->bounds.range, reterr);
+    const struct pyr_kv_range range =
+        scan->is_in_others ? others_range(scan->bounds.range.index, scan->others_name)
+                           : scan->bounds.range;
+    return pyr_kv_scan(scan->reader, &range, reterr);
+}
+
+/* Read the next row of another type. After the last, start the scan of the bounds. */
+static enum pyr_err next_other(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct table_scan *scan = cursor->state;
+
+    scan->is_in_others = pyr_kv_next(scan->reader, &scan->entry);
+    if (!scan->is_in_others) {
+        TRY(pyr_kv_scan_error(scan->reader, reterr));
+        cursor->join->has_one_type = scan->rows == 0;
+        scan->rows = 0;
+        return pyr_kv_scan(scan->reader, &scan->bounds.range, reterr);
+    }
+    if (cursor->join->plan.is_sorted) {
+        sql_catalog_replan(cursor->vtab->catalog);
+        return err_set(
+            reterr, PYR_ERR_CLOSED,
+            "the field '%s' now has mixed types, which needs a new plan; run the query again",
+            cursor->vtab->columns[cursor->plan.column].name);
+    }
+    return PYR_OK;
 }
 
 /* SQLite wants more rows than the limit, because it rejected some. Raise the limit. */
@@ -202,12 +263,14 @@ static enum pyr_err table_next(struct sql_cursor *cursor, struct pyr_error *rete
     struct table_scan *scan = cursor->state;
     struct pyr_kv_entry *entry = &scan->entry;
 
-    if (!scan->is_lookup && scan->rows > 0 && scan->rows == scan->bounds.range.limit) {
+    if (scan->is_in_others) {
+        TRY(next_other(cursor, reterr));
+    } else if (!scan->is_lookup && scan->rows > 0 && scan->rows == scan->bounds.range.limit) {
         TRY(resume_scan(scan, reterr));
     }
     if (scan->is_lookup) {
         cursor->is_end = !entry->value;
-    } else if (!pyr_kv_next(scan->reader, entry)) {
+    } else if (!scan->is_in_others && !pyr_kv_next(scan->reader, entry)) {
         cursor->is_end = true;
         return pyr_kv_scan_error(scan->reader, reterr);
     }

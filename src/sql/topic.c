@@ -4,9 +4,8 @@
  * that it had when the scan reached it.
  *
  * Producers choose timestamps, so a later record may be older. A lower bound on the time skips to
- * the first record that satisfies it. The time index knows only maximums, so an upper bound can end
- * the scan only if the user has declared the topic's lateness: how much older a record can be than
- * any before it in its partition. No match can follow a record that exceeds the bound by more.
+ * the first record that satisfies it. At the first record beyond an upper bound, the scan asks the
+ * leader where the last match can be (kv/time_search.h).
  */
 #include <math.h>
 
@@ -32,35 +31,10 @@ struct topic_scan {
     struct pyr_consumer *consumer;
     int64_t offset_last; /* The last offset to read in the current partition. */
     bool has_more;       /* The current partition has records beyond `batch`. */
+    bool has_time_end;   /* find_time_end has run for the current partition. */
     struct pyr_batch batch;
     size_t next;
 };
-
-void sql_topic_set_lateness(sqlite3_context *context, int count, sqlite3_value **values)
-{
-    struct sql_catalog *catalog = sqlite3_user_data(context);
-    const char *topic = (const char *)sqlite3_value_text(values[0]);
-
-    if (count != 2 || !topic || strlen(topic) > UINT8_MAX ||
-        sqlite3_value_type(values[1]) != SQLITE_INTEGER) {
-        sqlite3_result_error(context, "usage: pyralog_max_lateness('TOPIC', MILLISECONDS)", -1);
-        return;
-    }
-    struct sql_note *note = sql_catalog_note(catalog, topic, "", true);
-    if (!note) {
-        sqlite3_result_error_nomem(context);
-        return;
-    }
-    note->lateness_ms = sqlite3_value_int64(values[1]);
-    catalog->generation++;
-    sqlite3_result_value(context, values[1]);
-}
-
-static int64_t find_lateness_ms(struct sql_vtab *vtab)
-{
-    const struct sql_note *note = sql_catalog_note(vtab->catalog, vtab->name, "", false);
-    return note ? note->lateness_ms : -1;
-}
 
 static void narrow(struct interval *interval, int64_t first, int64_t last)
 {
@@ -116,14 +90,6 @@ static enum pyr_err find_offsets(struct sql_vtab *vtab,
                                  time_ms > 0 ? CLIENT_POSITION_TIME : CLIENT_POSITION_START,
                                  time_ms, &first, reterr);
     }
-    int64_t lateness_ms = find_lateness_ms(vtab);
-    int64_t last_ms = bounds[TIMESTAMP].last;
-    if (err == PYR_OK && lateness_ms >= 0 && last_ms >= 0 && last_ms < INT64_MAX - lateness_ms) {
-        int64_t beyond = -1;
-        err = client_find_offset(client, partition, CLIENT_POSITION_TIME, last_ms + lateness_ms + 1,
-                                 &beyond, reterr);
-        end = beyond >= 0 && beyond < end ? beyond : end;
-    }
     *ret_offsets = (struct interval){first < 0 ? end : first, end - 1};
     narrow(ret_offsets, bounds[OFFSET].first, bounds[OFFSET].last);
     return err;
@@ -152,9 +118,6 @@ static struct sql_plan topic_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
 
     for (int column = 0; column < KEY; column++) {
         (void)sql_plan_add_column(&plan, info, column);
-    }
-    for (int slot = SQL_LT; slot <= SQL_LE && find_lateness_ms(vtab) < 0; slot++) {
-        plan.terms[TIMESTAMP * SQL_COMPARISONS + slot] = NULL;
     }
     read_bounds(vtab, &plan, bounds);
     plan.rows = topic_estimate(vtab, &plan);
@@ -207,6 +170,7 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     TRY(find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr));
     cursor->integers[PARTITION] = number;
     scan->offset_last = offsets.last;
+    scan->has_time_end = false;
     scan->has_more = offsets.first <= offsets.last;
     if (!scan->has_more) {
         return PYR_OK;
@@ -233,6 +197,31 @@ static enum pyr_err fetch_batch(struct sql_cursor *cursor, struct pyr_error *ret
     return err;
 }
 
+/* Lower the last offset to read by the upper bound on the time. The leader does limited work per
+ * request, so repeat it while that is cheaper than reading. If it cannot answer, read on. */
+static enum pyr_err find_time_end(struct sql_cursor *cursor, struct pyr_error *reterr)
+{
+    struct topic_scan *scan = cursor->state;
+    struct sql_catalog *catalog = cursor->vtab->catalog;
+    struct client *client = catalog->client->client;
+    struct client_partition *partition =
+        client_topic_partition(client, cursor->vtab->topic, (uint32_t)cursor->integers[PARTITION]);
+    int64_t rows = scan->offset_last - cursor->integers[OFFSET];
+    int64_t end = INT64_MAX;
+    bool can_ask = catalog->level != PYR_LEVEL_LOCAL &&
+                   client_oldest_version(client) >= WIRE_VERSION_CLUSTER_OPS;
+
+    scan->has_time_end = true;
+    for (; can_ask && end == INT64_MAX && rows > 0; rows -= SHORT_SCAN_ROWS) {
+        TRY(sql_report_progress(catalog, 1, (uint64_t)rows, reterr));
+        can_ask = client_find_offset(client, partition, CLIENT_POSITION_TIME_END,
+                                     scan->bounds[TIMESTAMP].last, &end, NULL) == PYR_OK;
+    }
+    scan->offset_last = MIN(scan->offset_last, end - 1);
+    scan->has_more &= scan->batch.offset_next <= scan->offset_last;
+    return PYR_OK;
+}
+
 static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct topic_scan *scan = cursor->state;
@@ -255,6 +244,9 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
     cursor->integers[TIMESTAMP] = record->timestamp_ms;
     cursor->key = (struct bytes){record->key, record->key_bytes};
     cursor->value = (struct bytes){record->value, record->value_bytes};
+    if (record->timestamp_ms > scan->bounds[TIMESTAMP].last && !scan->has_time_end) {
+        return find_time_end(cursor, reterr);
+    }
     return PYR_OK;
 }
 

@@ -92,17 +92,14 @@ enum pyr_err sql_vtab_check(struct sql_vtab *vtab, struct pyr_error *reterr)
     return err;
 }
 
-/* Make SQLite open the virtual tables again, and recompile each statement before it next runs. */
-static void discard_definitions(struct sql_catalog *catalog)
+void sql_catalog_replan(struct sql_catalog *catalog)
 {
     int was_set = 0;
 
-    if (sql_catalog_refresh(catalog, NULL) == PYR_OK) {
-        /* SQLite has no call that invalidates statements, but changing any option does. */
-        (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, -1, &was_set);
-        (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, !was_set, NULL);
-        (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, was_set, NULL);
-    }
+    /* SQLite has no call that invalidates statements, but changing any option does. */
+    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, -1, &was_set);
+    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, !was_set, NULL);
+    (void)sqlite3_db_config(catalog->db, SQLITE_DBCONFIG_TRIGGER_EQP, was_set, NULL);
 }
 
 /* -- Cursors -- */
@@ -116,8 +113,8 @@ static int cursor_open(sqlite3_vtab *base, sqlite3_vtab_cursor **ret_cursor)
     /* Check once per statement. A subquery opens a cursor for each outer row, but it does so before
      * it closes the previous one. */
     if (vtab->cursor_count == 0 && sql_vtab_check(vtab, &error) != PYR_OK) {
-        if (error.code == PYR_ERR_CLOSED) {
-            discard_definitions(vtab->catalog);
+        if (error.code == PYR_ERR_CLOSED && sql_catalog_refresh(vtab->catalog, NULL) == PYR_OK) {
+            sql_catalog_replan(vtab->catalog);
         }
         return report(vtab->catalog, &error, &base->zErrMsg);
     }
@@ -299,18 +296,7 @@ static int validate_json(struct sql_cursor *cursor)
 /* Return the JSON text of @column in @value. Its data is NULL if the field is missing. */
 static struct bytes find_field(struct bytes value, const struct sql_column *column)
 {
-    struct bytes json = kv_field_find(value, bytes_of_text(column->name), false);
-
-    if (!json.data && !column->index && strchr(column->name, '.')) {
-        return kv_field_find(value, bytes_of_text(column->name), true);
-    }
-    /* An index holds only fields of its type. The column must agree, or else the result of a query
-     * would depend on its plan. */
-    if (json.data && column->index &&
-        !strchr(column->index->kind == PYR_KV_INDEX_TEXT ? "\"" : "-0123456789", json.data[0])) {
-        return (struct bytes){NULL, 0};
-    }
-    return json;
+    return kv_field_find(value, bytes_of_text(column->name));
 }
 
 sqlite3_value *sql_cursor_value(struct sql_cursor *cursor, int column)
@@ -778,8 +764,7 @@ struct sql_note *sql_catalog_note(struct sql_catalog *catalog,
     if (*link) {
         char *texts = (char *)(*link + 1);
         **link = (struct sql_note){.table = memcpy(texts, table, table_bytes),
-                                   .field = memcpy(texts + table_bytes, field, field_bytes),
-                                   .lateness_ms = -1};
+                                   .field = memcpy(texts + table_bytes, field, field_bytes)};
         catalog->note_count++;
     }
     return *link;
@@ -861,10 +846,7 @@ enum pyr_err sql_catalog_init(struct sql_catalog *catalog, sqlite3 *db, struct p
         return err_set(reterr, PYR_ERR_UNSUPPORTED, "cannot use the JSON functions of SQLite: %s",
                        sqlite3_errmsg(catalog->json_db));
     }
-    int status =
-        sqlite3_create_function(db, "pyralog_max_lateness", 2, SQLITE_UTF8 | SQLITE_DIRECTONLY,
-                                catalog, sql_topic_set_lateness, NULL, NULL);
-    return status == SQLITE_OK ? PYR_OK : sql_no_memory(reterr);
+    return PYR_OK;
 }
 
 void sql_catalog_deinit(struct sql_catalog *catalog)

@@ -82,6 +82,7 @@ struct sql_join {
     uint64_t cost; /* Of the scans so far, in rows. */
     uint64_t rows_estimated;
     bool was_tried;
+    bool has_one_type; /* An earlier scan found no row of another type in the index. */
     size_t bytes;
     size_t row_count;
     struct sql_join_row *newest;
@@ -95,9 +96,8 @@ struct sql_join {
 struct sql_note {
     struct sql_note *next;
     char *table;
-    char *field;         /* A field that a search found, or "" for the members below. */
-    struct pyr_kv *kv;   /* The table, if the application supplied it. */
-    int64_t lateness_ms; /* See topic.c. Negative if unknown. */
+    char *field;       /* A field that a search found, or "" for the member below. */
+    struct pyr_kv *kv; /* The table, if the application supplied it. */
 };
 
 /* The measurements of one scan in a query plan. */
@@ -278,8 +278,8 @@ void sql_join_next(struct sql_cursor *cursor);
 /** Free the joins of @cursor. */
 void sql_join_free(struct sql_cursor *cursor);
 
-/** The SQL function pyralog_max_lateness(topic, milliseconds). Its user data is the catalog. */
-void sql_topic_set_lateness(sqlite3_context *context, int count, sqlite3_value **values);
+/** Make SQLite recompile each statement before it next runs. */
+void sql_catalog_replan(struct sql_catalog *catalog);
 
 /** Return PYR_ERR_NO_MEMORY, with a message in @reterr. */
 enum pyr_err sql_no_memory(struct pyr_error *reterr);

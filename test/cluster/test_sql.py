@@ -33,11 +33,8 @@ UNIQUE = {"users": ["key"], "orders": ["key"], "events": ["partition", "offset"]
 # The columns as docs/guides/sql.md defines them.
 PLAIN_SCHEMA = """
 CREATE TABLE users(key TEXT, value, note AS (value ->> 'note'),
-    city AS (iif(json_type(value, '$.city') = 'text', value ->> 'city', NULL)),
-    age AS (iif(json_type(value, '$.age') IN ('integer', 'real'), value ->> 'age', NULL)),
-    [home.zip] AS (iif(json_type(value, '$.home.zip') IN ('integer', 'real'), value ->> '$.home.zip', NULL)));
-CREATE TABLE orders(key TEXT, value, total AS (value ->> 'total'),
-    user AS (iif(json_type(value, '$.user') = 'text', value ->> 'user', NULL)));
+    city AS (value ->> 'city'), age AS (value ->> 'age'), [home.zip] AS (value ->> '$.home.zip'));
+CREATE TABLE orders(key TEXT, value, total AS (value ->> 'total'), user AS (value ->> 'user'));
 CREATE TABLE events(partition INTEGER, offset INTEGER, timestamp INTEGER, value, user AS (value ->> 'user'));
 CREATE TABLE sales(key TEXT, value, user AS (value ->> 'user'), shop AS (value ->> 'shop'), coupon AS (value ->> 'coupon'),
     [gift.to.zip] AS (value ->> '$.gift.to.zip'));
@@ -214,14 +211,23 @@ class Sql(unittest.TestCase):
             self.assertLessEqual(sum(step["scans"] or 0 for step in steps), scans, steps)
             self.assertLessEqual(sum(step["rows"] for step in steps if step["scans"]), rows, steps)
 
-    def test_lateness(self):
-        """sql: with a declared lateness, an upper bound on the time ends the scan and still finds the late records"""
-        declare = "CREATE TEMP TABLE t AS SELECT pyralog_max_lateness('events', 60);"
+    def test_upper_time_bound(self):
+        """sql: an upper bound on the time ends the scan and still finds the late records"""
         self.compare([f"SELECT count(*) n FROM events WHERE timestamp {operator} {time_ms}" for time_ms in (*TIMES[:7], 0, 9999)
-                      for operator in ("<", "<=", "=")], lambda script: self.run_script(declare + script))
-        for start, rows in (declare, 10), ("", 80):
-            output = self.ok("sql", "--json", start + "EXPLAIN SELECT * FROM events WHERE timestamp <= 1030")
-            self.assertEqual(json.loads(output.splitlines()[0])["rows"], rows)
+                      for operator in ("<", "<=", "=")], self.run_script)
+        self.assertEqual(self.step("SELECT * FROM events WHERE timestamp <= 1030")[2], 8)
+        self.ok("topic", "create", "--partitions=1", "late")
+        query = "SELECT count(*) n FROM late WHERE timestamp <= 10"
+        # The node's ranges grow to 4 records, and then to 8.
+        for batches, matches, rows in (([(10, 5), (30, 3000)], 5, 8), ([(9, 1), (40, 3000)], 6, 3008)):
+            with self.cluster.connect(1) as client:
+                for time_ms, count in batches:
+                    client.ask("PRODUCE", wire.batch_of([b"1"] * count, timestamp_ms=time_ms), log=client.partition("late", 0)["log"],
+                               acks=2, timeout_ms=30000, token=-1, expected_end=-1)
+            self.assertEqual((self.run_script(query), self.step(query)[2]), (f"n\n{matches}\n", rows))
+        self.cluster.stop()  # The node must now read its segments.
+        self.cluster.start()
+        self.assertEqual((self.run_script(query), self.step(query)[2]), ("n\n6\n", 3008))
 
     def test_random_queries_in_sqlite3(self):
         """sql: so do random queries through the extension, in the sqlite3 shell"""

@@ -53,6 +53,7 @@ enum client_position {
     CLIENT_POSITION_START,     /* The log start offset. */
     CLIENT_POSITION_END,       /* The leader's high watermark. */
     CLIENT_POSITION_TIME,      /* The first record at or after a timestamp. */
+    CLIENT_POSITION_TIME_END,  /* Only later timestamps follow; INT64_MAX means ask again. */
     CLIENT_POSITION_END_LOCAL, /* One replica's high watermark; works without a leader. */
 };
 

@@ -95,6 +95,20 @@ static void search_begin(struct time_lookups *lookups, int64_t timestamp_ms)
     time_search_begin(&lookups->search, hosted->broker->io, hosted->partition, timestamp_ms);
 }
 
+static void search_want_end(struct time_search *search, struct hosted_partition *hosted)
+{
+    if (!hosted->time_minimums) {
+        hosted->time_minimums = io_alloc(hosted->broker->io, sizeof(struct time_minimums),
+                                         _Alignof(struct time_minimums));
+    }
+    if (hosted->time_minimums) {
+        time_search_want_end(search, hosted->time_minimums,
+                             epochs_position(replica_status(hosted->replica).epochs).epoch);
+    } else {
+        (void)err_set(&search->error, PYR_ERR_NO_MEMORY, "out of memory for a search by time");
+    }
+}
+
 /* Begin the search for @find, or fail the operation. */
 static void lookup_begin(struct broker_shard *broker, struct find_offset_op *find)
 {
@@ -109,7 +123,10 @@ static void lookup_begin(struct broker_shard *broker, struct find_offset_op *fin
         lookups->upper_ms = INT64_MAX;
         lookups->stride_ms = 1;
         hosted->pending_reads++;
-        search_begin(lookups, find->query == OFFSET_AT_TIME ? find->timestamp_ms : 0);
+        search_begin(lookups, find->query == OFFSET_MAX_TIMESTAMP ? 0 : find->timestamp_ms);
+        if (find->query == OFFSET_TIME_END) {
+            search_want_end(&lookups->search, hosted);
+        }
         find->timestamp_ms = -1;
     }
 }

@@ -139,6 +139,7 @@ enum offset_query {
     OFFSET_START,         /* The log start offset. */
     OFFSET_END,           /* The high watermark. */
     OFFSET_AT_TIME,       /* The first record whose timestamp is at least `timestamp_ms`. */
+    OFFSET_TIME_END,      /* An offset from which all timestamps exceed `timestamp_ms`. */
     OFFSET_MAX_TIMESTAMP, /* The first record that has the largest timestamp. */
     OFFSET_EPOCH_END,     /* The end of the newest epoch that is not above `epoch`. */
 };

@@ -75,6 +75,30 @@ static const char *advice_for(struct pyr_sql *sql, const char *condition)
     return pyr_sql_last_profile(sql)->advice;
 }
 
+TEST(query_log, keeps_no_double_quoted_string)
+{
+    static const char *const texts[] = {"SELECT 1 WHERE 'a' = \"secret\"",
+                                        "CREATE VIEW v AS SELECT \"secret\"",
+                                        "CREATE TEMP TABLE t(a DEFAULT \"secret\")"};
+    struct pyr_sql *sql = NULL;
+
+    CHECK_INT(pyr_sql_open(NULL, NULL, &sql, NULL), PYR_OK);
+    pyr_sql_set_slow_threshold(sql, 0);
+    for (size_t index = 0; index < COUNT_OF(texts); index++) {
+        struct pyr_sql_statement *statement = NULL;
+        struct pyr_sql_result result;
+        if (pyr_sql_prepare(sql, texts[index], &statement, NULL) == PYR_OK) {
+            CHECK_INT(pyr_sql_execute(statement, NULL, 0, &result, NULL), PYR_OK);
+        }
+        pyr_sql_finalize(statement);
+    }
+    pyr_sql_session_top(sql, &top);
+    CHECK(top.count == 2);
+    CHECK(!strstr(top.queries[0].statement, "secret") &&
+          !strstr(top.queries[1].statement, "secret"));
+    pyr_sql_close(sql);
+}
+
 TEST(advisor, advises_only_indexes_that_help)
 {
     static const char *const helped[] = {"n = 5", "n = ?", "n IN (1, 2)",
@@ -117,6 +141,9 @@ TEST(advisor, advises_only_indexes_that_help)
     }
     pyr_sql_session_top(sql, &top);
     CHECK(top.count == 3); /* The first two are the same statement. */
+    CHECK_TEXT(advice_for(sql, "key = 'k1' AND (SELECT count(*) FROM t a JOIN t b ON b.n = a.odd "
+                               "WHERE a.key < 'k102')"),
+               "add n as a number index to the pyr_kv_options of t");
     pyr_sql_close(sql);
     pyr_kv_close(kv);
     pyr_store_close(store);

@@ -141,6 +141,27 @@ TEST(sql, continues_past_a_limit_when_rows_are_rejected)
     fixture_close(&fixture);
 }
 
+TEST(sql, an_index_scan_includes_other_types)
+{
+    static const char sorted[] = "SELECT age FROM users WHERE age > 998 ORDER BY age";
+    struct fixture fixture;
+    struct pyr_sql_statement *statement;
+    fixture_open(&fixture, NULL);
+
+    CHECK_INT(pyr_sql_prepare(fixture.sql, sorted, &statement, NULL), PYR_OK);
+    put(&fixture, "v", "{\"age\":\"old\",\"city\":7}");
+    put(&fixture, "w", "{\"age\":true,\"city\": null}");
+    CHECK_INT(pyr_sql_execute(statement, NULL, 0, &fixture.result, NULL), PYR_ERR_CLOSED);
+    CHECK_INT(pyr_sql_execute(statement, NULL, 0, &fixture.result, NULL), PYR_OK);
+    pyr_sql_finalize(statement);
+    CHECK_TEXT(run(&fixture, sorted), "999|old|");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE age = 1 ORDER BY key"), "u001|w|");
+    check_plan(&fixture, "* FROM users WHERE city < 'P'", "index scan for city < ?", 11);
+    put(&fixture, "v", "{}");
+    check_plan(&fixture, "* FROM users WHERE city < 'P'", "index scan for city < ?", 10);
+    fixture_close(&fixture);
+}
+
 TEST(sql, reuses_a_prepared_statement)
 {
     struct fixture fixture;
