@@ -93,6 +93,11 @@ static void print_welcome(const struct dev_options *options, const struct dev_cl
         (void)printf("\n");
         config_args_describe(dev_cluster_config(dev_cluster));
     }
+    if (options->nodes > 1 && dev_cluster_config(dev_cluster)->node.pin_shards) {
+        (void)fputs("pyralog: warning: storage.pin_shards pins all nodes to the same cores; "
+                    "turn it off, or use --nodes=1\n",
+                    stderr);
+    }
     if (options->is_secure) {
         (void)printf("\nTLS and authentication are on. %s/ has the password of the user admin,\n"
                      "ca.crt, kcat.conf (kcat -F) and kafka.properties (for Kafka's tools).\n",

@@ -137,6 +137,8 @@ struct client {
     char user[WIRE_USER_BYTES_MAX + 1];
     char secret[SECRET_BYTES_MAX]; /* The password or the token. */
     char caller[WIRE_CALLER_BYTES_MAX + 1];
+    _Atomic uint64_t logins_ns; /* The time that successful logins took. Overlaps count once. */
+    uint64_t logged_in_ns;      /* When the latest one ended. */
 };
 
 /** Lock @client. */

@@ -112,6 +112,9 @@ enum pyr_err login_continue(struct client *client,
                        (const char *)response->message.data);
     }
     if (client->login_type == CREDENTIAL_TOKEN || scram_client_finish(scram, response->reply)) {
+        uint64_t start_ns = MAX(link->login_ns - LOGIN_NS_MAX, client->logged_in_ns);
+        client->logged_in_ns = io_now_mono_ns(client->io);
+        client->logins_ns += client->logged_in_ns - start_ns;
         login_end(client, link);
         return PYR_OK;
     }

@@ -158,14 +158,17 @@ static size_t decode_char(struct cursor *cursor, uint8_t out[4])
 }
 
 /* Return whether the JSON string @source equals @name once it is unescaped. */
-static bool is_name(struct bytes source, struct bytes name)
+static bool is_name(struct bytes source, struct bytes name, bool ignores_case)
 {
     struct cursor cursor = {source.data, source.data + source.count};
     size_t at = 0;
     while (cursor.at < cursor.end) {
         uint8_t ch[4];
         size_t count = decode_char(&cursor, ch);
-        if (name.count - at < count || memcmp(name.data + at, ch, count) != 0) {
+        uint8_t small = ch[0] | 0x20;
+        bool is_any_case = ignores_case && small >= 'a' && small <= 'z';
+        if (name.count - at < count || (is_any_case ? (name.data[at] | 0x20) != small
+                                                    : memcmp(name.data + at, ch, count) != 0)) {
             return false;
         }
         at += count;
@@ -174,25 +177,31 @@ static bool is_name(struct bytes source, struct bytes name)
 }
 
 /* Enter the object at the cursor and advance to the value of its member @name. Returns whether that
- * member exists. */
-static bool enter_member(struct cursor *cursor, struct bytes name)
+ * member exists. If @ignores_case, the first member in another case is the second choice. */
+static bool enter_member(struct cursor *cursor, struct bytes name, bool ignores_case)
 {
+    const uint8_t *similar = NULL;
     bool has_more = skip_char(cursor, '{');
     while (has_more) {
         struct bytes key = skip_string(cursor);
         if (!key.data || !skip_char(cursor, ':')) {
             return false;
         }
-        if (is_name(key, name)) {
+        if (is_name(key, name, false)) {
             return true;
         }
+        similar = ignores_case && !similar && is_name(key, name, true) ? cursor->at : similar;
         skip_value(cursor);
         has_more = skip_char(cursor, ',');
     }
-    return false;
+    cursor->at = similar ? similar : cursor->at;
+    return similar != NULL;
 }
 
-static bool find_path(struct bytes value, struct bytes path, struct cursor *ret_cursor)
+static bool find_path(struct bytes value,
+                      struct bytes path,
+                      bool ignores_case,
+                      struct cursor *ret_cursor)
 {
     struct cursor cursor = {value.data, value.data + value.count};
     const uint8_t *end = path.data + path.count;
@@ -201,7 +210,7 @@ static bool find_path(struct bytes value, struct bytes path, struct cursor *ret_
     while (is_found && at < end) {
         const uint8_t *dot = memchr(at, '.', (size_t)(end - at));
         const uint8_t *name_end = dot ? dot : end;
-        is_found = enter_member(&cursor, (struct bytes){at, (size_t)(name_end - at)});
+        is_found = enter_member(&cursor, (struct bytes){at, (size_t)(name_end - at)}, ignores_case);
         at = name_end + (dot != NULL);
     }
     *ret_cursor = cursor;
@@ -214,9 +223,9 @@ struct bytes kv_field_find(struct bytes value, struct bytes path)
         return (struct bytes){NULL, 0};
     }
     struct cursor cursor = {value.data, value.data + value.count};
-    if (!find_path(value, path, &cursor)) {
+    if (!find_path(value, path, true, &cursor)) {
         cursor.at = value.data;
-        if (!memchr(path.data, '.', path.count) || !enter_member(&cursor, path)) {
+        if (!memchr(path.data, '.', path.count) || !enter_member(&cursor, path, true)) {
             return (struct bytes){NULL, 0};
         }
     }
@@ -391,7 +400,7 @@ static size_t encode_number(struct cursor *cursor, uint8_t *out)
 static size_t json_field(const struct kv_field *field, struct bytes value, uint8_t *out)
 {
     struct cursor cursor;
-    if (!find_path(value, field->path, &cursor)) {
+    if (!find_path(value, field->path, false, &cursor)) {
         return 0;
     }
     if (field->kind == PYR_KV_INDEX_NUMBER) {

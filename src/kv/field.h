@@ -41,7 +41,7 @@ struct kv_field {
  * Returns the encoded length, or 0 if @value has no such field. */
 size_t kv_field_extract(const struct kv_field *field, struct bytes value, uint8_t *out);
 
-/** Like kv_field_extract, but encode a field of another type as 00 00. */
+/** Like kv_field_extract, but encode any other field that kv_field_find finds as 00 00. */
 size_t kv_field_index_key(const struct kv_field *field, struct bytes value, uint8_t *out);
 
 /**
@@ -60,7 +60,8 @@ MUST_CHECK enum pyr_err kv_field_encode_bound(const struct kv_field *field,
                                               struct pyr_error *reterr);
 
 /** Return the JSON text of the field at the dot-separated @path in @value; data is NULL if there
- * is none. A top-level member whose name has dots is the second choice. */
+ * is none. A name in another ASCII case, and then a top-level member whose name has dots, are
+ * further choices. */
 struct bytes kv_field_find(struct bytes value, struct bytes path);
 
 /** Call @visit with the dot-separated path of each field of the JSON object @value, except those in

@@ -350,6 +350,10 @@ static enum pyr_err check_tune(const struct load_options *options, struct pyr_er
                        "--tune cannot be combined with --mode=read, --json, --baseline, "
                        "--ack-file or --verify-against");
     }
+    if (options->tune == LOAD_GOAL_THROUGHPUT && options->rate > 0) {
+        return err_set(reterr, PYR_ERR_INVALID,
+                       "--rate fixes the throughput; remove it, or use --tune=latency");
+    }
     if (options->only && !tune_has_key(options->only)) {
         return err_set(
             reterr, PYR_ERR_INVALID,

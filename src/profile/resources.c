@@ -313,6 +313,9 @@ static void put_io(struct run *run)
                                         ops.total_ns / ops.count, ops.p99_ns, ops.max_ns}});
         }
     }
+    if (run->row_count == 0 && run->request->format != PYR_PROFILE_JSON) {
+        (void)fputs("There was no file I/O.\n", run->request->out);
+    }
 }
 
 static void put_caches(struct run *run)

@@ -4,7 +4,7 @@
  * automatic index on a virtual table. A cursor therefore adds up what its scans have cost. Once
  * that exceeds the cost of reading all candidate rows, it copies them into a hash table, which
  * answers the remaining scans. Unlike a choice during planning, this needs no estimate of the
- * number of outer rows.
+ * number of outer rows. A scan that is the same each time has no equality, and uses one bucket.
  *
  * If the rows do not fit in the memory limit, the cursor goes on reading from its source.
  */
@@ -37,6 +37,7 @@ void sql_join_plan(struct sql_plan *plan,
     for (int slot = 0; slot < SQL_SLOTS; slot++) {
         arguments += plan->terms[slot] != NULL;
         join->literal_slots |= (uint32_t)(slot < SQL_LIMIT && plan->values[slot]) << slot;
+        join->has_variable_bound |= slot < SQL_LIMIT && plan->terms[slot] && !plan->values[slot];
     }
     for (int index = 0; index < info->nConstraint && join->count < SQL_JOIN_COLUMNS_MAX; index++) {
         const struct sqlite3_index_constraint *constraint = &info->aConstraint[index];
@@ -154,7 +155,7 @@ static enum pyr_err build(struct sql_cursor *cursor,
         *bucket = row;
     }
     if (cursor->scan) {
-        cursor->scan->is_hashed = true;
+        cursor->scan->then = join->plan.count > 0 ? ", then hash join" : ", then from memory";
     }
     return PYR_OK;
 }
@@ -204,7 +205,8 @@ enum pyr_err sql_join_start(struct sql_cursor *cursor,
         cursor->joins = join;
     }
     cursor->join = join;
-    if (join->plan.count > 0 && !join->was_tried && join->cost > 2ULL * START_COST) {
+    if ((join->plan.count > 0 || !join->plan.has_variable_bound) && !join->was_tried &&
+        join->cost > 2ULL * START_COST) {
         TRY(build_if_cheaper(cursor, join, reterr));
     }
     join->cost += cursor->vtab->topic ? START_COST : 1;

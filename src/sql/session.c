@@ -67,6 +67,14 @@ static enum pyr_err statement_error(struct pyr_sql *sql, int status, struct pyr_
                                          : "");
 }
 
+/* Return the time since @start_ns on a clock that leaves out logins. The client logs in to a node
+ * at its first request, which says nothing about the statement. */
+static uint64_t elapsed_ns(const struct pyr_sql *sql, uint64_t start_ns)
+{
+    uint64_t now_ns = kernel_now_mono_ns(NULL) - client_logins_ns(sql->catalog.client);
+    return MAX(now_ns, start_ns) - start_ns;
+}
+
 /* -- Results -- */
 
 static struct bytes bytes_of_str(sqlite3_str *str)
@@ -354,7 +362,7 @@ static void explain_step(struct pyr_sql *sql, struct result *result, int depth, 
     for (size_t index = 0; method && index < sql->catalog.scan_count; index++) {
         const struct sql_scan *scan = &sql->catalog.scans[index];
         if (scan->plan_id == plan_id) {
-            join = scan->is_hashed ? ", then hash join" : "";
+            join = scan->then ? scan->then : "";
             numbers[1] = (int64_t)scan->starts;
             numbers[2] = (int64_t)scan->rows;
             numbers[3] = (int64_t)scan->duration_ns;
@@ -376,9 +384,9 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     int parents[PLAN_DEPTH_MAX] = {0};
     int depth = 0;
     uint64_t rows = 0;
-    uint64_t start_ns = kernel_now_mono_ns(NULL);
+    uint64_t start_ns = elapsed_ns(sql, 0);
     TRY(read_rows(sql, statement->query, NULL, &rows, reterr));
-    uint64_t duration_ns = kernel_now_mono_ns(NULL) - start_ns;
+    uint64_t duration_ns = elapsed_ns(sql, start_ns);
     sql->profile.rows_returned = rows;
     while (result->column_count < COUNT_OF(columns)) {
         result_add_text(result, columns[result->column_count++]);
@@ -406,7 +414,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
 {
     struct pyr_sql *sql = statement->sql;
     struct sql_catalog *catalog = &sql->catalog;
-    uint64_t start_ns = kernel_now_mono_ns(NULL);
+    uint64_t start_ns = elapsed_ns(sql, 0);
 
     sql->profile =
         (struct pyr_sql_profile){.planning_ns = statement->has_run ? 0 : statement->planning_ns};
@@ -433,7 +441,7 @@ static enum pyr_err run_statement(struct pyr_sql_statement *statement,
         (sqlite3_str_errcode(result->values) || sqlite3_str_errcode(result->data))) {
         err = sql_no_memory(reterr);
     }
-    sql->profile.execution_ns = kernel_now_mono_ns(NULL) - start_ns;
+    sql->profile.execution_ns = elapsed_ns(sql, start_ns);
     sql_advisor_finish(catalog, &sql->profile);
     catalog->advisor = NULL;
     /* In a definition, such as that of a view, a word in double quotes can still be a value. */
@@ -547,8 +555,13 @@ static enum pyr_err prepare_query(struct pyr_sql *sql,
     for (bool is_first = true; status == SQLITE_ERROR && catalog->err == PYR_OK; is_first = false) {
         const char *message = sqlite3_errmsg(catalog->db);
         const char *wanted = parse_unknown_column(message, name, sizeof name);
-        if (wanted ? searched_at == catalog->note_count
-                   : !is_first || sqlite3_strglob("no such *", message) != 0) {
+        if (wanted && searched_at == catalog->note_count) {
+            /* A name with a dot may or may not start with a table. */
+            return err_set(reterr, PYR_ERR_INVALID,
+                           "%s; for a field that no row has yet, write value ->> '$.%s'", message,
+                           strchr(wanted, '.') ? "FIELD" : wanted);
+        }
+        if (!wanted && (!is_first || sqlite3_strglob("no such *", message) != 0)) {
             break;
         }
         searched_at = wanted ? catalog->note_count : searched_at;
@@ -595,7 +608,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     bool is_explain = explained && !skip_keyword(explained, "QUERY");
     const char *query = !is_explain ? text : analyzed ? analyzed : explained;
     struct pyr_sql_statement *statement = sqlite3_malloc64(sizeof *statement);
-    uint64_t start_ns = kernel_now_mono_ns(NULL);
+    uint64_t start_ns = elapsed_ns(sql, 0);
 
     if (!statement) {
         return sql_no_memory(reterr);
@@ -605,7 +618,7 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     sql->saw_volatile = false;
     enum pyr_err err = compile(sql, query, &statement->query, reterr);
     statement->is_volatile = sql->saw_volatile;
-    statement->planning_ns = kernel_now_mono_ns(NULL) - start_ns;
+    statement->planning_ns = elapsed_ns(sql, start_ns);
     sql->catalog.advisor = NULL;
     if (err != PYR_OK && err != PYR_ERR_INVALID) { /* Any word of malformed SQL could be a value. */
         sql->profile = (struct pyr_sql_profile){.planning_ns = statement->planning_ns};

@@ -410,21 +410,27 @@ static int cursor_column(sqlite3_vtab_cursor *base, sqlite3_context *context, in
     return SQLITE_OK;
 }
 
-/* Add a column for the dot-separated JSON @field, with the secondary @index unless that is NULL.
+/* Add a column for the dot-separated JSON @field. An index's spelling @is_provisional: it
+ * must not decide which of two fields that differ only in case the column prefers.
  * Returns whether the field now has a column, which it cannot if its name is taken. */
-static bool add_field(struct sql_vtab *vtab, const char *field, const struct pyr_kv_index *index)
+static bool add_field(struct sql_vtab *vtab, const char *field, bool is_provisional)
 {
     struct sql_column *column = vtab->columns;
     for (; column < vtab->columns + vtab->column_count; column++) {
         if (sqlite3_stricmp(column->name, field) == 0) {
+            if (column->is_provisional && !is_provisional) {
+                memcpy(column->name, field, strlen(field) + 1);
+                column->is_provisional = false;
+            }
             return column->is_field && strcmp(column->name, field) == 0;
         }
     }
     if (vtab->column_count == SQL_COLUMNS_MAX || !field[0]) {
         return false;
     }
-    *column =
-        (struct sql_column){.name = sqlite3_mprintf("%s", field), .is_field = true, .index = index};
+    *column = (struct sql_column){.name = sqlite3_mprintf("%s", field),
+                                  .is_field = true,
+                                  .is_provisional = is_provisional};
     vtab->column_count += column->name != NULL;
     return column->name != NULL;
 }
@@ -435,7 +441,7 @@ static void visit_sampled(void *ctx, const char *field, bool is_nested)
     int count = vtab->column_count;
 
     if (count >= (is_nested ? NESTED_COLUMNS_MAX : SAMPLED_COLUMNS_MAX) ||
-        !add_field(vtab, field, NULL)) {
+        !add_field(vtab, field, false)) {
         vtab->shows_value |= !is_nested;
     } else if (vtab->column_count > count) {
         vtab->columns[count].is_hidden = is_nested;
@@ -502,7 +508,7 @@ static enum pyr_err discover_fields(struct sql_vtab *vtab, struct pyr_error *ret
     enum pyr_err err = scan_fields(cursor, reterr);
     for (const struct sql_note *note = vtab->catalog->notes; note; note = note->next) {
         if (strcmp(note->table, vtab->name) == 0) {
-            (void)add_field(vtab, note->field, NULL);
+            (void)add_field(vtab, note->field, false);
         }
     }
     (void)cursor_close(&cursor->base);
@@ -587,6 +593,16 @@ static enum pyr_err open_in_cluster(struct sql_vtab *vtab,
     return pyr_kv_connect(vtab->catalog->client, vtab->name, NULL, &vtab->kv, reterr);
 }
 
+static void attach_index(struct sql_vtab *vtab, const struct pyr_kv_index *index)
+{
+    for (int at = 0; at < vtab->column_count && index->kind != PYR_KV_INDEX_BYTES; at++) {
+        struct sql_column *column = &vtab->columns[at];
+        if (column->is_field && !column->index && strcmp(column->name, index->field) == 0) {
+            column->index = index;
+        }
+    }
+}
+
 /* Define the columns. @fields are the @count arguments of CREATE VIRTUAL TABLE. If there are none,
  * the fields are discovered. */
 static enum pyr_err define_columns(struct sql_vtab *vtab,
@@ -605,11 +621,11 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
     }
     for (size_t index = 0; index < info.index_count; index++) {
         if (info.indexes[index].kind != PYR_KV_INDEX_BYTES) {
-            (void)add_field(vtab, info.indexes[index].field, &info.indexes[index]);
+            (void)add_field(vtab, info.indexes[index].field, true);
         }
     }
     for (int index = 0; index < count; index++) {
-        if (strpbrk(fields[index], "' ") || !add_field(vtab, fields[index], NULL)) {
+        if (strpbrk(fields[index], "' ") || !add_field(vtab, fields[index], false)) {
             return err_set(
                 reterr, PYR_ERR_INVALID,
                 "%s cannot be a column; list fields such as address.city, without quotes "
@@ -619,6 +635,9 @@ static enum pyr_err define_columns(struct sql_vtab *vtab,
     }
     if (count == 0) {
         TRY(discover_fields(vtab, reterr));
+    }
+    for (size_t index = 0; index < info.index_count; index++) {
+        attach_index(vtab, &info.indexes[index]);
     }
     return declare_columns(vtab, reterr);
 }

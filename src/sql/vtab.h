@@ -71,6 +71,7 @@ struct sql_join_plan {
     int columns[SQL_JOIN_COLUMNS_MAX];
     int arguments[SQL_JOIN_COLUMNS_MAX]; /* The positions of their values in xFilter. */
     uint32_t literal_slots;              /* A bit for each slot whose value never changes. */
+    bool has_variable_bound;
     bool is_sorted;
 };
 
@@ -104,7 +105,7 @@ struct sql_note {
 struct sql_scan {
     char step[256]; /* The table and the method, without any value. */
     int plan_id;
-    bool is_hashed; /* Later scans used a hash table, and are not counted below. */
+    const char *then; /* For EXPLAIN, if later scans read from memory and are not counted. */
     uint64_t starts;
     uint64_t rows;
     uint64_t rows_estimated;
@@ -149,6 +150,7 @@ struct sql_column {
     char *name;
     bool is_field;                    /* False for a built-in column. */
     bool is_hidden;                   /* `SELECT *` leaves the field out. */
+    bool is_provisional;              /* Only an index has named the field so far. */
     const struct pyr_kv_index *index; /* The secondary index on the field, or NULL. */
 };
 

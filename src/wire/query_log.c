@@ -179,7 +179,8 @@ static enum token skip_token(const char **at)
 void query_remove_literals(const char *text, bool is_compiled, char *out, size_t bytes_max)
 {
     struct strbuf copy = strbuf_of(out, bytes_max);
-    size_t list_end = 0; /* The end of the latest ?, while only commas have followed it. */
+    size_t list_end = 0;     /* The end of the latest ?, while the next literal would join it. */
+    bool is_in_list = false; /* Only "(", literals and commas have followed the latest IN. */
     const char *space = "";
 
     while (text[0] && !copy.is_truncated) {
@@ -194,7 +195,9 @@ void query_remove_literals(const char *text, bool is_compiled, char *out, size_t
             list_end = copy.count;
         } else if (token == TOKEN_OTHER) {
             strbuf_format(&copy, "%s%.*s", space, (int)(text - start), start);
-            list_end = start[0] == ',' ? list_end : 0;
+            is_in_list = (is_in_list && strchr("(,", start[0])) ||
+                         (text - start == 2 && strchr("iI", start[0]) && strchr("nN", start[1]));
+            list_end = is_in_list && start[0] == ',' ? list_end : 0;
         }
         space = token == TOKEN_BLANK && copy.count > 0 ? " " : "";
     }

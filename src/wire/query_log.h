@@ -39,6 +39,6 @@ void query_from_wire(const struct wire_query_profile *row, struct pyr_sql_profil
 size_t query_name_bytes(const char *text);
 
 /** Copy the statement @text into the @bytes_max bytes at @out without its comments, and with one ?
- * for each literal or list of literals. Unless the statement @is_compiled, a name in double quotes
+ * for each literal or IN list. Unless the statement @is_compiled, a name in double quotes
  * may have been meant as a string, and is removed too. */
 void query_remove_literals(const char *text, bool is_compiled, char *out, size_t bytes_max);

@@ -268,6 +268,14 @@ class Sql(unittest.TestCase):
         self.assertEqual(self.ok("sql", "-fcsv", *parameters, lines=query), 'n,t,r,q;,z,b\n-7,12,0.1,"a;""é\n",,x\'00ff\'\n')
         self.assertEqual(json.loads(self.ok("sql", "--json", *parameters, lines=query)),
                          {"n": -7, "t": "12", "r": 0.1, "q;": 'a;"é\n', "z": None, "b": "x'00ff'"})
+        self.assertEqual(json.loads(self.ok("sql", "--json", "SELECT 1 a, 2 a, 3 [a:1], 4 a")), {"a": 1, "a:2": 2, "a:1": 3, "a:3": 4})
+
+    def test_index_spelled_differently(self):
+        """sql: an index in another case, or on a name with a dot, does not change results"""
+        self.ok("kv", "create", "--indexes=N:number,p.q:number", "spelled")
+        self.ok("produce", "-K=", "spelled", lines="".join(f'{n}={{"n":{n},"p.q":{n}}}\n' for n in range(9)))
+        for condition in "n = 5", "[p.q] = 5":
+            self.assertEqual(self.ok("sql", f"SELECT count(n) c FROM spelled WHERE {condition}"), "c\n1\n")
 
     def test_errors(self):
         """sql: malformed SQL, malformed JSON and large results get clear errors"""

@@ -240,8 +240,8 @@ class Measured(unittest.TestCase):
         (self.dir / "data").mkdir()
         (self.dir / "slow.json").write_text(self.SLOW % self.dir)
 
-    def start(self, *words):
-        process = subprocess.Popen([os.path.abspath(f"{harness.program()}-load"), "--tune=latency", "--config=slow.json", *words],
+    def start(self, *words, goal="latency"):
+        process = subprocess.Popen([os.path.abspath(f"{harness.program()}-load"), f"--tune={goal}", "--config=slow.json", *words],
                                    cwd=self.dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         self.addCleanup(process.kill)
         return process
@@ -270,4 +270,5 @@ class Measured(unittest.TestCase):
         self.finish(process, process.returncode)
         self.assertIn("raise --time-limit", self.finish(self.start("--duration=1h", "--rate=1", "--time-limit=1s"), 1))
         self.assertIn("is in the data directory", self.finish(self.start("--scratch=data"), 2))
+        self.assertIn("--rate fixes", self.finish(self.start("--rate=10", goal="throughput"), 2))
         self.assertIn("exists", self.finish(self.start("--output=slow.json"), 1))

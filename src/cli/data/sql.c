@@ -138,16 +138,54 @@ void sql_put_array(struct json *json,
     json_end(json);
 }
 
+struct layout {
+    size_t width;
+    char *json_name; /* NULL unless an earlier column has the same name. */
+};
+
+static bool has_column(const struct pyr_sql_result *result, const char *name)
+{
+    size_t count = result->column_count;
+    while (count > 0 && strcmp(result->columns[count - 1].data, name) != 0) {
+        count--;
+    }
+    return count > 0;
+}
+
+/* Give each repeated name a suffix, as in key:1. Returns false if memory runs out. */
+static bool rename_repeats(const struct pyr_sql_result *result, struct layout *layouts)
+{
+    for (size_t first = 0; first < result->column_count; first++) {
+        const char *name = result->columns[first].data;
+        size_t bytes = strlen(name) + sizeof ":4294967295";
+        unsigned suffix = 0;
+        for (size_t column = first + 1; column < result->column_count; column++) {
+            if (layouts[column].json_name || strcmp(result->columns[column].data, name) != 0) {
+                continue;
+            }
+            char *unique = layouts[column].json_name = malloc(bytes);
+            if (!unique) {
+                return false;
+            }
+            do {
+                (void)snprintf(unique, bytes, "%s:%u", name, ++suffix);
+            } while (has_column(result, unique));
+        }
+    }
+    return true;
+}
+
 /* Print @row, which is the column names or one row of @result. */
 static void put_row(const struct pyr_sql_result *result,
                     const struct pyr_sql_value *row,
                     enum format format,
-                    const size_t *widths)
+                    const struct layout *layouts)
 {
     if (format == FORMAT_JSON) {
         struct json json = json_start(stdout);
         for (size_t column = 0; column < result->column_count; column++) {
-            json_put_raw(&json, result->columns[column].data, "");
+            const char *name = layouts[column].json_name;
+            json_put_raw(&json, name ? name : result->columns[column].data, "");
             (void)put_value(&row[column], format, true);
         }
         json_finish(&json);
@@ -158,7 +196,7 @@ static void put_row(const struct pyr_sql_result *result,
         if (column + 1 == result->column_count) {
             (void)putchar('\n');
         } else if (format == FORMAT_TABLE) {
-            (void)printf("%*s  ", (int)(width < widths[column] ? widths[column] - width : 0), "");
+            (void)printf("%*s  ", (int)(MAX(layouts[column].width, width) - width), "");
         } else {
             (void)putchar(',');
         }
@@ -170,9 +208,9 @@ static enum pyr_err put_result(const struct pyr_sql_result *result,
                                struct pyr_error *reterr)
 {
     size_t count = result->column_count;
-    size_t *widths = calloc(count + 1, sizeof *widths);
+    struct layout *layouts = calloc(count + 1, sizeof *layouts);
 
-    if (!widths) {
+    if (!layouts) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for %zu columns", count);
     }
     for (size_t index = 0; format == FORMAT_TABLE && index < (result->row_count + 1) * count;
@@ -181,16 +219,20 @@ static enum pyr_err put_result(const struct pyr_sql_result *result,
             put_value(index < count ? &result->columns[index] : &result->values[index - count],
                       format, false);
         width = MIN(width, PADDING_MAX);
-        widths[index % count] = MAX(width, widths[index % count]);
+        layouts[index % count].width = MAX(width, layouts[index % count].width);
     }
     if (format != FORMAT_JSON) {
-        put_row(result, result->columns, format, widths);
+        put_row(result, result->columns, format, layouts);
     }
-    for (size_t row = 0; row < result->row_count; row++) {
-        put_row(result, &result->values[row * count], format, widths);
+    bool is_named = format != FORMAT_JSON || rename_repeats(result, layouts);
+    for (size_t row = 0; is_named && row < result->row_count; row++) {
+        put_row(result, &result->values[row * count], format, layouts);
     }
-    free(widths);
-    return PYR_OK;
+    for (size_t column = 0; column < count; column++) {
+        free(layouts[column].json_name);
+    }
+    free(layouts);
+    return is_named ? PYR_OK : err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory for column names");
 }
 
 /* -- Statements -- */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "client/admin/slow_queries.h"
 
+#include "client/internal.h"
 #include "io/io.h"
 
 enum { REPORT_MS = 1000, READ_MS = 5000 };
@@ -19,6 +20,11 @@ void client_report_query(struct pyr_client *client, const struct pyr_sql_profile
         (void)ignored;
         client_call_release(client->client, &call);
     }
+}
+
+uint64_t client_logins_ns(struct pyr_client *client)
+{
+    return client ? client->client->logins_ns : 0;
 }
 
 static enum pyr_err read_node(struct client *client,

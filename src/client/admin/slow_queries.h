@@ -11,6 +11,9 @@
 /** Try once to send @profile to a node, unless a node is too old. Blocks for up to a second. */
 void client_report_query(struct pyr_client *client, const struct pyr_sql_profile *profile);
 
+/** Return the total time that @client, which may be NULL, has spent on successful logins. */
+uint64_t client_logins_ns(struct pyr_client *client);
+
 /** Write @profile as the object @name. */
 void query_put_json(struct json *json, const char *name, const struct pyr_sql_profile *profile);
 

@@ -306,3 +306,22 @@ TEST(store_profile, explains_the_misses_of_a_log_and_counts_its_io)
     pyr_log_close(log);
     close_all(&fixture);
 }
+
+static bool skip_wait(void *ctx, uint32_t ms)
+{
+    (void)ctx;
+    (void)ms;
+    return true;
+}
+
+TEST(store_profile, says_that_there_was_no_io)
+{
+    struct fixture fixture = {0};
+    open_table(&fixture, false);
+    CHECK(!strstr(profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_TEXT, NULL), "no file I/O"));
+    while (strstr(profile(&fixture, PYR_PROFILE_IO, PYR_PROFILE_TEXT, skip_wait), "OPERATION")) {
+        /* The new store is still writing. */
+    }
+    CHECK(strstr(fixture.text, "no file I/O"));
+    close_all(&fixture);
+}

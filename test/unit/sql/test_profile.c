@@ -19,6 +19,7 @@ TEST(query_log, removes_literals)
         {"a = \"not compiled\"", "a = ?"},
         {" SELECT  a1,\n'it''s' -- it's\n+ x'ff';", "SELECT a1, ? + ?"},
         {"a IN (1, .5, 0xAB, 1.5e3, ?2) /* ' */ OR b='--'", "a IN (?) OR b=?"},
+        {"a in(1,2),'a',x'00',min(1,2)", "a in(?),?,?,min(?,?)"},
         {"[it's] = 'x' AND \"a'1\" = 'unterminated", "[it's] = ? AND \"a'1\" = ?"},
     };
     for (size_t index = 0; index < COUNT_OF(cases); index++) {

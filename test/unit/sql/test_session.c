@@ -162,6 +162,37 @@ TEST(sql, an_index_scan_includes_other_types)
     fixture_close(&fixture);
 }
 
+TEST(sql, ignores_the_case_of_fields_with_and_without_an_index)
+{
+    static const char query[] = "SELECT key FROM users WHERE age = 5 ORDER BY +key";
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+
+    put(&fixture, "v", "{\"AGE\":5,\"Home\":{\"ZIP\":9}}");
+    put(&fixture, "w", "{\"Age\":5,\"age\":6}");
+    CHECK_TEXT(run(&fixture, "SELECT key FROM users WHERE [home.zip] = 9"), "v|");
+    CHECK_TEXT(run(&fixture, query), "u005|v|");
+    check_plan(&fixture, query + strlen("SELECT "), "index scan for age = ?", 2);
+    put(&fixture, "a", "{\"Age\":5}"); /* The first row chooses the spelling, not the index. */
+    CHECK_INT(pyr_sql_add_table(fixture.sql, "users", fixture.kv, NULL), PYR_OK);
+    CHECK_TEXT(run(&fixture, query), "a|u005|v|w|");
+    fixture_close(&fixture);
+}
+
+TEST(sql, repeats_a_scan_from_memory)
+{
+    struct fixture fixture;
+    fixture_open(&fixture, NULL);
+
+    CHECK(strstr(run(&fixture, "EXPLAIN SELECT 1 FROM users a CROSS JOIN users b "
+                               "ON upper(a.city) = b.city COLLATE NOCASE WHERE a.key < 'u005'"),
+                 "full scan, then from memory|1000|2|2000|planning|execution|3970|"));
+    CHECK(!strstr(run(&fixture, "EXPLAIN SELECT 1 FROM users a CROSS JOIN users b "
+                                "ON b.key > a.key WHERE a.key < 'u005'"),
+                  "then"));
+    fixture_close(&fixture);
+}
+
 TEST(sql, reuses_a_prepared_statement)
 {
     struct fixture fixture;
@@ -274,6 +305,7 @@ TEST(sql, reports_errors_and_stays_usable)
     static const char *const cases[][2] = {
         {"SELEC 1", "PYR_ERR_INVALID: near \"SELEC\": syntax error"},
         {"SELECT * FROM nobody", "PYR_ERR_INVALID: no such table: nobody"},
+        {"SELECT tall FROM users", "no row has yet, write value ->> '$.tall'"},
         {"DELETE FROM users", "PYR_ERR_INVALID: table users may not be modified"},
         {"ATTACH ':memory:' AS x", "this session can only run queries"},
         {"VACUUM INTO ':memory:'", "this session can only run queries"},
