@@ -289,6 +289,10 @@ void broker_collect_counters(struct broker_shard *broker)
         counters->is_disk_low = broker->node->disk->is_running_out;
     }
     counters->requests_running = broker->service.running_count;
+    counters->fetch_sessions = broker->service.fetch_sessions.session_count;
+    counters->fetch_session_partitions = broker->service.fetch_sessions.partition_count;
+    counters->fetch_sessions_evicted = broker->service.fetch_sessions.evicted_count;
+    counters->fetch_sessions_refused = broker->service.fetch_sessions.refused_count;
     counters->request_problems = health_problem_count(broker, true);
     counters->background_problems = health_problem_count(broker, false);
     if (broker->manager) {
@@ -321,8 +325,9 @@ void broker_count_op(struct broker_shard *broker, const struct op *op)
     enum stats_request category = STATS_REQUEST_ADMIN;
 
     /* Do not count canceled fetches that returned nothing. One Kafka request can start a fetch on
-     * each of many partitions, and cancel all but one. */
-    if (!broker->counters || (op->kind == OP_FETCH && op->is_canceled && fetch->bytes == 0)) {
+     * each of many partitions, and cancel all but one. A watch is not a request either. */
+    if (!broker->counters ||
+        (op->kind == OP_FETCH && (op->is_canceled || fetch->is_watch) && fetch->bytes == 0)) {
         return;
     }
     if (op_is_table_read(op)) {

@@ -109,6 +109,8 @@ class Side:
             return self.aliases.setdefault(value, f"member{len(self.aliases)}")
         if name in CHOSEN_BY_SERVER:
             return "some" if value >= 0 else value
+        if name == "SessionId":
+            return "some" if value else "none"
         if name in ("TopicId", "ClusterId", "LogDir"):
             return "some" if value and any(value) else "none"
         if name in NODE_LISTS:

@@ -54,9 +54,15 @@ def fill(c, topic, *batches, index=0):
         assert response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0, response
 
 
+def with_id(c, request):
+    """Add the id to a result of topics(). An unknown topic gets an unknown id."""
+    found = c.call("Metadata", Topics=[{"Name": request[0]["Name"]}], AllowAutoTopicCreation=False)["Topics"][0]["TopicId"]
+    return [request[0] | {"TopicId": found if any(found) else b"?" * 16}]
+
+
 def fetch(c, label, topic, offset=0, *indexes, partition=None, **fields):
     request = topics(topic, *indexes, **{"FetchOffset": offset, "PartitionMaxBytes": 1 << 20, **(partition or {})})
-    return c.ask(label, "Fetch", Topics=request, **fields)
+    return c.ask(label, "Fetch", Topics=with_id(c, request), **fields)
 
 
 def list_offsets(c, label, topic, timestamp, *indexes, epoch=-1, **fields):
@@ -248,16 +254,38 @@ def fetching(c):
     fetch(c, "current epoch", topic, partition={"CurrentLeaderEpoch": c.partitions(topic)[0]["LeaderEpoch"]})
     fetch(c, "future epoch", topic, partition={"CurrentLeaderEpoch": 2**30})
     fetch(c, "unknown session", topic, SessionId=12345, SessionEpoch=1)
-    fetch(c, "new session", topic, keep=lambda response: response["Responses"], SessionEpoch=0)
     fetch(c, "unknown rack", topic, RackId="nowhere")
     fetch(c, "from a follower", topic, node=c.other(), MinBytes=3 * len(three) - 20, MaxWaitMs=30000)
     c.ask("no topics", "Fetch", MinBytes=1, MaxWaitMs=600_000)
-    waiting = c.send("Fetch", line=1, Topics=topics(topic, 2, PartitionMaxBytes=1000), MinBytes=1, MaxWaitMs=600_000)
+    waiting = c.send("Fetch", line=1, Topics=with_id(c, topics(topic, 2, PartitionMaxBytes=1000)), MinBytes=1, MaxWaitMs=600_000)
     fill(c, topic, batch(records()), index=2)
     waiting("long poll")
     fill(c, topic, batch(records(), Attributes=4), index=2)
     fetch(c, "zstd", topic, 1, 2)
     fetch(c, "not a replica", c.topic("single", replicas=[1]), node=2)
+
+
+@script("Fetch")
+def fetch_sessions(c):
+    """fetch sessions"""
+    topic = c.topic("a", 3)
+    session = fetch(c, "new session", topic, 0, 0, 1, 2, SessionEpoch=0).get("SessionId", 0)
+
+    def poll(label, epoch, *forgotten, **fields):
+        gone = [with_id(c, topics(topic))[0] | {"Partitions": forgotten}] if forgotten else []
+        c.ask(label, "Fetch", SessionId=session, SessionEpoch=epoch, ForgottenTopicsData=gone, **fields)
+    poll("nothing new", 1)
+    fill(c, topic, batch(records()), index=1)
+    poll("one partition has records", 2, MinBytes=1, MaxWaitMs=30000)
+    poll("same position", 3)
+    fetch(c, "new position", topic, 1, 1, SessionId=session, SessionEpoch=4)
+    poll("old epoch", 4)
+    fill(c, topic, batch(records()), index=2)
+    poll("forgotten partition", 5, 2)
+    poll("all forgotten", 6, 0, 1)
+    poll("closed session", 7)
+    session = fetch(c, "second session", topic, SessionEpoch=0).get("SessionId", 0)
+    poll("session of another connection", 1, line=1)
 
 
 @script("ListOffsets", "DeleteRecords")

@@ -343,6 +343,22 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
     return progress;
 }
 
+/* Complete @watch if its partition has changed or its time is up. */
+static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fetch_op *watch)
+{
+    struct record_bounds bounds = partition_record_bounds(hosted->partition);
+
+    watch->check.is_allowed = true; /* It returns no records, so it needs no lease. */
+    if (bounds.start.value == watch->bounds.start.value &&
+        bounds.committed.value == watch->bounds.committed.value &&
+        (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL)) &&
+        fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
+        return FETCH_SLEEPS;
+    }
+    fetch_complete(hosted, watch, STATUS_OK);
+    return FETCH_DONE;
+}
+
 /* Complete @fetch or start its segment read, if that is possible yet. */
 static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
@@ -354,6 +370,9 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
     if (status != STATUS_OK) {
         fetch_complete(hosted, fetch, status);
         return FETCH_DONE;
+    }
+    if (fetch->is_watch) {
+        return watch_try(hosted, fetch);
     }
     view.kind = PARTITION_VIEW_NONE;
     enum pyr_err err = fetch_view(hosted, fetch, &view, &raw, &error);

@@ -106,6 +106,9 @@ struct fetch_op {
     uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
     struct fetch_budget *budget; /* May be NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
+    /* Read nothing, and only wait until the log start offset or the high watermark differs from
+     * that in `bounds`, or the replica can no longer serve `level`. */
+    bool is_watch;
     /* Input and output: how far the log had been compacted when the client's earlier fetches read
      * it. Used to detect that compaction removed a tombstone before the client read it. A client
      * that cannot carry this value between fetches passes INT64_MAX to disable the check. */

@@ -216,6 +216,7 @@ void service_submit(struct session *session, struct op *op)
     if (op->is_long_poll) {
         service->long_poll_count++;
     }
+    service->submitted_count++;
     service->pending_count++;
     list_push_back(&session->ops, &op->session_link);
     if (op->shard != broker->index) {
@@ -275,6 +276,11 @@ bool service_is_overloaded(const struct broker_shard *broker)
 bool service_lacks_fetch_memory(const struct broker_shard *broker)
 {
     return broker->fetch_memory.bytes > broker->fetch_memory.bytes_max / 4 * 3;
+}
+
+struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker)
+{
+    return &broker->service.fetch_sessions;
 }
 
 struct op *service_op_create(struct broker_shard *broker)

@@ -22,6 +22,7 @@ struct mail_queue {
 /* A shard's state for routing operations between shards. */
 struct service {
     uint64_t session_count;      /* Sessions started so far. */
+    uint64_t submitted_count;    /* Operations submitted on this shard so far. */
     uint32_t pending_count;      /* Operations submitted on this shard and not completed. */
     uint32_t long_poll_count;    /* How many of the pending operations are long polls. */
     uint32_t running_count;      /* Operations running on this shard, wherever submitted. */
@@ -33,6 +34,7 @@ struct service {
     bool needs_step;             /* Work has arrived since the last step began. */
     struct op *spare_ops;
     uint32_t spare_count;
+    struct fetch_session_cache fetch_sessions;
     struct login_bucket logins[LOGIN_HOSTS];
     struct password_check checks[LOGIN_CHECKS];
     uint32_t check_next; /* The entry of `checks` that is replaced next. */

@@ -247,6 +247,10 @@ void op_complete(struct broker_shard *broker, struct op *op, enum status status)
         status = is_full ? STATUS_TOO_LARGE : STATUS_NO_MEMORY;
         op->message = is_full ? "the response is too large; request fewer items at a time" : NULL;
     }
+    const struct hosted_partition *hosted = op->leader.value ? hosted_find(broker, &op->log) : NULL;
+    if (hosted && !hosted->is_closing && node_id_equal(op->leader, hosted_leader(hosted))) {
+        op->current_epoch = hosted_leader_epoch(hosted);
+    }
     op->status = status;
     op->message = op->message ? op->message : status_text(status);
     tracing_on_complete(broker, op);

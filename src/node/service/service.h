@@ -69,6 +69,17 @@ struct session {
     struct scram *exchange; /* The login in progress, or NULL. */
 };
 
+/* The Kafka fetch sessions of one shard; see protocol/kafka/fetch_session.h. */
+struct fetch_session_cache {
+    struct list users;
+    size_t bytes;
+    uint32_t session_count;
+    uint32_t partition_count;
+    uint64_t opened_count;
+    uint64_t evicted_count;
+    uint64_t refused_count;
+};
+
 /* Private: the list link of an operation, cancellation or fetch result that is sent to another
  * shard; see routing.c. */
 struct op_mail {
@@ -99,6 +110,7 @@ struct op {
     enum status status;
     const char *message;   /* Explains a failure; never NULL after completion. */
     struct node_id leader; /* After a failure, the node to try instead, or 0. */
+    int32_t current_epoch; /* The leader epoch of `leader`, or 0 if it is unknown. */
     struct region results; /* Memory for `message` and all variable-size results. */
 
     /* Private to the session's shard. */
@@ -172,6 +184,9 @@ bool service_is_overloaded(const struct broker_shard *broker);
 /** Return whether unsent fetch responses hold most of the memory that @broker allows for them. If
  * so, the server should disconnect clients that are not reading their responses. */
 bool service_lacks_fetch_memory(const struct broker_shard *broker);
+
+/** Return the fetch sessions of @broker. The service only reports their counts. */
+struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
 #define OP_BLOCK_BYTES 1440

@@ -81,6 +81,12 @@ void call_run_steps(struct call_state *state)
     }
 }
 
+void call_notify(struct call_state *state, kafka_op_fn *callback, void *ctx)
+{
+    run(state, &(struct call_op){.on_done = callback, .ctx = ctx});
+    call_run_steps(state);
+}
+
 bool call_is_finished(const struct call_state *state)
 {
     return !state->step && state->pending_count == 0;
@@ -89,7 +95,6 @@ bool call_is_finished(const struct call_state *state)
 void call_interrupt(struct call_state *state)
 {
     state->call.is_interrupted = true;
-    io_timer_stop(state->session->loop, &state->sleep);
     kafka_cancel_ops(&state->call);
     call_run_steps(state);
 }
@@ -99,7 +104,6 @@ void call_abort(struct call_state *state)
     state->is_aborted = true;
     state->step = NULL;
     state->queued = NULL;
-    io_timer_stop(state->session->loop, &state->sleep);
     kafka_cancel_ops(&state->call);
 }
 
@@ -255,7 +259,10 @@ void kafka_submit(struct kafka_call *call, struct op *op, kafka_op_fn *on_done, 
 
 void kafka_cancel_ops(struct kafka_call *call)
 {
-    for (struct call_op *entry = call_state_of(call)->ops; entry; entry = entry->next) {
+    struct call_state *state = call_state_of(call);
+
+    io_timer_stop(state->session->loop, &state->sleep);
+    for (struct call_op *entry = state->ops; entry; entry = entry->next) {
         service_cancel(entry->op);
     }
 }

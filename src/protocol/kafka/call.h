@@ -135,7 +135,7 @@ struct kafka_partition_set kafka_partition_set_create(struct kafka_call *call, u
 bool kafka_partition_set_add(struct kafka_partition_set set,
                              const struct view_partition *partition);
 
-/** Make the pending operations of @call stop waiting and complete soon. Writes are not undone. */
+/** End the sleep of @call, and make its pending operations complete soon. Writes are not undone. */
 void kafka_cancel_ops(struct kafka_call *call);
 
 /** Run @step when the current step has returned and no operation is pending. */
@@ -170,6 +170,15 @@ void kafka_node_address(struct kafka_call *call,
                         const struct cluster_node *node,
                         struct bytes *ret_host,
                         int32_t *ret_port);
+
+/** Return the leader with which the client should retry @op after the error @code, or NULL if the
+ * error has another cause or no leader is known (KIP-951). Add the leader's address to the
+ * response's array *@endpoints of *@endpoint_count rows. */
+struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
+                                               const struct op *op,
+                                               int16_t code,
+                                               struct kafka_metadata_response_broker **endpoints,
+                                               uint32_t *endpoint_count);
 
 /* -- Authorization, for what a handler answers without an operation -- */
 

@@ -137,7 +137,7 @@ static void take_array(struct decoder *decoder,
                        bool is_nullable,
                        void *value)
 {
-    int64_t length = take_length(decoder, false, is_nullable);
+    int64_t length = field->is_single ? 1 : take_length(decoder, false, is_nullable);
     if (length < 0) {
         return;
     }
@@ -163,6 +163,40 @@ static void take_array(struct decoder *decoder,
     }
 }
 
+static void take_tagged_rows(struct decoder *decoder, const struct kafka_field *field, void *value)
+{
+    take_array(decoder, field, false, value);
+    struct kafka_array rows = kafka_array_get(value);
+    for (size_t index = 0; index < rows.count && decoder->err == PYR_OK; index++) {
+        struct kafka_walk walk;
+        kafka_walk_start(&walk, field->row, decoder->version,
+                         bytes_unconst((const uint8_t *)rows.elements + index * field->bytes));
+        while (kafka_walk_next(&walk) && walk.field) {
+            take_value(decoder, walk.field, kafka_is_nullable(walk.field, walk.version),
+                       walk.value);
+        }
+        skip_tags(decoder);
+    }
+}
+
+/* Decode the tagged @field into @value if it is present, and skip all other tags. */
+static void take_tags(struct decoder *decoder, const struct kafka_field *field, void *value)
+{
+    for (uint64_t left = take_varint(decoder); left > 0 && decoder->err == PYR_OK; left--) {
+        uint64_t tag = take_varint(decoder);
+        uint64_t bytes = take_varint(decoder);
+        size_t start = decoder->at;
+        if (tag == field->tag) {
+            take_tagged_rows(decoder, field, value);
+        } else {
+            take(decoder, bytes);
+        }
+        if (decoder->at - start != bytes) {
+            fail(decoder, PYR_ERR_CORRUPT, "has a tag whose size differs from that of its value");
+        }
+    }
+}
+
 static enum pyr_err report(const struct decoder *decoder,
                            const char *name,
                            struct pyr_error *reterr)
@@ -182,7 +216,9 @@ static enum pyr_err take_message(struct decoder *decoder,
     kafka_walk_start(&walk, type, decoder->version, message);
     while (decoder->err == PYR_OK && kafka_walk_next(&walk)) {
         const struct kafka_field *field = walk.field;
-        if (!field) {
+        if (walk.tagged) {
+            take_tags(decoder, walk.tagged, walk.value);
+        } else if (!field) {
             skip_tags(decoder);
         } else if (field->is_array) {
             take_array(decoder, field, kafka_is_nullable(field, walk.version), walk.value);

@@ -134,6 +134,39 @@ static void put_array(struct encoder *encoder,
     }
 }
 
+static void put_tagged_rows(struct encoder *encoder,
+                            const struct kafka_field *field,
+                            struct kafka_array rows)
+{
+    if (!field->is_single) {
+        put_length(encoder, rows.count, false);
+    }
+    for (size_t index = 0; index < rows.count; index++) {
+        struct kafka_walk walk;
+        kafka_walk_start(&walk, field->row, encoder->header->version,
+                         bytes_unconst((const uint8_t *)rows.elements + index * field->bytes));
+        while (kafka_walk_next(&walk) && walk.field) {
+            put_value(encoder, walk.field, kafka_is_nullable(walk.field, walk.version), walk.value);
+        }
+        put_no_tags(encoder);
+    }
+}
+
+/* Write the tagged fields of the struct at whose end @walk is. */
+static void put_tags(struct encoder *encoder, const struct kafka_walk *walk)
+{
+    if (!walk->tagged || kafka_array_get(walk->value).count == 0) {
+        put_no_tags(encoder);
+        return;
+    }
+    struct encoder counted = {.header = encoder->header, .is_flexible = true};
+    put_tagged_rows(&counted, walk->tagged, kafka_array_get(walk->value));
+    put_number(encoder, 1, 1);
+    put_number(encoder, walk->tagged->tag, 1);
+    put_length(encoder, (int64_t)counted.at - 1, false); /* Unlike a length, a size has no bias. */
+    put_tagged_rows(encoder, walk->tagged, kafka_array_get(walk->value));
+}
+
 static void put_header(struct encoder *encoder, const struct kafka_api *api)
 {
     static const struct kafka_field client_id = {.name = "client_id", .type = KAFKA_TYPE_STRING};
@@ -166,7 +199,7 @@ static void put_frame(struct encoder *encoder, const void *message)
     while (kafka_walk_next(&walk)) {
         const struct kafka_field *field = walk.field;
         if (!field) {
-            put_no_tags(encoder);
+            put_tags(encoder, &walk);
         } else if (field->is_array) {
             put_array(encoder, field, kafka_is_nullable(field, walk.version),
                       kafka_array_get(walk.value));

@@ -12,13 +12,15 @@
  * may take the available bytes first and leave that partition with nothing. In that case, the
  * partition is read again.
  *
- * Pyralog creates no fetch sessions, so every request names all of its partitions.
+ * An incremental fetch reads the active partitions of its session (fetch_session.h) instead of
+ * those in the request, and any partition that becomes active while it waits.
  */
 #include "base/limits.h"
+#include "config/config_limits.h"
 #include "node/broker_shard.h"
 #include "node/service/metadata_view.h"
 #include "node/service/partition_ops.h"
-#include "protocol/kafka/call.h"
+#include "protocol/kafka/fetch_session.h"
 #include "record/batch.h"
 
 enum { READ_COMMITTED = 1, VERSION_STORAGE_ERROR = 6 };
@@ -38,6 +40,8 @@ struct fetch {
      * is that partition's entry in the response. */
     const struct partition_read *first;
     struct kafka_fetch_response_partition *first_row;
+    struct partition_read *reads; /* The initial read of each partition, in order. */
+    struct partition_read **reads_end;
     uint32_t partition_count;
     uint32_t continued_count;
     bool is_ready; /* The response is due as soon as the pending operations have completed. */
@@ -49,6 +53,11 @@ struct partition_read {
     struct partition_read *previous; /* The read of the same partition that this one continues. */
     struct node_id nearer;           /* The replica to send the client to, or 0. */
     uint32_t position; /* The partition's index in the request; set only if `previous` is NULL. */
+
+    /* Set only in the list that starts at fetch.reads. */
+    struct partition_read *next;
+    struct kafka_fetch_response_partition *row;
+    struct fetch_entry *entry; /* Valid while the call has a session. */
 };
 
 static void on_read(struct kafka_call *call, struct op *op, void *ctx);
@@ -212,6 +221,10 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
             fill_row(call, read->previous, row);
         } else if (!is_cut_short) {
             row->error_code = fetch_error(call, op->status);
+            row->current_leader =
+                kafka_leader_hint(call, op, row->error_code, &call->response.fetch.node_endpoints,
+                                  &call->response.fetch.node_endpoints_count);
+            row->current_leader_count = row->current_leader != NULL;
         }
         set_ready(call);
         return;
@@ -239,6 +252,58 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     }
 }
 
+/* -- Sessions -- */
+
+/* Add @row of the topic with @key to an incremental response. The rows are adjacent in memory. */
+static void add_row(struct kafka_call *call,
+                    struct bytes key,
+                    struct kafka_fetch_response_partition *row)
+{
+    struct kafka_fetch_response *response = &call->response.fetch;
+    struct kafka_fetch_response_topic *topic = &response->responses[response->responses_count];
+
+    if (response->responses_count > 0 &&
+        bytes_equal(fetch_topic_key(call, topic[-1].topic, &topic[-1].topic_id), key)) {
+        topic[-1].partitions_count++;
+        return;
+    }
+    if (call->version >= FETCH_VERSION_TOPIC_IDS) {
+        memcpy(topic->topic_id.value, key.data, sizeof topic->topic_id.value);
+    } else {
+        topic->topic = kafka_copy(call, key);
+    }
+    topic->partitions = row;
+    topic->partitions_count = 1;
+    response->responses_count++;
+}
+
+/* Record the results in the session, and build the response if the fetch is incremental. */
+static void update_session(struct kafka_call *call)
+{
+    const struct fetch *fetch = call->state;
+    struct kafka_fetch_response *response = &call->response.fetch;
+    struct kafka_fetch_response_partition *rows = NULL;
+    bool is_incremental = fetch_is_incremental(&call->request.fetch);
+
+    if (!fetch_session_of(call)) {
+        if (is_incremental) { /* The session was evicted while the fetch waited. */
+            *response =
+                (struct kafka_fetch_response){.error_code = KAFKA_FETCH_SESSION_ID_NOT_FOUND};
+        }
+        return;
+    }
+    if (is_incremental) {
+        rows = KAFKA_NEW(call, struct kafka_fetch_response_partition, fetch->partition_count);
+        KAFKA_RESERVE(call, response, responses, fetch->partition_count);
+    }
+    for (const struct partition_read *read = fetch->reads; read; read = read->next) {
+        if (fetch_session_record(read->entry, &read->fetch, read->row) && rows) {
+            *rows = *read->row;
+            add_row(call, read->entry->topic, rows++);
+        }
+    }
+}
+
 /* -- Progress for the first partition -- */
 
 /* Take the size of @records from *@bytes_left, or remove the records if they do not fit. */
@@ -259,16 +324,15 @@ static void keep_if_fitting(struct kafka_records *records, int64_t *bytes_left)
 static void on_first_batch(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct partition_read *read = container_of(op, struct partition_read, fetch.op);
-    struct kafka_fetch_response *response = &call->response.fetch;
+    const struct fetch *fetch = call->state;
     int64_t bytes_left = call->request.fetch.max_bytes - (int64_t)read->fetch.bytes;
 
     if (op->status != STATUS_OK) {
         return; /* The client's next request will find the error. */
     }
-    for (uint32_t t = 0; t < response->responses_count && read->fetch.bytes > 0; t++) {
-        for (uint32_t p = 0; p < response->responses[t].partitions_count; p++) {
-            keep_if_fitting(&response->responses[t].partitions[p].records, &bytes_left);
-        }
+    for (const struct partition_read *one = fetch->reads; one && read->fetch.bytes > 0;
+         one = one->next) {
+        keep_if_fitting(&one->row->records, &bytes_left);
     }
     fill_row(call, read, ctx);
 }
@@ -277,6 +341,7 @@ static void ensure_progress(struct kafka_call *call)
 {
     const struct fetch *fetch = call->state;
 
+    kafka_then(call, update_session);
     if (fetch->first && fetch->first->fetch.offset_next.value == fetch->first->fetch.offset.value) {
         kafka_submit(call, &read_after(call, &fetch->first->fetch)->fetch.op, on_first_batch,
                      fetch->first_row);
@@ -330,26 +395,68 @@ static void choose_replica(struct kafka_call *call,
 
 /* -- The request -- */
 
-/* Start the first read of a partition. Return false if this node does not know the partition. */
-static bool start_read(struct kafka_call *call,
+/* Return the topic with @key (see fetch_topic_key), or NULL. */
+static const struct view_topic *find_topic(struct kafka_call *call, struct bytes key)
+{
+    struct topic_id id;
+
+    if (call->version < FETCH_VERSION_TOPIC_IDS) {
+        return view_topic_by_name(service_metadata(call->broker), key);
+    }
+    memcpy(id.value, key.data, TOPIC_ID_BYTES);
+    return view_topic_by_id(service_metadata(call->broker), &id);
+}
+
+/* Like kafka_route, but *@topic is a key, which is replaced with the topic's name. */
+static int16_t route(struct kafka_call *call, struct op *op, struct bytes *topic, int32_t index)
+{
+    if (call->version >= FETCH_VERSION_TOPIC_IDS) {
+        const struct metadata_view *view = service_metadata(call->broker);
+        const struct view_topic *known = find_topic(call, *topic);
+        if (!known) {
+            return view_is_ready(view) && view->is_current ? KAFKA_UNKNOWN_TOPIC_ID
+                                                           : KAFKA_NOT_LEADER_OR_FOLLOWER;
+        }
+        *topic = known->name;
+    }
+    return kafka_route(call, op, *topic, index);
+}
+
+/* Return how much longer @call may wait for records. */
+static uint32_t wait_left_ms(const struct kafka_call *call)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+    const struct fetch *fetch = call->state;
+    bool may_wait = request->min_bytes > 0 && !call->is_interrupted && !fetch->is_ready;
+
+    return may_wait ? kafka_remaining_ms(call, MIN(request->max_wait_ms, REQUEST_MS_MAX)) : 0;
+}
+
+/* Start the first read of a partition. @topic is a key; see fetch_topic_key. */
+static void start_read(struct kafka_call *call,
                        struct bytes topic,
                        const struct kafka_fetch_request_partition *wanted,
                        struct kafka_fetch_response_partition *row)
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
+    const struct fetch_session *session = fetch_session_of(call);
     struct fetch *shared = call->state;
     struct partition_read *read = KAFKA_NEW(call, struct partition_read, 1);
     struct fetch_op *fetch = &read->fetch;
 
     read->position = shared->partition_count++;
+    read->row = row;
+    read->entry = session ? fetch_session_find(session, topic, wanted->partition) : NULL;
+    *shared->reads_end = read;
+    shared->reads_end = &read->next;
     row->partition_index = wanted->partition;
-    row->error_code = kafka_route(call, &fetch->op, topic, wanted->partition);
+    row->error_code = route(call, &fetch->op, &topic, wanted->partition);
     if (row->error_code != KAFKA_NONE) {
-        return false;
+        set_ready(call);
+        return;
     }
     fetch->op.kind = OP_FETCH;
-    bool may_wait = request->min_bytes > 0 && request->max_wait_ms > 0 && !call->is_interrupted;
-    fetch->op.timeout_ms = may_wait ? (uint32_t)request->max_wait_ms : 0;
+    fetch->op.timeout_ms = wait_left_ms(call);
     fetch->op.leader_epoch = wanted->current_leader_epoch;
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
     fetch->offset.value = wanted->fetch_offset;
@@ -362,18 +469,34 @@ static bool start_read(struct kafka_call *call,
         choose_replica(call, topic, wanted->partition, read);
     }
     kafka_submit(call, &fetch->op, on_read, row);
-    return true;
 }
 
-/* Start a read of every partition. As in Kafka, one that is named twice is answered once. Return
- * false if this node does not know all of them. */
-static bool start_reads(struct kafka_call *call)
+void fetch_read_entry(struct kafka_call *call, struct op *op, void *ctx)
+{
+    const struct fetch_entry *entry = ctx;
+    (void)op;
+
+    start_read(call, entry->topic, &entry->wanted,
+               kafka_alloc_rows(call, KAFKA_STRUCT_fetch_response_partition, 1));
+}
+
+static void start_incremental_reads(struct kafka_call *call, const struct fetch_session *session)
+{
+    LIST_FOREACH (link, &session->active) {
+        fetch_read_entry(call, NULL, container_of(link, struct fetch_entry, link));
+    }
+    uint32_t wait_ms = wait_left_ms(call);
+    if (wait_ms > 0 && !list_is_empty(&session->idle)) {
+        kafka_sleep(call, wait_ms, ensure_progress);
+    }
+}
+
+/* Start a read of every partition. As in Kafka, one that is named twice is answered once. */
+static void start_reads(struct kafka_call *call)
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
-    const struct metadata_view *view = service_metadata(call->broker);
     struct kafka_fetch_response_topic *topics =
         KAFKA_ROWS(call, &call->response.fetch, responses, request->topics_count);
-    bool are_all_known = true;
     uint32_t count = 0;
 
     for (uint32_t t = 0; t < request->topics_count; t++) {
@@ -382,26 +505,29 @@ static bool start_reads(struct kafka_call *call)
     struct kafka_partition_set seen = kafka_partition_set_create(call, count);
     for (uint32_t t = 0; t < request->topics_count; t++) {
         const struct kafka_fetch_request_topic *topic = &request->topics[t];
-        const struct view_topic *known = count > 1 ? view_topic_by_name(view, topic->topic) : NULL;
+        struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
+        const struct view_topic *known = count > 1 ? find_topic(call, key) : NULL;
         struct kafka_fetch_response_partition *rows =
             KAFKA_RESERVE(call, &topics[t], partitions, topic->partitions_count);
         topics[t].topic = topic->topic;
+        topics[t].topic_id = topic->topic_id;
         for (uint32_t p = 0; p < topic->partitions_count; p++) {
             const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
-            bool is_new = kafka_partition_set_add(seen, view_partition(known, wanted->partition));
-            are_all_known &= !is_new || start_read(call, topic->topic, wanted,
-                                                   &rows[topics[t].partitions_count++]);
+            if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
+                start_read(call, key, wanted, &rows[topics[t].partitions_count++]);
+            }
         }
     }
-    return are_all_known;
 }
 
 void kafka_handle_fetch(struct kafka_call *call)
 {
     const struct kafka_fetch_request *request = &call->request.fetch;
 
-    if (request->session_epoch != 0 && request->session_epoch != -1) {
-        call->response.fetch.error_code = KAFKA_FETCH_SESSION_ID_NOT_FOUND;
+    call->response.fetch.error_code = fetch_session_begin(call);
+    const struct fetch_session *session = fetch_session_of(call);
+    bool is_incremental = fetch_is_incremental(request);
+    if (is_incremental && !session) {
         return;
     }
     struct fetch *fetch = KAFKA_NEW(call, struct fetch, 1);
@@ -413,13 +539,15 @@ void kafka_handle_fetch(struct kafka_call *call)
     atomic_init(&fetch->budget.bytes_left, bytes_max - held_back);
     atomic_init(&fetch->no_records.has_records, true);
     fetch->bytes_missing = request->min_bytes;
+    fetch->reads_end = &fetch->reads;
     call->state = fetch;
     call->is_interruptible = true;
 
     kafka_then(call, ensure_progress);
-    bool are_all_known = start_reads(call);
-    atomic_fetch_add(&fetch->budget.bytes_left, held_back);
-    if (!are_all_known) {
-        set_ready(call);
+    if (is_incremental) {
+        start_incremental_reads(call, session);
+    } else {
+        start_reads(call);
     }
+    atomic_fetch_add(&fetch->budget.bytes_left, held_back);
 }

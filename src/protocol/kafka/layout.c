@@ -8,6 +8,8 @@
 #define NULLABLE                .is_nullable = true
 #define NULLABLE_SINCE(version) .is_nullable = true, .nullable_since = (version)
 #define DEFAULT(value)          .default_value = (value)
+#define TAGGED_ARRAY(number)    .is_tagged = true, .tag = (number)
+#define TAGGED_STRUCT(number)   TAGGED_ARRAY(number), .is_single = true
 
 /* Each table stands in a function of its own, where `self` can name the struct for offsetof. */
 #define STRUCT(name, ...)                                                                   \
@@ -163,12 +165,16 @@ bool kafka_walk_next(struct kafka_walk *walk)
         return false;
     }
     struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
+    walk->tagged = NULL;
     while (level->field_next < level->layout->field_count) {
         const struct kafka_field *field = &level->layout->fields[level->field_next++];
         if (walk->version >= field->version_first && walk->version <= field->version_last) {
             walk->field = field;
             walk->value = level->row + field->at;
-            return true;
+            if (!field->is_tagged) {
+                return true;
+            }
+            walk->tagged = field;
         }
     }
     walk->field = NULL;

@@ -37,6 +37,9 @@ struct kafka_field {
     int8_t nullable_since; /* Valid if `is_nullable` is set. */
     bool is_nullable;
     bool is_array;
+    bool is_tagged;
+    bool is_single; /* A tagged array that is sent as one struct, without a count. */
+    uint8_t tag;
 };
 
 struct kafka_layout {
@@ -67,6 +70,8 @@ struct kafka_walk {
     /* The current field and its place in the message. `field` is NULL at the end of a struct. */
     const struct kafka_field *field;
     void *value;
+    /* At the end of a struct: its tagged field, which is at `value`, or NULL. */
+    const struct kafka_field *tagged;
 
     int16_t version;
     uint32_t depth;

@@ -16,6 +16,7 @@ kafka_lib = static_library('kafka',
   'session.c',
   # Records.
   'fetch.c',
+  'fetch_session.c',
   'offsets.c',
   'produce.c',
 

@@ -71,6 +71,56 @@ static bool is_listed(const struct metadata_view *view, const struct cluster_nod
            (!view->is_current || view_node_is_alive(view, node->id));
 }
 
+static void broker_fill(struct kafka_call *call,
+                        const struct cluster_node *node,
+                        struct kafka_metadata_response_broker *row)
+{
+    row->node_id = node->id.value;
+    kafka_node_address(call, node, &row->host, &row->port);
+    row->rack = node->rack[0] ? kafka_copy(call, bytes_of_text(node->rack)) : row->rack;
+}
+
+struct kafka_current_leader *kafka_leader_hint(struct kafka_call *call,
+                                               const struct op *op,
+                                               int16_t code,
+                                               struct kafka_metadata_response_broker **endpoints,
+                                               uint32_t *endpoint_count)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+    const struct view_partition *partition = view_partition_by_log(view, &op->log);
+    if (!partition || (code != KAFKA_NOT_LEADER_OR_FOLLOWER && code != KAFKA_FENCED_LEADER_EPOCH)) {
+        return NULL;
+    }
+    struct view_leader leader = view_leader(partition);
+    if (op->current_epoch > leader.epoch) { /* A replica learns of its new leader first. */
+        leader = (struct view_leader){.node = op->leader, .epoch = op->current_epoch};
+    }
+    /* Some clients follow a hint without a delay, so it must not lead to the same error. */
+    const struct cluster_node *node = view_node(view, leader.node);
+    bool is_self = node_id_equal(leader.node, broker_node_of(call->broker)->self.node);
+    bool is_useful = code == KAFKA_FENCED_LEADER_EPOCH
+                         ? leader.epoch > op->leader_epoch
+                         : !is_self && leader.epoch >= op->leader_epoch;
+    if (!is_useful || !is_listed(view, node)) {
+        return NULL;
+    }
+    struct kafka_current_leader *hint = KAFKA_NEW(call, struct kafka_current_leader, 1);
+    *hint = (struct kafka_current_leader){leader.node.value, leader.epoch};
+    for (uint32_t index = 0; index < *endpoint_count; index++) {
+        if ((*endpoints)[index].node_id == hint->leader_id) {
+            return hint;
+        }
+    }
+    struct kafka_metadata_response_broker *rows =
+        kafka_alloc_rows(call, KAFKA_STRUCT_metadata_response_broker, *endpoint_count + 1);
+    for (uint32_t index = 0; index < *endpoint_count; index++) {
+        rows[index] = (*endpoints)[index];
+    }
+    broker_fill(call, node, &rows[(*endpoint_count)++]);
+    *endpoints = rows;
+    return hint;
+}
+
 /* List the brokers in @response, and choose the one that clients send admin requests to. */
 static void brokers_fill(struct kafka_call *call,
                          const struct metadata_view *view,
@@ -82,13 +132,9 @@ static void brokers_fill(struct kafka_call *call,
     response->cluster_id = cluster_id_of(call, view);
     for (uint32_t index = 0; index < view->node_count; index++) {
         const struct cluster_node *node = &view->nodes[index];
-        if (!is_listed(view, node)) {
-            continue;
+        if (is_listed(view, node)) {
+            broker_fill(call, node, &rows[response->brokers_count++]);
         }
-        struct kafka_metadata_response_broker *row = &rows[response->brokers_count++];
-        row->node_id = node->id.value;
-        kafka_node_address(call, node, &row->host, &row->port);
-        row->rack = node->rack[0] ? kafka_copy(call, bytes_of_text(node->rack)) : row->rack;
     }
     /* If no controller is listed, name this node. Every node forwards admin requests, and clients
      * send none without a controller. */

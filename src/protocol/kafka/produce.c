@@ -91,6 +91,10 @@ static void fail_partition(struct kafka_call *call,
             io_now_mono_ns(call_state_of(call)->region.io) + PIPELINE_NS;
     }
     row->error_message = message;
+    row->current_leader =
+        kafka_leader_hint(call, op, row->error_code, &call->response.produce.node_endpoints,
+                          &call->response.produce.node_endpoints_count);
+    row->current_leader_count = row->current_leader != NULL;
     if (call->has_no_response) {
         /* A producer with acks=0 gets no response, so only closing the connection makes it refresh
          * its metadata. */

@@ -6,6 +6,7 @@
 #include "base/endian.h"
 #include "base/strbuf.h"
 #include "base/time_units.h"
+#include "protocol/kafka/fetch_session.h"
 #include "protocol/protocol_limits.h"
 
 enum { REASON_BYTES_MAX = 512 };
@@ -78,6 +79,7 @@ static void mute(struct kafka_session *session)
             call_abort(state);
         }
     }
+    fetch_session_close(session);
 }
 
 static void disconnect(struct kafka_session *session)
@@ -89,7 +91,8 @@ static void disconnect(struct kafka_session *session)
 
 static void free_session_if_unused(struct kafka_session *session)
 {
-    if (!session->is_closed || session->call_count > 0 || session->is_advancing) {
+    if (!session->is_closed || session->call_count > 0 || session->watch_count > 0 ||
+        session->is_advancing) {
         return;
     }
     const struct protocol_host *host = session->host;

@@ -44,6 +44,9 @@ struct kafka_session {
     bool is_closed;             /* The host has called `close`. */
     bool is_advancing;          /* kafka_session_advance is running. */
 
+    struct fetch_session *fetch_session; /* May be NULL. */
+    uint32_t watch_count; /* The pending watches of this and of earlier fetch sessions. */
+
     const char *mechanism; /* Chosen by SaslHandshake, or NULL. */
     bool has_bare_sasl;    /* After SaslHandshake v0, SASL messages come without a Kafka header. */
 
@@ -109,6 +112,10 @@ struct working_memory call_charge(struct call_state *state);
 
 /** Run the steps of @state that are due. */
 void call_run_steps(struct call_state *state);
+
+/** Run @callback, with @ctx and no operation, as part of the sleeping call @state. The caller must
+ * then call kafka_session_advance. */
+void call_notify(struct call_state *state, kafka_op_fn *callback, void *ctx);
 
 /** Return whether the started call @state has nothing left to do or to wait for. */
 bool call_is_finished(const struct call_state *state);

@@ -60,47 +60,48 @@ enum fuzz_fault {
 };
 
 /* Counters other than faults: X(name). */
-#define FUZZ_COUNTS(X)                                                                         \
-    X(created)                                                                                 \
-    X(altered)                                                                                 \
-    X(deleted)                                                                                 \
-    X(upgrades) /* Nodes upgraded from an older protocol version. */                           \
-    X(restored)                                                                                \
-    X(declined)  /* Topic changes that were rejected. */                                       \
-    X(forgotten) /* Topic names abandoned because their state is unknown. */                   \
-    X(retries)                                                                                 \
-    X(sent_twice)      /* Requests sent to two nodes at once. */                               \
-    X(late_duplicates) /* Requests resent long after their response. */                        \
-    X(written)         /* Batches acknowledged. */                                             \
-    X(relaxed_acks)    /* Of those, acknowledged before fsync. */                              \
-    X(exposed)         /* Streams that may have lost unsynced batches. */                      \
-    X(holes)           /* Streams that were notified of such a loss. */                        \
-    X(exits)           /* Nodes that exited after a disk error. */                             \
-    X(failed_starts)   /* Starts that a node refused because of its disk. */                   \
-    X(repairs)         /* Corrupt ranges that were repaired from a peer. */                    \
-    X(disks_replaced)  /* Damaged disks that the operator replaced. */                         \
-    X(quorum_losses)                                                                           \
-    X(forced_reconfigs)                                                                        \
-    X(read)          /* Leader or quorum fetches. */                                           \
-    X(scans)         /* Logs that a client read to the end during the run. */                  \
-    X(scans_refused) /* Scans that a node ended with PYR_ERR_OUT_OF_RANGE. */                  \
-    X(kafka_written) /* Batches acknowledged to Kafka clients. */                              \
-    X(kafka_scans)                                                                             \
-    X(offset_commits)                                                                          \
-    X(table_reads)                                                                             \
-    X(table_writes)                                                                            \
-    X(table_commits)                                                                           \
-    X(table_conflicts) /* Conditions and read sets that did not hold. */                       \
-    X(table_abandoned) /* Writes whose outcome is unknown. */                                  \
-    X(table_changes)   /* Delivered to the watcher. */                                         \
-    X(table_watch_restarts)                                                                    \
-    X(leader_transfers)                                                                        \
-    X(reassignments)                                                                           \
-    X(decommissions) /* Requested or canceled. */                                              \
-    X(controller_changes)                                                                      \
-    X(metadata_records)                                                                        \
-    X(compacted)         /* Metadata logs whose start offset had advanced by the end. */       \
-    X(records_compacted) /* Records that compaction had removed by the end, on one replica. */ \
+#define FUZZ_COUNTS(X)                                                                          \
+    X(created)                                                                                  \
+    X(altered)                                                                                  \
+    X(deleted)                                                                                  \
+    X(upgrades) /* Nodes upgraded from an older protocol version. */                            \
+    X(restored)                                                                                 \
+    X(declined)  /* Topic changes that were rejected. */                                        \
+    X(forgotten) /* Topic names abandoned because their state is unknown. */                    \
+    X(retries)                                                                                  \
+    X(sent_twice)      /* Requests sent to two nodes at once. */                                \
+    X(late_duplicates) /* Requests resent long after their response. */                         \
+    X(written)         /* Batches acknowledged. */                                              \
+    X(relaxed_acks)    /* Of those, acknowledged before fsync. */                               \
+    X(exposed)         /* Streams that may have lost unsynced batches. */                       \
+    X(holes)           /* Streams that were notified of such a loss. */                         \
+    X(exits)           /* Nodes that exited after a disk error. */                              \
+    X(failed_starts)   /* Starts that a node refused because of its disk. */                    \
+    X(repairs)         /* Corrupt ranges that were repaired from a peer. */                     \
+    X(disks_replaced)  /* Damaged disks that the operator replaced. */                          \
+    X(quorum_losses)                                                                            \
+    X(forced_reconfigs)                                                                         \
+    X(read)          /* Leader or quorum fetches. */                                            \
+    X(scans)         /* Logs that a client read to the end during the run. */                   \
+    X(scans_refused) /* Scans that a node ended with PYR_ERR_OUT_OF_RANGE. */                   \
+    X(kafka_written) /* Batches acknowledged to Kafka clients. */                               \
+    X(kafka_wakeups) /* Fetches that returned records of a partition that they did not name. */ \
+    X(kafka_scans)                                                                              \
+    X(offset_commits)                                                                           \
+    X(table_reads)                                                                              \
+    X(table_writes)                                                                             \
+    X(table_commits)                                                                            \
+    X(table_conflicts) /* Conditions and read sets that did not hold. */                        \
+    X(table_abandoned) /* Writes whose outcome is unknown. */                                   \
+    X(table_changes)   /* Delivered to the watcher. */                                          \
+    X(table_watch_restarts)                                                                     \
+    X(leader_transfers)                                                                         \
+    X(reassignments)                                                                            \
+    X(decommissions) /* Requested or canceled. */                                               \
+    X(controller_changes)                                                                       \
+    X(metadata_records)                                                                         \
+    X(compacted)         /* Metadata logs whose start offset had advanced by the end. */        \
+    X(records_compacted) /* Records that compaction had removed by the end, on one replica. */  \
     X(records)           /* Records found by the final check, on one replica. */
 
 enum fuzz_count {

@@ -193,6 +193,12 @@ struct kafka_writer {
     bool is_scanning;
     struct fuzz_scan scan;
     int64_t offset_least; /* The high watermark that the pending fetch must report. */
+    int32_t session_id;   /* The fetch session, or 0. */
+    int32_t session_epoch;
+    int16_t fetch_version;
+    struct kafka_fetch_request_partition wanted; /* As the session has it. */
+    int64_t high_watermark;                      /* As the session last reported it. */
+    bool is_partition_omitted; /* The pending fetch does not name the partition. */
 };
 
 enum committer_task { COMMITTER_CREATES, COMMITTER_LOOKUP, COMMITTER_COMMITS, COMMITTER_FETCHES };

@@ -266,6 +266,8 @@ struct kafka_peer {
     int refusal_count;
     int16_t error; /* The last error code in the response. */
     int32_t throttle_ms;
+    int32_t session_id;
+    int32_t session_epoch;
 };
 
 static void on_kafka_response(void *ctx,
@@ -275,6 +277,7 @@ static void on_kafka_response(void *ctx,
     struct kafka_peer *peer = ctx;
     struct kafka_walk walk;
     peer->has_response = true;
+    peer->session_id = header->key == KAFKA_API_Fetch ? response->fetch.session_id : 0;
     kafka_walk_start(&walk, kafka_api_of(header->key)->response, header->version, response);
     while (kafka_walk_next(&walk)) {
         const char *name = walk.field ? walk.field->name : "";
@@ -349,6 +352,9 @@ static void adjust(void *ctx, const struct kafka_field *field, void *value)
                                                                      : 0);
     } else if (field->type == KAFKA_TYPE_UUID) {
         *(struct kafka_uuid *)value = (struct kafka_uuid){0};
+        if (*(int16_t *)ctx == KAFKA_API_Fetch) {
+            memcpy(value, world.topic.value, TOPIC_ID_BYTES);
+        }
     } else if (strcmp(field->name, "transactional_id") == 0) {
         *(struct bytes *)value = (struct bytes){0};
     } else if (field->type <= KAFKA_TYPE_BYTES) {
@@ -410,6 +416,95 @@ static void check_refused(struct kafka_peer *peer,
     call_generated(ann, api, version);
     if ((ann->refusal_count > 0) == (is_mute || is_one_of(api->name, after_login))) {
         fail_msg("%s v%d got error %d", api->name, version, ann->error);
+    }
+}
+
+/* Open a fetch session for @count partitions of ASK_TOPIC, or continue it if @count is 0. */
+static void fetch_in_session(struct kafka_peer *peer, uint32_t count)
+{
+    struct kafka_fetch_request_topic topic = {.topic = bytes_of_text(ASK_TOPIC),
+                                              .partitions_count = count};
+    topic.partitions =
+        kafka_rows_create(&peer->client.region, KAFKA_STRUCT_OF(&topic, partitions), count);
+    for (uint32_t index = 0; index < count; index++) {
+        topic.partitions[index].partition = (int32_t)index;
+    }
+    peer->session_epoch = count > 0 ? 0 : peer->session_epoch + 1;
+    kafka_call(peer, KAFKA_API_Fetch, 12,
+               &(union kafka_request){.fetch = {.session_id = peer->session_id,
+                                                .session_epoch = peer->session_epoch,
+                                                .topics = &topic,
+                                                .topics_count = 1}});
+}
+
+/* Let ann read ASK_TOPIC, and return the node that leads it. */
+static int32_t open_for_reading(void)
+{
+    world_open();
+    set_password("ann");
+    alter(allow(ACL_READ, ACL_TOPIC, ASK_TOPIC), 0);
+    const struct metadata_view *view = service_metadata(cluster_sim_broker(world.cluster, 0, 0));
+    return view_leader(view_partition_by_log(view, &world.log)).node.value - 1;
+}
+
+TEST(access, revokes_an_idle_partition_of_a_fetch_session)
+{
+    struct kafka_peer ann = {0};
+    struct wire_access acl = allow(ACL_READ, ACL_TOPIC, ASK_TOPIC);
+    kafka_connect_as(&ann, open_for_reading(), "ann");
+    fetch_in_session(&ann, 1);
+    fetch_in_session(&ann, 0);
+    CHECK_INT(ann.error, KAFKA_NONE);
+
+    acl.is_deletion = true;
+    alter(acl, 0);
+
+    fetch_in_session(&ann, 0);
+    CHECK_INT(ann.error, KAFKA_TOPIC_AUTHORIZATION_FAILED);
+    cluster_sim_destroy(world.cluster);
+    kafka_client_deinit(&ann.client);
+}
+
+TEST(access, one_user_cannot_keep_the_fetch_session_cache)
+{
+    enum { PEERS = 16, PARTITIONS = 5000 };
+    static struct kafka_peer peers[PEERS];
+    struct kafka_peer *admin = &peers[0];
+    struct kafka_peer *waiting = &peers[1];
+    struct kafka_peer *last = waiting;
+    int32_t node = open_for_reading();
+    const struct fetch_session_cache *cache = service_fetch_sessions(
+        cluster_sim_broker(world.cluster, node, 1 % cluster_sim_shard_count(world.cluster, node)));
+    kafka_connect_as(waiting, node, "ann");
+    fetch_in_session(waiting, 1);
+    fetch_in_session(waiting, 0);
+    kafka_client_send(&waiting->client, KAFKA_API_Fetch, 12,
+                      &(union kafka_request){.fetch = {.max_wait_ms = 50000,
+                                                       .min_bytes = 1,
+                                                       .session_id = waiting->session_id,
+                                                       .session_epoch = 2}});
+    while (last->session_id != 0) {
+        assert_true(++last < peers + PEERS);
+        kafka_connect_as(last, node, "ann");
+        fetch_in_session(last, PARTITIONS);
+    }
+    CHECK(cache->refused_count == 1 && cache->evicted_count == 0);
+    CHECK_INT(waiting->client.pending_count, 1);
+
+    kafka_connect_as(admin, node, ACCESS_ADMIN);
+    fetch_in_session(admin, PARTITIONS);
+
+    cluster_sim_run(world.cluster, NS_PER_S);
+    CHECK(admin->session_id != 0 && cache->evicted_count > 0);
+    CHECK_INT(waiting->error, KAFKA_FETCH_SESSION_ID_NOT_FOUND);
+    fetch_in_session(last, PARTITIONS);
+    CHECK_INT(last->session_id, 0);
+    cluster_sim_run(world.cluster, 121 * NS_PER_S); /* Unused sessions give way to anyone. */
+    fetch_in_session(last, PARTITIONS);
+    CHECK(last->session_id != 0);
+    cluster_sim_destroy(world.cluster);
+    for (struct kafka_peer *peer = peers; peer <= last; peer++) {
+        kafka_client_deinit(&peer->client);
     }
 }
 

@@ -43,8 +43,9 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
 {
     uint64_t written = 0;
     uint64_t scans = 0;
-    for (uint64_t seed = 1;
-         seed <= case_scale(SEEDS_ALONE) || ((written < 50 || scans < 2) && seed <= SEEDS);
+    uint64_t wakeups = 0;
+    for (uint64_t seed = 1; seed <= case_scale(SEEDS_ALONE) ||
+                            ((written < 50 || scans < 2 || wakeups < 2) && seed <= SEEDS);
          seed++) {
         struct fuzz_options options;
         struct fuzz_result result;
@@ -57,9 +58,11 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
         CHECK_TEXT(result.violation, "");
         written += result.counts[FUZZ_COUNT_kafka_written];
         scans += result.counts[FUZZ_COUNT_kafka_scans];
+        wakeups += result.counts[FUZZ_COUNT_kafka_wakeups];
     }
-    print_message("%" PRIu64 " batches, %" PRIu64 " scans\n", written, scans);
-    CHECK(written >= 50 && scans >= 2);
+    print_message("%" PRIu64 " batches, %" PRIu64 " scans, %" PRIu64 " wakeups\n", written, scans,
+                  wakeups);
+    CHECK(written >= 50 && scans >= 2 && wakeups >= 2);
 }
 
 /* Return whether each kind of table operation has happened, according to @counts. */

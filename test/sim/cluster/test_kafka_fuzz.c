@@ -40,6 +40,8 @@ struct client {
     bool may_wait;
     char group[NAME_BYTES];
     char member[NAME_BYTES];
+    int32_t session_id;
+    int32_t session_epoch;
     int32_t generation;
     int32_t coordinator; /* Its node id, or 0. */
     struct kafka_uuid topic_id;
@@ -154,7 +156,8 @@ static int64_t adjust_number(struct client *client, const char *name, int64_t nu
         int64_t last;
     } ranges[] = {
         {" index partition partition_index partition_indexes fetch_offset key_type ", 0, 1},
-        {" current_leader_epoch session_epoch producer_id producer_epoch acks ", -1, -1},
+        {" session_epoch ", -1, 0},
+        {" current_leader_epoch producer_id producer_epoch acks ", -1, -1},
         {" num_partitions replication_factor broker_ids replicas ", 1, NODES},
         {" count ", 2, 5},
         {" timestamp offset ", -2, 2},
@@ -207,6 +210,10 @@ static void learn(struct client *client, int16_t key, const union kafka_response
                        (const char *)member.data);
         client->generation = response->join_group.generation_id;
         client->next_key = client->generation > 0 ? KAFKA_API_SyncGroup : KAFKA_API_JoinGroup;
+    } else if (key == KAFKA_API_Fetch) {
+        client->session_epoch =
+            response->fetch.session_id == client->session_id ? client->session_epoch + 1 : 1;
+        client->session_id = response->fetch.session_id;
     } else if (key == KAFKA_API_SyncGroup) {
         client->next_key = KAFKA_API_OffsetCommit;
     } else if (key == KAFKA_API_FindCoordinator && response->find_coordinator.node_id > 0) {
@@ -297,6 +304,10 @@ static void send_any(struct fuzzer *fuzzer, struct client *client)
     int16_t version = (int16_t)prng_between(&fuzzer->prng, api->version_first, api->version_last);
     union kafka_request request;
     kafka_generate(&generator, api->request, version, &request);
+    if (api->key == KAFKA_API_Fetch && client->session_id != 0 && below(fuzzer, 4) > 0) {
+        request.fetch.session_id = client->session_id;
+        request.fetch.session_epoch = client->session_epoch;
+    }
     if (fuzzer->is_plausible && api->key == KAFKA_API_CreateTopics) {
         request.create_topics.topics[0].assignments_count = 0;
     }

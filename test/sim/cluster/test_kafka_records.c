@@ -2,19 +2,20 @@
 /*
  * Tests the cases of Kafka's Produce and Fetch that depend on exact timing, on a simulated node.
  *
- * Covers protocol/kafka/produce.c, protocol/kafka/fetch.c, protocol/kafka/offsets.c and
- * protocol/kafka/route.c.
+ * Covers protocol/kafka/produce.c, protocol/kafka/fetch.c, protocol/kafka/offsets.c,
+ * protocol/kafka/fetch_session.c and protocol/kafka/route.c.
  */
 #include "base/time_units.h"
 #include "lib/case.h"
 #include "node/internal.h"
 #include "node/leadership.h"
+#include "node/service/metadata_view.h"
 #include "partition/state/producers.h"
 #include "record/builder.h"
 #include "sim/cluster/client.h"
 #include "sim/cluster/kafka_client.h"
 
-enum { BATCH_BYTES = 256, WAIT_MS = 5000 };
+enum { BATCH_BYTES = 256, WAIT_MS = 5000, PARTITIONS_MAX = 24 };
 
 /* A connection, and a summary of its last response. */
 struct connection {
@@ -27,6 +28,16 @@ struct connection {
     size_t bytes;
     size_t first_bytes; /* Of the first partition of a fetch. */
     uint32_t partition_count;
+    int64_t log_start;
+    struct kafka_current_leader leader; /* The hint for partition 0. */
+
+    /* The consumer's side of a fetch session. */
+    struct kafka_fetch_request next;
+    struct kafka_uuid topic_id;
+    int16_t version;
+    int32_t leader_epoch;
+    int64_t positions[PARTITIONS_MAX];
+    uint32_t changed; /* Bit i is set if the next fetch names partition i. */
 };
 
 static void add_batches(struct connection *connection, const struct kafka_records *records)
@@ -45,6 +56,48 @@ static void add_batches(struct connection *connection, const struct kafka_record
     }
 }
 
+static void add_hint(struct connection *connection,
+                     const struct kafka_current_leader *leader,
+                     const struct kafka_metadata_response_broker *endpoints,
+                     uint32_t count)
+{
+    int found = 0;
+    connection->leader = leader ? *leader : (struct kafka_current_leader){0};
+    for (uint32_t index = 0; index < count; index++) {
+        CHECK_INT(endpoints[index].port, 9092);
+        CHECK_INT(endpoints[index].host.data[strlen("node")], '0' + endpoints[index].node_id);
+        found += endpoints[index].node_id == connection->leader.leader_id;
+    }
+    CHECK_INT(found, leader != NULL);
+}
+
+static void on_fetch(struct connection *connection, const struct kafka_fetch_response *response)
+{
+    CHECK(response->responses_count <= 1);
+    connection->error = response->error_code;
+    connection->partition_count =
+        response->responses_count > 0 ? response->responses->partitions_count : 0;
+    if (response->error_code == KAFKA_NONE) {
+        connection->next.session_id = response->session_id;
+        connection->next.session_epoch++;
+    }
+    for (uint32_t index = 0; index < connection->partition_count; index++) {
+        const struct kafka_fetch_response_partition *row = &response->responses->partitions[index];
+        connection->error = row->error_code;
+        connection->log_start = row->log_start_offset;
+        add_batches(connection, &row->records);
+        connection->first_bytes = index == 0 ? connection->bytes : connection->first_bytes;
+        if (row->records.pieces[0].count > 0) {
+            connection->positions[row->partition_index] = connection->offset;
+            connection->changed |= 1U << row->partition_index;
+        }
+        if (row->partition_index == 0) {
+            add_hint(connection, row->current_leader, response->node_endpoints,
+                     response->node_endpoints_count);
+        }
+    }
+}
+
 static void on_response(void *ctx,
                         const struct kafka_header *header,
                         union kafka_response *response)
@@ -57,16 +110,13 @@ static void on_response(void *ctx,
     if (header->key == KAFKA_API_Produce) {
         connection->error = response->produce.responses->partition_responses->error_code;
         connection->offset = response->produce.responses->partition_responses->base_offset;
+        add_hint(connection, response->produce.responses->partition_responses->current_leader,
+                 response->produce.node_endpoints, response->produce.node_endpoints_count);
     } else if (header->key == KAFKA_API_ListOffsets) {
         connection->error = response->list_offsets.topics->partitions->error_code;
         connection->offset = response->list_offsets.topics->partitions->offset;
     } else {
-        for (uint32_t index = 0; index < response->fetch.responses->partitions_count; index++) {
-            connection->error = response->fetch.responses->partitions[index].error_code;
-            add_batches(connection, &response->fetch.responses->partitions[index].records);
-            connection->first_bytes = index == 0 ? connection->bytes : connection->first_bytes;
-        }
-        connection->partition_count = response->fetch.responses->partitions_count;
+        on_fetch(connection, &response->fetch);
     }
 }
 
@@ -107,17 +157,24 @@ static void send_request(struct connection *connection,
     cluster_sim_run(connection->cluster, 100 * NS_PER_MS);
 }
 
-static void create_topic(struct cluster_sim *cluster, struct wire_settings settings)
+static void create_partitions(struct cluster_sim *cluster,
+                              int32_t count,
+                              struct wire_settings settings)
 {
     struct wire_message create = {.kind = WIRE_TOPIC_CREATE,
                                   .as.topic_create = {.name = ask_text(ASK_TOPIC),
-                                                      .partition_count = 2,
+                                                      .partition_count = (uint32_t)count,
                                                       .settings = settings,
                                                       .timeout_ms = WAIT_MS}};
     CHECK_INT(ask_topic_change(cluster, cluster_sim_broker(cluster, 0, 0)->peer_count > 0 ? 3 : 1,
                                &create),
               PYR_OK);
     cluster_sim_run(cluster, 5 * NS_PER_S);
+}
+
+static void create_topic(struct cluster_sim *cluster, struct wire_settings settings)
+{
+    create_partitions(cluster, 2, settings);
 }
 
 /* Produce a tombstone to @partition, as an idempotent producer unless @sequence is -1. */
@@ -143,7 +200,7 @@ static int16_t produce(struct connection *connection, int32_t partition, int32_t
                                                      .timeout_ms = WAIT_MS,
                                                      .topic_data = &topic,
                                                      .topic_data_count = 1}};
-    send_request(connection, KAFKA_API_Produce, 9, &request);
+    send_request(connection, KAFKA_API_Produce, 10, &request);
     for (int waited_ms = 0; !connection->has_response && waited_ms < WAIT_MS; waited_ms++) {
         cluster_sim_run(connection->cluster, NS_PER_MS);
     }
@@ -377,4 +434,254 @@ TEST(kafka_records, native_trim_follows_the_cleanup_policy)
         CHECK_INT(connection.record_count, policy == PYR_CLEANUP_COMPACT);
         close_all(&connection, 1);
     }
+}
+
+/* -- Fetch sessions -- */
+
+enum { SESSION_SHARDS = 3 };
+
+static struct broker_shard *shard_of(const struct connection *connection)
+{
+    return cluster_sim_broker(connection->cluster, 0, 0);
+}
+
+static const struct view_topic *topic_of(const struct connection *connection)
+{
+    return view_topic_by_name(service_metadata(shard_of(connection)), ask_text(ASK_TOPIC));
+}
+
+/* Send the next fetch of the session, which names the partitions whose positions have changed. */
+static void poll_session(struct connection *consumer, int32_t wait_ms)
+{
+    struct kafka_fetch_request_partition rows[PARTITIONS_MAX];
+    struct kafka_fetch_request_topic topic = {.topic = ask_text(ASK_TOPIC),
+                                              .topic_id = consumer->topic_id,
+                                              .partitions = rows};
+    union kafka_request request = {.fetch = consumer->next};
+    for (int32_t index = 0; index < PARTITIONS_MAX; index++) {
+        if (consumer->changed >> index & 1) {
+            rows[topic.partitions_count++] = (struct kafka_fetch_request_partition){
+                .partition = index,
+                .current_leader_epoch = consumer->leader_epoch,
+                .fetch_offset = consumer->positions[index],
+                .partition_max_bytes = MIB};
+        }
+    }
+    consumer->changed = 0;
+    consumer->next.forgotten_topics_data_count = 0;
+    request.fetch.max_wait_ms = wait_ms;
+    request.fetch.topics = &topic;
+    request.fetch.topics_count = topic.partitions_count > 0;
+    send_request(consumer, KAFKA_API_Fetch, consumer->version, &request);
+}
+
+/* Open a session for the first @count partitions, and poll until they are idle. */
+static void open_session(struct connection *consumer, int16_t version, int32_t count)
+{
+    memcpy(consumer->topic_id.value, topic_of(consumer)->topic.id.value, TOPIC_ID_BYTES);
+    consumer->version = version;
+    consumer->leader_epoch = -1;
+    consumer->changed = (1U << count) - 1;
+    consumer->next = (struct kafka_fetch_request){.min_bytes = 1, .max_bytes = MIB};
+    poll_session(consumer, 0);
+    CHECK(consumer->next.session_id != 0);
+    CHECK_INT(consumer->partition_count, count);
+    poll_session(consumer, 0);
+    CHECK_INT(consumer->partition_count, 0);
+}
+
+/* Connect a producer and a consumer to a node with several shards, and return the consumer. */
+static struct connection *start_session(struct connection both[2], int16_t version, int32_t count)
+{
+    struct cluster_sim *cluster =
+        cluster_sim_create(&(struct cluster_sim_options){.nodes = 1,
+                                                         .seed = 9,
+                                                         .link_ns = NS_PER_MS / 5,
+                                                         .shards = {SESSION_SHARDS}});
+    cluster_sim_start(cluster, 0);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    create_partitions(cluster, count, (struct wire_settings){0});
+    connect_to(&both[0], cluster);
+    connect_to(&both[1], cluster);
+    open_session(&both[1], version, count);
+    return &both[1];
+}
+
+TEST(fetch_session, an_idle_partition_costs_no_operation)
+{
+    struct connection both[2];
+    struct connection *consumer = start_session(both, 16, PARTITIONS_MAX);
+    const struct service *service = &shard_of(consumer)->service;
+    uint64_t before = service->submitted_count;
+
+    poll_session(consumer, 50);
+    CHECK(consumer->has_response && consumer->partition_count == 0);
+    CHECK_INT(service->submitted_count - before, 0);
+
+    for (uint64_t count = 1; count <= 10; count++) {
+        poll_session(consumer, WAIT_MS);
+        CHECK_INT(produce(both, 7, -1), KAFKA_NONE);
+        CHECK(consumer->has_response && consumer->partition_count == 1);
+        CHECK_INT(service->submitted_count - before, 2 * count); /* A write and a read. */
+    }
+    CHECK_INT(service->fetch_sessions.partition_count, PARTITIONS_MAX);
+    poll_session(consumer, WAIT_MS);
+    kafka_client_disconnect(&consumer->client);
+    cluster_sim_run(consumer->cluster, 100 * NS_PER_MS);
+    CHECK_INT(service->pending_count, 0);
+    CHECK_INT(service->fetch_sessions.bytes, 0);
+    CHECK_INT(service->fetch_sessions.session_count + service->fetch_sessions.partition_count, 0);
+    close_all(both, 2);
+}
+
+TEST(fetch_session, idle_partitions_of_all_shards_count_toward_min_bytes)
+{
+    struct connection both[2];
+    struct connection *consumer = start_session(both, 7, 6);
+    for (int count = 0; count < 15; count++) { /* The watches expire in this time. */
+        poll_session(consumer, WAIT_MS);
+        cluster_sim_run(consumer->cluster, (WAIT_MS - 200) * NS_PER_MS);
+        CHECK(!consumer->has_response);
+        cluster_sim_run(consumer->cluster, 200 * NS_PER_MS);
+        CHECK(consumer->has_response && consumer->partition_count == 0);
+    }
+    CHECK_INT(produce(both, 0, -1), KAFKA_NONE); /* Between two fetches. */
+    consumer->next.min_bytes = 5 * BATCH_HEADER_BYTES + 1;
+
+    poll_session(consumer, WAIT_MS);
+
+    for (int32_t partition = 1; partition < 5; partition++) {
+        CHECK(!consumer->has_response);
+        CHECK_INT(produce(both, partition, -1), KAFKA_NONE);
+    }
+    CHECK(consumer->has_response && consumer->record_count == 5);
+    close_all(both, 2);
+}
+
+TEST(fetch_session, partitions_take_turns_under_max_bytes)
+{
+    enum { COUNT = 6, ROUNDS = 3 };
+    struct connection both[2];
+    struct connection *consumer = start_session(both, 12, COUNT);
+    for (int32_t index = 0; index < COUNT * ROUNDS; index++) {
+        CHECK_INT(produce(both, index % COUNT, -1), KAFKA_NONE);
+    }
+    consumer->next.max_bytes = 1;
+
+    for (int32_t index = 0; index < COUNT * ROUNDS; index++) {
+        poll_session(consumer, WAIT_MS);
+        CHECK_INT(consumer->record_count, 1);
+        CHECK_INT(consumer->positions[index % COUNT], index / COUNT + 1);
+    }
+    close_all(both, 2);
+}
+
+TEST(fetch_session, checks_the_id_the_epoch_and_the_version)
+{
+    struct connection both[2];
+    struct connection *consumer = start_session(both, 13, 2);
+    const struct kafka_fetch_request next = consumer->next;
+
+    both->next = next;
+    both->version = 13;
+    poll_session(both, 0);
+    CHECK_INT(both->error, KAFKA_FETCH_SESSION_ID_NOT_FOUND);
+    consumer->next.session_epoch--;
+    poll_session(consumer, 0);
+    CHECK_INT(consumer->error, KAFKA_INVALID_FETCH_SESSION_EPOCH);
+    consumer->next = next;
+    consumer->version = 12;
+    poll_session(consumer, 0);
+    CHECK_INT(consumer->error, KAFKA_FETCH_SESSION_TOPIC_ID_ERROR);
+    open_session(consumer, 12, 2);
+    int32_t id = consumer->next.session_id;
+    consumer->next = next;
+    poll_session(consumer, 0);
+    CHECK_INT(consumer->error, KAFKA_FETCH_SESSION_ID_NOT_FOUND);
+    consumer->next = (struct kafka_fetch_request){.session_id = id, .session_epoch = -1};
+    poll_session(consumer, 0);
+    CHECK_INT(shard_of(consumer)->service.fetch_sessions.session_count, 0);
+    close_all(both, 2);
+}
+
+TEST(fetch_session, follows_forgotten_partitions_seeks_and_the_log_start)
+{
+    struct connection both[2];
+    struct connection *consumer = start_session(both, 12, 2);
+    struct kafka_forgotten_topic forgotten = {.topic = ask_text(ASK_TOPIC),
+                                              .partitions = (int32_t[]){1, 1, 99},
+                                              .partitions_count = 3};
+    struct wire_message trim = {.kind = WIRE_LOG_TRIM,
+                                .shard = ASK_SHARD,
+                                .as.log_trim = {.log = topic_of(consumer)->partitions->log,
+                                                .offset = 1,
+                                                .timeout_ms = WAIT_MS}};
+    struct wire_message response;
+    consumer->next.forgotten_topics_data = &forgotten;
+    consumer->next.forgotten_topics_data_count = 1;
+    poll_session(consumer, WAIT_MS);
+    CHECK_INT(produce(both, 1, -1), KAFKA_NONE);
+    CHECK(!consumer->has_response);
+    CHECK_INT(produce(both, 0, -1), KAFKA_NONE);
+    poll_session(consumer, 0);
+
+    CHECK(cluster_sim_request(consumer->cluster, 0, &trim, 6 * NS_PER_S, &response));
+    poll_session(consumer, 50);
+    CHECK(consumer->partition_count == 1 && consumer->log_start == 1);
+
+    consumer->positions[0] = 0;
+    consumer->changed = 1;
+    for (int count = 0; count < 2; count++) {
+        poll_session(consumer, WAIT_MS);
+        CHECK(consumer->has_response && consumer->error == KAFKA_OFFSET_OUT_OF_RANGE);
+    }
+    close_all(both, 2);
+}
+
+TEST(fetch_session, finds_a_recreated_topic_by_name_but_not_by_id)
+{
+    for (int16_t version = 12; version <= 13; version++) {
+        struct connection both[2];
+        struct connection *consumer = start_session(both, version, 2);
+        poll_session(consumer, 10 * WAIT_MS);
+
+        CHECK_INT(ask_delete_or_restore(consumer->cluster, 1, WIRE_TOPIC_DELETE, ASK_TOPIC, 1),
+                  PYR_OK);
+
+        cluster_sim_run(consumer->cluster, NS_PER_S);
+        CHECK_INT(consumer->error,
+                  version == 12 ? KAFKA_UNKNOWN_TOPIC_OR_PARTITION : KAFKA_UNKNOWN_TOPIC_ID);
+        create_topic(consumer->cluster, (struct wire_settings){0});
+        CHECK_INT(produce(both, 1, -1), KAFKA_NONE);
+        poll_session(consumer, 0);
+        CHECK_INT(consumer->record_count, version == 12);
+        CHECK_INT(consumer->error, version == 12 ? KAFKA_NONE : KAFKA_UNKNOWN_TOPIC_ID);
+        close_all(both, 2);
+    }
+}
+
+TEST(fetch_session, a_leader_change_ends_the_wait_and_errors_name_the_new_leader)
+{
+    struct connection client;
+    connect_to(&client, cluster_sim_bootstrap(3, 6));
+    create_topic(client.cluster, (struct wire_settings){0});
+    move_leader(client.cluster, 0);
+    open_session(&client, 16, 1);
+    poll_session(&client, WAIT_MS);
+
+    move_leader(client.cluster, 1);
+
+    int32_t epoch = view_leader(topic_of(&client)->partitions).epoch;
+    CHECK_INT(client.error, KAFKA_NOT_LEADER_OR_FOLLOWER);
+    poll_session(&client, WAIT_MS);
+    CHECK(client.leader.leader_id == 2 && client.leader.leader_epoch == epoch);
+    CHECK_INT(produce(&client, 0, -1), KAFKA_NOT_LEADER_OR_FOLLOWER);
+    CHECK(client.leader.leader_id == 2 && client.leader.leader_epoch == epoch);
+    move_leader(client.cluster, 0);
+    client.leader_epoch = epoch;
+    client.changed = 1;
+    poll_session(&client, WAIT_MS);
+    CHECK_INT(client.error, KAFKA_FENCED_LEADER_EPOCH);
+    CHECK(client.leader.leader_id == 1 && client.leader.leader_epoch > epoch);
+    close_all(&client, 1);
 }

@@ -2,6 +2,7 @@
 /*
  * Fuzzer clients that speak Kafka's protocol. Each is an idempotent producer of one stream, with up
  * to five batches in flight like Kafka's Java client, and now and then fetches its whole partition.
+ * Most fetches use a session, which stays open while the client produces.
  * check_records.c checks their records together with those of the native clients.
  *
  * A Kafka request names its topic, so these clients use KAFKA_TOPIC, which is never deleted.
@@ -81,16 +82,32 @@ static void send_fetch(struct kafka_writer *writer)
     struct kafka_fetch_request_topic topic = {.topic = bytes_of_text(KAFKA_TOPIC),
                                               .partitions = &partition,
                                               .partitions_count = 1};
+    memcpy(topic.topic_id.value,
+           cluster_log_topic(&writer->stream->log, &partition.partition).value, TOPIC_ID_BYTES);
+    if (writer->session_id == 0 || below(writer, 50) == 0) {
+        writer->session_epoch = below(writer, 4) == 0 ? -1 : 0;
+        writer->fetch_version =
+            (int16_t)prng_between(&writer->prng, 4, kafka_api_of(KAFKA_API_Fetch)->version_last);
+    }
+    writer->is_partition_omitted =
+        writer->session_epoch > 0 && partition.fetch_offset == writer->wanted.fetch_offset &&
+        partition.current_leader_epoch == writer->wanted.current_leader_epoch;
+    writer->wanted = partition;
     const union kafka_request request = {
         .fetch = {.replica_id = -1,
                   .max_wait_ms = (int32_t)below(writer, 300),
                   .min_bytes = below(writer, 2) ? 1 : (int32_t)below(writer, FETCH_BYTES),
                   .max_bytes = FETCH_BYTES,
-                  .session_epoch = -1,
+                  .session_id = writer->session_id,
+                  .session_epoch = writer->session_epoch,
                   .topics = &topic,
-                  .topics_count = 1}};
+                  .topics_count = !writer->is_partition_omitted}};
     writer->offset_least = records_acknowledged_end(writer->fuzz, &writer->stream->log);
-    send_request(writer, KAFKA_API_Fetch, 4, &request);
+    if (writer->is_partition_omitted) { /* The session may not have heard of others' writes yet. */
+        writer->offset_least = MIN(writer->offset_least, writer->stream->offset_end);
+    }
+    writer->timeout_ns = now_ns(writer) + ATTEMPT_TIMEOUT_NS;
+    kafka_client_send(&writer->client, KAFKA_API_Fetch, writer->fetch_version, &request);
 }
 
 /* -- Responses -- */
@@ -110,7 +127,8 @@ static bool check_error(struct kafka_writer *writer, const char *api, int16_t co
                     code == KAFKA_UNKNOWN_TOPIC_OR_PARTITION || code == KAFKA_REQUEST_TIMED_OUT ||
                     code == KAFKA_FENCED_LEADER_EPOCH || code == KAFKA_UNKNOWN_LEADER_EPOCH ||
                     code == KAFKA_NOT_ENOUGH_REPLICAS || code == KAFKA_KAFKA_STORAGE_ERROR ||
-                    code == KAFKA_COORDINATOR_LOAD_IN_PROGRESS;
+                    code == KAFKA_COORDINATOR_LOAD_IN_PROGRESS || code == KAFKA_UNKNOWN_TOPIC_ID ||
+                    code == KAFKA_FETCH_SESSION_ID_NOT_FOUND;
     if (!may_fail) {
         fuzz_violate(fuzz, "stream %u: %s failed with Kafka's error %d after record %u",
                      writer->stream->number, api, code, writer->stream->acknowledged);
@@ -176,11 +194,11 @@ static void on_produce(struct kafka_writer *writer, const struct kafka_produce_r
     fuzz_count(writer->fuzz, FUZZ_COUNT_kafka_written);
 }
 
-static void on_fetch(struct kafka_writer *writer, const struct kafka_fetch_response *response)
+static void on_fetched(struct kafka_writer *writer,
+                       const struct kafka_fetch_response_partition *row)
 {
     struct fuzz *fuzz = writer->fuzz;
-    ASSERT(response->responses_count == 1 && response->responses[0].partitions_count == 1);
-    const struct kafka_fetch_response_partition *row = response->responses[0].partitions;
+    writer->high_watermark = row->high_watermark;
     if (!check_error(writer, "Fetch", row->error_code)) {
         return;
     }
@@ -209,7 +227,30 @@ static void on_fetch(struct kafka_writer *writer, const struct kafka_fetch_respo
             scan_end(fuzz, &writer->scan, false);
         }
         fuzz_count(fuzz, FUZZ_COUNT_kafka_scans);
+        /* A fetch at the end of the log makes the partition idle. */
+        writer->is_scanning = row->records.pieces[0].count > 0 && below(writer, 4) > 0;
     }
+    if (writer->is_partition_omitted && row->records.pieces[0].count > 0) {
+        fuzz_count(fuzz, FUZZ_COUNT_kafka_wakeups);
+    }
+}
+
+static void on_fetch(struct kafka_writer *writer, const struct kafka_fetch_response *response)
+{
+    bool is_incremental = writer->session_epoch++ > 0;
+    writer->session_id = response->session_id;
+    if (!check_error(writer, "Fetch", response->error_code)) {
+        return;
+    }
+    if (is_incremental && response->responses_count == 0) {
+        const struct bytes nothing = {0};
+        on_fetched(writer, &(struct kafka_fetch_response_partition){.high_watermark =
+                                                                        writer->high_watermark,
+                                                                    .records = {&nothing, 1}});
+        return;
+    }
+    ASSERT(response->responses_count == 1 && response->responses[0].partitions_count == 1);
+    on_fetched(writer, response->responses[0].partitions);
 }
 
 static void on_response(void *ctx,
@@ -315,7 +356,10 @@ static void send_next(struct fuzz *fuzz, struct kafka_writer *writer)
         send_fetch(writer);
     } else if (writer->batch_count == 0 && below(writer, SCAN_ONE_IN) == 0) {
         writer->is_scanning = true;
-        writer->scan = scan_of(writer->stream);
+        if (writer->session_id == 0 ||
+            below(writer, 3) == 0) { /* Otherwise, continue the last scan. */
+            writer->scan = scan_of(writer->stream);
+        }
     } else {
         send_batches(fuzz, writer);
     }

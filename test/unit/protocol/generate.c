@@ -94,6 +94,13 @@ void kafka_generate(const struct kafka_generator *generator,
     kafka_walk_start(&walk, type, version, message);
     while (kafka_walk_next(&walk)) {
         const struct kafka_field *field = walk.field;
+        if (walk.tagged && prng_chance(generator->prng, 1, 2)) {
+            uint32_t count = walk.tagged->is_single ? 1 : (uint32_t)prng_below(generator->prng, 20);
+            kafka_array_set(
+                walk.value,
+                (struct kafka_array){kafka_rows_create(generator->region, walk.tagged->row, count),
+                                     count});
+        }
         if (!field || (kafka_is_nullable(field, version) && prng_chance(generator->prng, 1, 5))) {
             continue;
         }

@@ -13,7 +13,7 @@
 #include "lib/case.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
-#include "protocol/kafka/session.h"
+#include "protocol/kafka/fetch_session.h"
 #include "protocol/protocol_limits.h"
 #include "sim/io/io.h"
 
@@ -184,6 +184,11 @@ static struct working_memory on_charge(void *connection, int64_t bytes)
         world.handler(call);                                                \
     }
 #include "protocol/kafka/apis.def"
+
+void fetch_session_close(struct kafka_session *connection)
+{
+    CHECK(!connection->fetch_session);
+}
 
 static int16_t key_of(struct kafka_call *call)
 {

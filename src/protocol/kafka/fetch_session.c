@@ -1,0 +1,466 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "protocol/kafka/fetch_session.h"
+
+#include <stdalign.h>
+
+#include "base/time_units.h"
+#include "config/config_limits.h"
+#include "node/service/metadata_view.h"
+#include "node/service/op.h"
+#include "protocol/protocol_limits.h"
+
+/* A user who has sessions on this shard. */
+struct fetch_user {
+    struct list_node link;
+    struct list sessions; /* The least recently used session is first. */
+    size_t bytes;
+    struct bytes name; /* The bytes follow this struct. */
+};
+
+static struct io *io_of(const struct kafka_session *connection)
+{
+    return io_loop_io(connection->loop);
+}
+
+static struct fetch_session_cache *cache_of(const struct kafka_session *connection)
+{
+    return service_fetch_sessions(connection->service.broker);
+}
+
+/* Add @bytes, which may be negative, to the memory that @session uses. */
+static void charge(struct fetch_session *session, int64_t bytes)
+{
+    session->bytes += (size_t)bytes;
+    session->user->bytes += (size_t)bytes;
+    cache_of(session->connection)->bytes += (size_t)bytes;
+    (void)session->connection->host->charge(session->connection->connection, bytes);
+}
+
+/* -- Watches -- */
+
+/* Return the incremental fetch that is waiting for idle partitions on @connection, or NULL. */
+static struct call_state *waiting_fetch(struct kafka_session *connection)
+{
+    struct call_state *first = LIST_FRONT(&connection->calls, struct call_state, link);
+
+    return first && first->header.key == KAFKA_API_Fetch && first->sleep.is_started ? first : NULL;
+}
+
+static void move_to_back(struct fetch_entry *entry, bool is_idle)
+{
+    struct fetch_session *session = entry->connection->fetch_session;
+
+    entry->is_idle = is_idle;
+    list_remove(&entry->link);
+    list_push_back(is_idle ? &session->idle : &session->active, &entry->link);
+}
+
+static void activate(struct fetch_entry *entry)
+{
+    if (entry->is_idle) {
+        move_to_back(entry, false);
+        service_cancel(&entry->watch.op);
+    }
+}
+
+static void on_watch_done(struct op *op)
+{
+    struct fetch_entry *entry = op->ctx;
+    struct kafka_session *connection = entry->connection;
+    struct call_state *waiting = waiting_fetch(connection);
+
+    service_release(op);
+    op->done = NULL;
+    connection->watch_count--;
+    if (!list_is_linked(&entry->link)) {
+        io_free(io_of(connection), entry);
+    } else if (entry->is_idle) {
+        move_to_back(entry, false);
+        if (waiting) {
+            call_notify(waiting, fetch_read_entry, entry);
+        }
+    }
+    kafka_session_advance(connection);
+}
+
+static void start_watch(struct fetch_entry *entry, const struct fetch_op *read)
+{
+    entry->watch = (struct fetch_op){.op = {.kind = OP_FETCH,
+                                            .done = on_watch_done,
+                                            .ctx = entry,
+                                            .log = read->op.log,
+                                            .shard_key = read->op.shard_key,
+                                            .timeout_ms = REQUEST_MS_MAX,
+                                            .leader_epoch = read->op.leader_epoch,
+                                            .has_leader_epoch = read->op.has_leader_epoch},
+                                     .level = read->level,
+                                     .is_watch = true,
+                                     .bounds = read->bounds};
+    move_to_back(entry, true);
+    entry->connection->watch_count++;
+    service_submit(&entry->connection->service, &entry->watch.op);
+}
+
+bool fetch_session_record(struct fetch_entry *entry,
+                          const struct fetch_op *read,
+                          const struct kafka_fetch_response_partition *row)
+{
+    bool has_records = row->records.piece_count > 0;
+    bool is_refused = row->error_code != KAFKA_NONE || row->preferred_read_replica >= 0;
+    bool has_moved = row->high_watermark != entry->high_watermark ||
+                     row->log_start_offset != entry->log_start_offset;
+
+    if (!is_refused && row->high_watermark < 0) { /* The read was cut short. */
+        return false;
+    }
+    entry->high_watermark = row->high_watermark;
+    entry->log_start_offset = row->log_start_offset;
+    /* Watches start only after the first incremental fetch, which some clients never send. */
+    bool may_watch = entry->connection->fetch_session->epoch > 1 && !entry->watch.op.done;
+    if (has_records) {
+        move_to_back(entry, false);
+    } else if (may_watch && !is_refused && entry->wanted.fetch_offset >= row->high_watermark) {
+        start_watch(entry, read);
+    }
+    return has_records || is_refused || has_moved;
+}
+
+/* After a change of the metadata, activate the partitions that the client can no longer read. */
+static void check_idle_entries(struct kafka_call *call, struct fetch_session *session)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+
+    if (session->metadata_end == view->applied_end) {
+        return;
+    }
+    session->metadata_end = view->applied_end;
+    LIST_FOREACH (link, &session->idle) {
+        struct fetch_entry *entry = container_of(link, struct fetch_entry, link);
+        int32_t number = 0;
+        const struct topic_id id = cluster_log_topic(&entry->watch.op.log, &number);
+        const struct view_topic *topic = view_topic_by_id(view, &id);
+        if (!topic || !kafka_may(call, ACL_READ, ACL_TOPIC, topic->name)) {
+            activate(entry);
+        }
+    }
+}
+
+/* -- The table of entries -- */
+
+/* Return the link that points to the entry for @partition of @topic, or the NULL link that ends its
+ * bucket. The client chooses the keys, so the hash has a seed and, unlike a CRC, is not linear. */
+static struct fetch_entry **place_of(const struct fetch_session *session,
+                                     struct bytes topic,
+                                     int32_t partition)
+{
+    uint64_t hash = session->hash_seed ^ (uint32_t)partition;
+
+    for (size_t index = 0; index < topic.count + 2; index++) {
+        hash *= UINT64_C(0x9e3779b97f4a7c15);
+        hash ^= (hash >> 32) ^ (index < topic.count ? topic.data[index] : 0U);
+    }
+    struct fetch_entry **place = &session->buckets[hash & (session->bucket_count - 1)];
+    while (*place &&
+           ((*place)->wanted.partition != partition || !bytes_equal((*place)->topic, topic))) {
+        place = &(*place)->bucket_next;
+    }
+    return place;
+}
+
+struct fetch_entry *fetch_session_find(const struct fetch_session *session,
+                                       struct bytes topic,
+                                       int32_t partition)
+{
+    return session->buckets ? *place_of(session, topic, partition) : NULL;
+}
+
+static bool grow_table(struct fetch_session *session)
+{
+    struct fetch_entry **old = session->buckets;
+    uint32_t old_count = session->bucket_count;
+    uint32_t count = old_count > 0 ? 2 * old_count : 8;
+    void *buckets = io_alloc(io_of(session->connection), count * sizeof(void *), alignof(void *));
+
+    if (!buckets) {
+        return false;
+    }
+    session->buckets = buckets;
+    session->bucket_count = count;
+    for (uint32_t index = 0; old && index < old_count; index++) {
+        while (old[index]) {
+            struct fetch_entry *entry = old[index];
+            old[index] = entry->bucket_next;
+            entry->bucket_next = NULL;
+            *place_of(session, entry->topic, entry->wanted.partition) = entry;
+        }
+    }
+    io_free(io_of(session->connection), old);
+    charge(session, (int64_t)((count - old_count) * sizeof(void *)));
+    return true;
+}
+
+/* Add or update an entry, and make it active. Return false if memory runs out. */
+static bool put_entry(struct fetch_session *session,
+                      struct bytes topic,
+                      const struct kafka_fetch_request_partition *wanted)
+{
+    struct fetch_entry *entry = fetch_session_find(session, topic, wanted->partition);
+    size_t bytes = sizeof *entry + topic.count;
+
+    if (entry) {
+        entry->wanted = *wanted;
+        activate(entry);
+        return true;
+    }
+    if ((!session->buckets || session->entry_count == session->bucket_count) &&
+        !grow_table(session)) {
+        return false;
+    }
+    entry = io_alloc(io_of(session->connection), bytes, alignof(struct fetch_entry));
+    if (!entry) {
+        return false;
+    }
+    entry->connection = session->connection;
+    entry->wanted = *wanted;
+    entry->high_watermark = entry->log_start_offset = -1;
+    entry->topic = (struct bytes){memcpy(entry + 1, topic.data, topic.count), topic.count};
+    *place_of(session, topic, wanted->partition) = entry;
+    list_push_back(&session->active, &entry->link);
+    session->entry_count++;
+    cache_of(session->connection)->partition_count++;
+    charge(session, (int64_t)bytes);
+    return true;
+}
+
+/* Remove the entry that *@place points to, if any. */
+static void remove_entry(struct fetch_session *session, struct fetch_entry **place)
+{
+    struct fetch_entry *entry = *place;
+
+    if (!entry) {
+        return;
+    }
+    *place = entry->bucket_next;
+    list_remove(&entry->link);
+    session->entry_count--;
+    cache_of(session->connection)->partition_count--;
+    charge(session, -(int64_t)(sizeof *entry + entry->topic.count));
+    if (entry->watch.op.done) {
+        service_cancel(&entry->watch.op);
+    } else {
+        io_free(io_of(session->connection), entry);
+    }
+}
+
+/* -- The cache -- */
+
+/* Find or add the user of @connection. Return NULL if memory runs out. */
+static struct fetch_user *user_of(const struct kafka_session *connection)
+{
+    const struct session *client = &connection->service;
+    struct bytes name = client->user ? bytes_of_text(client->user) : session_host(client);
+    struct list *users = &cache_of(connection)->users;
+
+    LIST_FOREACH (link, users) {
+        if (bytes_equal(container_of(link, struct fetch_user, link)->name, name)) {
+            return container_of(link, struct fetch_user, link);
+        }
+    }
+    struct fetch_user *user =
+        io_alloc(io_of(connection), sizeof *user + name.count, alignof(struct fetch_user));
+    if (user) {
+        user->name = (struct bytes){memcpy(user + 1, name.data, name.count), name.count};
+        list_push_back(users, &user->link);
+    }
+    return user;
+}
+
+static void open_session(struct kafka_call *call)
+{
+    struct kafka_session *connection = call_state_of(call)->session;
+    struct fetch_session_cache *cache = cache_of(connection);
+    struct fetch_session *session =
+        io_alloc(io_of(connection), sizeof *session, alignof(struct fetch_session));
+    struct fetch_user *user = session ? user_of(connection) : NULL;
+
+    if (!user) {
+        io_free(io_of(connection), session);
+        return;
+    }
+    *session = (struct fetch_session){.id = (int32_t)(cache->opened_count++ % INT32_MAX) + 1,
+                                      .connection = connection,
+                                      .user = user,
+                                      .hash_seed = call_state_of(call)->start_ns,
+                                      .has_topic_ids = call->version >= FETCH_VERSION_TOPIC_IDS};
+    list_push_back(&user->sessions, &session->user_link);
+    cache->session_count++;
+    connection->fetch_session = session;
+    charge(session, (int64_t)(sizeof *session + sizeof *user + user->name.count));
+}
+
+void fetch_session_close(struct kafka_session *connection)
+{
+    struct fetch_session *session = connection->fetch_session;
+    struct call_state *waiting = waiting_fetch(connection);
+
+    if (!session) {
+        return;
+    }
+    if (waiting) { /* Make it respond, but not from inside another connection's handler. */
+        waiting->call.is_interrupted = true;
+        kafka_cancel_ops(&waiting->call);
+        kafka_sleep(&waiting->call, 0, waiting->step);
+    }
+    for (uint32_t index = 0; index < session->bucket_count; index++) {
+        while (session->buckets[index]) {
+            remove_entry(session, &session->buckets[index]);
+        }
+    }
+    charge(session, -(int64_t)session->bytes);
+    list_remove(&session->user_link);
+    if (list_is_empty(&session->user->sessions)) {
+        list_remove(&session->user->link);
+        io_free(io_of(connection), session->user);
+    }
+    cache_of(connection)->session_count--;
+    connection->fetch_session = NULL;
+    io_free(io_of(connection), session->buckets);
+    io_free(io_of(connection), session);
+}
+
+/* Return the session to evict so that @session can grow by @bytes, or NULL. */
+static const struct fetch_session *choose_victim(const struct fetch_session *session, size_t bytes)
+{
+    const struct fetch_session *victim = NULL;
+    size_t most_bytes = session->user->bytes + bytes;
+
+    LIST_FOREACH (link, &cache_of(session->connection)->users) {
+        struct fetch_user *user = container_of(link, struct fetch_user, link);
+        const struct fetch_session *oldest =
+            LIST_FRONT(&user->sessions, struct fetch_session, user_link);
+        ASSERT(oldest);
+        if (oldest->used_ns + (KAFKA_FETCH_SESSION_UNUSED_MS * NS_PER_MS) < session->used_ns) {
+            return oldest;
+        }
+        if (user->bytes > most_bytes) {
+            most_bytes = user->bytes;
+            victim = oldest;
+        }
+    }
+    return victim;
+}
+
+/* Make space for the partitions that @call adds to @session. Return false if there is none. */
+static bool reserve(struct kafka_call *call, const struct fetch_session *session)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+    struct fetch_session_cache *cache = cache_of(session->connection);
+    size_t share = (size_t)call_charge(call_state_of(call)).bytes_max /
+                   KAFKA_FETCH_SESSION_MEMORY_DIVISOR / broker_node_of(call->broker)->dir->shards;
+    /* Watches are long polls, and must leave some for the requests. */
+    size_t bytes_max = MIN(share, LONG_POLLS_MAX / 2 * sizeof(struct fetch_entry));
+    size_t bytes = 0;
+
+    for (uint32_t t = 0; t < request->topics_count; t++) {
+        const struct kafka_fetch_request_topic *topic = &request->topics[t];
+        struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
+        for (uint32_t p = 0; p < topic->partitions_count && bytes <= bytes_max; p++) {
+            bool is_new = !fetch_session_find(session, key, topic->partitions[p].partition);
+            bytes += is_new ? sizeof(struct fetch_entry) + key.count + (2 * sizeof(void *)) : 0;
+        }
+    }
+    while (bytes > 0 && cache->bytes + bytes > bytes_max) {
+        const struct fetch_session *victim = choose_victim(session, bytes);
+        if (!victim) {
+            cache->refused_count++;
+            return false;
+        }
+        cache->evicted_count++;
+        fetch_session_close(victim->connection);
+    }
+    return true;
+}
+
+/* -- Requests -- */
+
+/* Return whether @request has a name that no topic can have, and that would be slow to hash. */
+static bool has_long_name(const struct kafka_fetch_request *request)
+{
+    bool is_long = false;
+
+    for (uint32_t t = 0; t < request->topics_count; t++) {
+        is_long |= request->topics[t].topic.count > UINT8_MAX;
+    }
+    for (uint32_t t = 0; t < request->forgotten_topics_data_count; t++) {
+        is_long |= request->forgotten_topics_data[t].topic.count > UINT8_MAX;
+    }
+    return is_long;
+}
+
+/* Apply the request @call to @session. Return false if its partitions do not fit. */
+static bool update(struct kafka_call *call, struct fetch_session *session)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+    uint32_t forgotten_count = session->buckets ? request->forgotten_topics_data_count : 0;
+
+    session->epoch = (session->epoch % INT32_MAX) + 1;
+    session->used_ns = call_state_of(call)->start_ns;
+    list_remove(&session->user_link);
+    list_push_back(&session->user->sessions, &session->user_link);
+    bool fits = !has_long_name(request) && reserve(call, session);
+    for (uint32_t t = 0; t < request->topics_count; t++) {
+        const struct kafka_fetch_request_topic *topic = &request->topics[t];
+        struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
+        for (uint32_t p = 0; fits && p < topic->partitions_count; p++) {
+            fits = put_entry(session, key, &topic->partitions[p]);
+        }
+    }
+    for (uint32_t t = 0; fits && t < forgotten_count; t++) {
+        const struct kafka_forgotten_topic *topic = &request->forgotten_topics_data[t];
+        struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
+        for (uint32_t p = 0; p < topic->partitions_count; p++) {
+            remove_entry(session, place_of(session, key, topic->partitions[p]));
+        }
+    }
+    return fits;
+}
+
+int16_t fetch_session_begin(struct kafka_call *call)
+{
+    const struct kafka_fetch_request *request = &call->request.fetch;
+    struct kafka_session *connection = call_state_of(call)->session;
+    struct fetch_session *session = connection->fetch_session;
+    bool is_known = session && session->id == request->session_id;
+
+    if (request->session_epoch == -1) {
+        if (is_known) {
+            fetch_session_close(connection);
+        }
+        return KAFKA_NONE;
+    }
+    if (request->session_epoch == 0) {
+        fetch_session_close(connection);
+        open_session(call);
+        session = connection->fetch_session;
+    } else if (!is_known) {
+        return KAFKA_FETCH_SESSION_ID_NOT_FOUND;
+    } else if (request->session_epoch != session->epoch) {
+        return KAFKA_INVALID_FETCH_SESSION_EPOCH;
+    } else if (session->has_topic_ids != (call->version >= FETCH_VERSION_TOPIC_IDS)) {
+        return KAFKA_FETCH_SESSION_TOPIC_ID_ERROR;
+    }
+    bool fits = session && update(call, session);
+    if (fits && session->entry_count > 0) {
+        check_idle_entries(call, session);
+        call->response.fetch.session_id = session->id;
+    } else {
+        fetch_session_close(connection);
+    }
+    return fits || request->session_epoch == 0 ? KAFKA_NONE : KAFKA_FETCH_SESSION_ID_NOT_FOUND;
+}
+
+struct fetch_session *fetch_session_of(struct kafka_call *call)
+{
+    return call->response.fetch.session_id != 0 ? call_state_of(call)->session->fetch_session
+                                                : NULL;
+}
