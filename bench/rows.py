@@ -19,7 +19,9 @@ A row is a group of related entries; an entry is one result, with these fields:
     directory     where the nodes keep their data, overriding the command line
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
-    experiment    for rows K1 to K8: a method of Experiments in peers/kafka.py, and its arguments
+    experiment    for rows K1 to K10: a method of Experiments in peers/kafka.py, and its arguments
+    apart_ms      the round-trip time that a relay adds between the experiment's nodes
+    writes        (count, case of bench_device): the target allows Kafka's latency plus that many bare durable writes
     aim           the target; empty for informational results
 
 A target is a list of conditions joined by " and ", each with a name (value, ratio, p50, p99, p999, worst), a
@@ -125,6 +127,7 @@ ROWS = [
     served("P2", 3, f"{HUNDREDS}, new WALs", HUNDREDS, is_warmed_up=False),
     served("P3", 1, "", "a burst of batches of 1000"),
     served("P3", 1, f"{THOUSANDS}, for 60 s", THOUSANDS, "ratio>=0.7", seconds=60, is_warmed_up=False),
+    served("P3", 1, "", THOUSANDS, "ratio>=0.7"),
     served("P3", 3, "", THOUSANDS, "ratio>=0.7"),
     served("P3", 1, "", "device bytes per byte appended", "value<=1.2"),
     served("P4", 1, "one record at a random place", "single reads", "<=1.15", figure="p50"),
@@ -276,10 +279,11 @@ ROWS += [entry("L17", f"{LARGER}, {figure}", "bench_kv", "ratio>=1", program_cas
 ROWS += [entry("L18", f"SQL, {name}", SQL, "ratio<=1", program_case="queries", figure=name, nodes=1) for name in QUERIES]
 
 
-def kafka(row, count, case, experiment, figure, aim, against="Kafka"):
+def kafka(row, count, case, experiment, figure, aim, against="Kafka", apart_ms=0, **more):
     """Return an entry that compares @count nodes with as many Kafka brokers, which by default do not fsync."""
-    return entry(row, f"{'one node' if count == 1 else 'three nodes'}, {case}, against {against}", "peer_kafka", f"ratio{aim}",
-                 nodes=count, experiment=experiment, figure=figure, against=against)
+    nodes = ("one node" if count == 1 else "three nodes") + f" {apart_ms} ms apart" * bool(apart_ms)
+    return entry(row, f"{nodes}, {case}, against {against}", "peer_kafka", aim and f"ratio{aim}",
+                 nodes=count, apart_ms=apart_ms, experiment=experiment, figure=figure, against=against, **more)
 
 
 SYNCED = "synced Kafka"
@@ -289,6 +293,9 @@ for count in (1, 3):
         ROWS += [kafka("K1", count, workload, ("produce", workload), "rate", ">=1")] * (count == 3)
     for workload, name in (("bulk, 100 B", "100 B on one partition"), ("bulk, 1 KB", "1 KB on 16 partitions")):
         ROWS += [kafka("K2", count, name, ("produce", workload), "rate", ">=1"), kafka("K2", count, name, ("produce", workload), "rate", ">=2", SYNCED)]
+    ROWS += [kafka("K2", count, "p50 with one batch of 110 KB in flight", ("produce", "one batch"), "p50", "<=1",
+                   writes=(1.25, "durable 108 KiB, 1 outstanding")),
+             kafka("K3", count, "p50 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p50", "<=1", writes=(2, DEVICE_CASE))]
     for aim, against in (("<=0.5", SYNCED), ("<=1", "Kafka")):
         ROWS += [kafka("K3", count, "p99 at 20,000 records/s of 1 KB", ("produce", "20,000 records/s"), "p99", aim, against)]
     for source, name in (("tail", "consume the newest records"), ("cold", "consume cold segments")):
@@ -300,6 +307,15 @@ for count in (1, 3):
              kafka("K5", count, "resident memory, bulk, 1 KB", ("produce", "bulk, 1 KB"), "memory", "<=0.2"),
              kafka("K5", count, "start to first acknowledged write", ("start",), "time", "<=0.1")]
 ROWS += [kafka("K6", 3, "kill -9 of the leader to the next acknowledged write", ("failover",), "time", "<=0.1")]
+ROWS += [kafka("K6", 3, "longest pause in a rolling restart", ("rolling_restart",), "worst", "")]
 ROWS += [kafka("K7", 3, f"many partitions, {name}", ("partitions",), name, "<=1") for name in ("create", "restart", "idle CPU", "memory", "disk")]
 ROWS += [kafka("K8", 1, f"server CPU to {name} a batch of {records}", ("protocol", records), name, "<=1.15", "the native protocol")
          for records in (1, 1000) for name in ("produce", "fetch")]
+for count, apart_ms in ((1, 0), (3, 0), (3, 2)):
+    ROWS += [kafka("K9", count, f"pipeline{name}", ("pipeline", workload), figure, aim, apart_ms=apart_ms) for name, workload, figure, aim in (
+        (" at full speed", "full speed", "rate", ">=2"),
+        (" at 5,000 records/s, p99", "5,000 records/s", "p99", "<=1" if count == 1 else "<=0.5"),
+        (" at 5,000 records/s, server CPU", "5,000 records/s", "server CPU", "<=0.25"))]
+ROWS += [kafka("K10", count, f"one of 1,000 partitions active, {figure}", ("pipeline", "one active partition"), figure, aim, against)
+         for count in (1, 3)
+         for figure, aim, against in (("p50", "<=1", "Kafka"), ("server CPU", "<=1", "Kafka"), ("server CPU", "<=1.5", "10 partitions"))]

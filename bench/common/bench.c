@@ -142,8 +142,9 @@ void bench_print(const struct bench_result *figure)
         json_put_string(&(struct json){.text = &text}, NULL, bytes_of_text(figure->sync));
     }
     if (figure->latency && figure->latency->count > 0) {
-        strbuf_format(&text, ",\"p50\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
+        strbuf_format(&text, ",\"p50\":%.4g,\"p90\":%.4g,\"p99\":%.4g,\"p999\":%.4g,\"worst\":%.4g",
                       (double)histogram_percentile(figure->latency, 50) / NS_A_US,
+                      (double)histogram_percentile(figure->latency, 90) / NS_A_US,
                       (double)histogram_percentile(figure->latency, 99) / NS_A_US,
                       (double)histogram_percentile(figure->latency, 99.9) / NS_A_US,
                       (double)figure->latency->max / NS_A_US);

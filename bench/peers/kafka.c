@@ -8,7 +8,7 @@
  *
  *   PYRALOG_BOOTSTRAP=127.0.0.1:9092    the cluster
  *   PYRALOG_TOPIC=bench                 the topic
- *   PYRALOG_PROCESSES=101,102,103       the process ids of the servers
+ *   PYRALOG_PROCESSES=101,102,103       the process ids of the servers, if they are known
  */
 #include <librdkafka/rdkafka.h>
 #include <pthread.h>
@@ -36,6 +36,7 @@ struct load {
     uint32_t in_flight_max; /* Unacknowledged records per producer. */
     uint64_t pace_ns;       /* The interval between records, or 0 to send as fast as possible. */
     const char *linger_ms;
+    const char *batch_records; /* NULL for the default. */
 };
 
 /* One producer and its thread. */
@@ -120,6 +121,9 @@ static void producer_open(struct producer *producer, struct load load)
     rd_kafka_conf_t *config = rd_kafka_conf_new();
     configure(config, "enable.idempotence", "true");
     configure(config, "linger.ms", load.linger_ms);
+    if (load.batch_records) {
+        configure(config, "batch.num.messages", load.batch_records);
+    }
     rd_kafka_conf_set_dr_msg_cb(config, on_delivery);
     rd_kafka_conf_set_opaque(config, producer);
     producer->client = client_open(RD_KAFKA_PRODUCER, config);
@@ -195,9 +199,6 @@ static void produce(const char *name, const struct bench_options *options, struc
                                        .value = bench_rate(latency->count, span_ns),
                                        .unit = "records/s",
                                        .latency = latency});
-    bench_print(&(struct bench_result){.name = "p99",
-                                       .value = (double)histogram_percentile(latency, 99) / 1e3,
-                                       .unit = "us"});
     bench_print(&(struct bench_result){.name = "server CPU",
                                        .value = (double)cpu_ns / (double)latency->count,
                                        .unit = "ns/record"});
@@ -225,10 +226,18 @@ static void bulk_large(const char *name, const struct bench_options *options)
     produce(name, options, (struct load){1, LARGE_BYTES, 90000, .linger_ms = "5"});
 }
 
-static void paced(const char *name, const struct bench_options *options)
+/* A batch is sent as soon as it is full, and the next one is filled after its acknowledgement. */
+static void one_batch(const char *name, const struct bench_options *options)
 {
     produce(name, options,
-            (struct load){1, LARGE_BYTES, 90000, NS_A_SECOND / PACED_RECORDS_PER_S, "0"});
+            (struct load){1, SMALL_BYTES, 1000, .linger_ms = "100", .batch_records = "1000"});
+}
+
+static void paced(const char *name, const struct bench_options *options)
+{
+    produce(
+        name, options,
+        (struct load){1, LARGE_BYTES, 90000, NS_A_SECOND / PACED_RECORDS_PER_S, .linger_ms = "0"});
 }
 
 /* -- Consuming -- */
@@ -293,7 +302,8 @@ int main(int argument_count, char **arguments)
 {
     static const struct bench_case cases[] = {
         {"1 producer", one_producer}, {"32 producers", many_producers}, {"bulk, 100 B", bulk_small},
-        {"bulk, 1 KB", bulk_large},   {"20,000 records/s", paced},      {"consume", consume},
+        {"bulk, 1 KB", bulk_large},   {"20,000 records/s", paced},      {"one batch", one_batch},
+        {"consume", consume},
     };
     return bench_main(argument_count, arguments, cases, sizeof cases / sizeof cases[0]);
 }

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The experiments behind rows K1 to K8, which compare Pyralog with Apache Kafka. bench/run calls measure().
+"""The experiments behind rows K1 to K10, which compare Pyralog with Apache Kafka. bench/run calls measure().
 
 An experiment runs once against one side, and returns its figures by name. The sides alternate. Both clusters stay up for
 all experiments that need warm servers, and one of them is idle at any time. "Synced Kafka" is the same Kafka cluster with
@@ -20,21 +20,45 @@ import apache_kafka
 import clients
 import harness
 import kafka_wire
+import proxy
 import wire
+from common import programs
 
-OURS, UNSYNCED, SYNCED, NATIVE = "Pyralog", "Kafka", "synced Kafka", "the native protocol"
+OURS, UNSYNCED, SYNCED, NATIVE, FEW = "Pyralog", "Kafka", "synced Kafka", "the native protocol", "10 partitions"
 # The cases of kafka.c that produce, and the partition counts of their topics.
-LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16, "20,000 records/s": 1}
-SECONDS, BULK_SECONDS = 10, 60
+LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16, "20,000 records/s": 1, "one batch": 1}
+# The loads of Pipeline.java: partitions, records per second (0 is full speed), keys, and topic settings.
+RETENTION = {"segment.ms": "5000", "retention.ms": "5000"}  # Short enough that segments are deleted within a run.
+PIPELINES = {"full speed": (100, 0, 1 << 20, RETENTION), "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
+             "one active partition": (1000, 500, 1, None), "rolling restart": (12, 500, 1 << 20, None)}
+GROUPS, LEAD_IN_SECONDS = 2, 4
+# The loads that measure latency. On one node, the server and the client get different cores, because a waiting librdkafka spins.
+PINNED = ("one batch", "20,000 records/s", "5,000 records/s", "one active partition")
+SECONDS, PIPELINE_SECONDS, BULK_SECONDS = 10, 15, 60
 TAIL_MB, COLD_MB = 100, 500
 PARTITIONS_PER_TOPIC = 1000
 IN_FLIGHT = 5  # The limit of an idempotent Kafka producer. Kafka consumers send one fetch at a time.
 SLOW_SECONDS_MAX = 1800
-TOPIC_NUMBERS = itertools.count()
+TOPIC_PREFIX, TOPIC_NUMBERS = f"pyralog-bench-{os.urandom(6).hex()}", itertools.count()
+TOPIC_EXISTS, REFUSALS = 36, {29: "not authorized", 31: "not authorized", 40: "invalid settings", 44: "against its policy"}
 
 
 def figure(value, unit):
     return {"value": value, "unit": unit}
+
+
+def latency_figures(line):
+    return {name: line | figure(line[name], "us") for name in ("p50", "p99", "worst") if name in line}
+
+
+def cpu_ns_of(pid):
+    return time.clock_gettime_ns(~pid << 3 | 2)  # Linux's id of the CPU clock of a process.
+
+
+def pin(pids, cores):
+    for thread in (path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*")):
+        with contextlib.suppress(OSError):  # The thread has ended, or is a worker of io_uring that cannot be moved.
+            os.sched_setaffinity(int(thread.name), cores)
 
 
 def batch_of(count, value_bytes):
@@ -44,27 +68,56 @@ def batch_of(count, value_bytes):
 class Servers(contextlib.ExitStack):
     """A cluster of @count nodes of Pyralog or Kafka, ready to be launched, and the means to control and observe it."""
 
-    def __init__(self, side, count, directory):
+    def __init__(self, side, count, directory, apart_ms=0):
         super().__init__()
         self.numbers, self.is_kafka = range(1, count + 1), side != OURS
         if self.is_kafka:
-            settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0}
+            settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0,
+                        "log.retention.check.interval.ms": 1000}
             self.cluster = self.enter_context(apache_kafka.Cluster(count, settings, apache_kafka.JVM_FOR_BENCHMARKS, directory))
+            relay = self.relay_brokers() if apart_ms else None
             self.cluster.format()
             self.addresses = {number: str(port) for number, port in self.cluster.ports.items()}
         else:
             place = directory / f"nodes-{os.getpid()}"
             self.callback(shutil.rmtree, place, ignore_errors=True)
             settings = {"storage.delete_grace_ms": 0}  # Otherwise the topics of finished measurements would fill the disk.
-            self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=False, keep=place))
+            self.cluster = self.enter_context(harness.Cluster(count, settings, with_proxy=bool(apart_ms), keep=place))
+            relay = self.cluster.network
             self.addresses = {number: node.kafka_address for number, node in self.cluster.nodes.items()}
         self.bootstrap = ",".join(self.addresses.values())
+        if relay:
+            relay.between(relay.nodes, relay.nodes, "open", apart_ms / 2)
+
+    def relay_brokers(self):
+        """Give each broker a listener for replication, advertise it at a port of the relay, and return the relay."""
+        ports = {number: harness.Port() for number in self.numbers}
+        relay = self.enter_context(contextlib.closing(proxy.Network({number: port.number for number, port in ports.items()})))
+        for number, port in ports.items():
+            self.callback(port.holder.close)
+            path, relayed = self.cluster.directory / f"{number}.properties", relay.ports[number % len(ports) + 1, number]
+            settings = dict(line.split("=", 1) for line in path.read_text().splitlines())
+            apache_kafka.write_properties(path, settings | {
+                "listeners": f"{settings['listeners']},PEER://{port}", "inter.broker.listener.name": "PEER",
+                "advertised.listeners": f"PLAINTEXT://{self.cluster.ports[number]},PEER://{harness.HOST}:{relayed}",
+                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,PEER:PLAINTEXT"})
+        return relay
+
+    def restart(self, number):
+        """Shut a node down cleanly, and start it again."""
+        if self.is_kafka:
+            self.cluster.processes[number].terminate()
+            self.cluster.processes[number].wait(apache_kafka.START_SECONDS_MAX)
+        else:
+            self.cluster.stop(number)
+        self.cluster.launch(number)
+        harness.wait_for(f"node {number} is ready", lambda: self.cluster.is_ready(number) if self.is_kafka else self.cluster.nodes[number].is_ready())
 
     def pids(self):
         return [one.pid for one in (self.cluster.processes.values() if self.is_kafka else (node.process for node in self.cluster.nodes.values()))]
 
     def cpu_ns(self):
-        return sum(time.clock_gettime_ns(~pid << 3 | 2) for pid in self.pids())  # Linux's id of the CPU clock of a process.
+        return sum(map(cpu_ns_of, self.pids()))
 
     def resident_mib(self):
         return sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.pids()) * os.sysconf("SC_PAGESIZE") / 2**20
@@ -79,23 +132,25 @@ class Servers(contextlib.ExitStack):
         return None
 
     def create(self, partition_count=1, configs=None):
-        """Create a topic with a replica of each partition on each node, and return its name. The last node leads partition 0,
-        because the first is also Kafka's only controller."""
-        name, count = f"bench-{next(TOPIC_NUMBERS)}", len(self.numbers)
+        """Create a topic with up to three replicas, and return its name. The last node leads partition 0, because the first is
+        also Kafka's only controller."""
+        name, count = f"{TOPIC_PREFIX}-{next(TOPIC_NUMBERS)}", len(self.numbers)
         topic = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1,
                  "Configs": [{"Name": key, "Value": value} for key, value in (configs or {}).items()],
-                 "Assignments": [{"PartitionIndex": index, "BrokerIds": [(index + place - 1) % count + 1 for place in range(count)]}
+                 "Assignments": [{"PartitionIndex": index, "BrokerIds": [self.numbers[(index + place - 1) % count] for place in range(min(count, 3))]}
                                  for index in range(partition_count)]}
 
         def exists():
-            response = self.call(1, "CreateTopics", 4, Topics=[topic])
-            return response and response["Topics"][0]["ErrorCode"] in (0, 36)
+            response = self.call(self.numbers[0], "CreateTopics", 4, Topics=[topic])
+            if (code := response and response["Topics"][0]["ErrorCode"]) in REFUSALS:
+                raise harness.ClusterError(f"{self.bootstrap} refuses to create {name} ({REFUSALS[code]}): {response['Topics'][0]['ErrorMessage']}")
+            return code in (0, TOPIC_EXISTS)
         harness.wait_for(f"{name} is created", exists, SLOW_SECONDS_MAX)
         return name
 
     def partitions(self, topics):
         """Return the metadata of each (topic, partition)."""
-        response = self.call(1, "Metadata", 4, Topics=[{"Name": topic} for topic in topics], AllowAutoTopicCreation=False) or {"Topics": []}
+        response = self.call(self.numbers[0], "Metadata", 4, Topics=[{"Name": topic} for topic in topics], AllowAutoTopicCreation=False) or {"Topics": []}
         return {(topic["Name"], one["PartitionIndex"]): one for topic in response["Topics"] for one in topic["Partitions"]}
 
     def write_everywhere(self, counts, data=None):
@@ -106,7 +161,7 @@ class Servers(contextlib.ExitStack):
         def is_done():
             requests = collections.defaultdict(lambda: collections.defaultdict(list))
             for (topic, index), one in self.partitions({topic for topic, _ in pending}).items():
-                if (topic, index) in pending and one["LeaderId"] > 0:
+                if (topic, index) in pending and one["LeaderId"] in self.addresses:
                     requests[one["LeaderId"]][topic].append({"Index": index, "Records": data})
             for node, topics in requests.items():
                 for topic, partitions in topics.items():
@@ -117,47 +172,104 @@ class Servers(contextlib.ExitStack):
             return not pending
         harness.wait_for("every partition has acknowledged a record", is_done, SLOW_SECONDS_MAX)
 
+    def wait_in_sync(self, topic):
+        harness.wait_for(f"{topic} is in sync", lambda: {len(one["IsrNodes"]) for one in self.partitions([topic]).values()} == {min(len(self.numbers), 3)})
+
     @contextlib.contextmanager
     def topic(self, partition_count=1, configs=None, megabytes=0):
         """Yield a new topic with all replicas in sync, and @megabytes of data in each partition. Afterward, delete it and
         flush the page cache, so that its writes do not slow down the next measurement."""
         name, data = self.create(partition_count, configs), batch_of(1000, 1000) if megabytes else None
-        for _ in range(megabytes or 1):
-            self.write_everywhere({name: partition_count}, data)
-        harness.wait_for(f"{name} is in sync", lambda: all(len(one["IsrNodes"]) == len(self.numbers) for one in self.partitions([name]).values()))
-        yield name
-        self.call(1, "DeleteTopics", 3, TopicNames=[name], TimeoutMs=30000)
-        time.sleep(0.5)
+        try:
+            for _ in range(megabytes or 1):
+                self.write_everywhere({name: partition_count}, data)
+            self.wait_in_sync(name)
+            yield name
+        finally:
+            response = self.call(self.numbers[0], "DeleteTopics", 3, TopicNames=[name], TimeoutMs=30000)
+            if not response or response["Responses"][0]["ErrorCode"]:
+                programs.log_progress(f"could not delete the topic {name} on {self.bootstrap}")
+        for _ in range(20):  # Deleting many partitions keeps the servers busy.
+            before_ns = self.cpu_ns()
+            time.sleep(0.5)
+            if self.cpu_ns() - before_ns < 0.15e9:
+                break
         os.sync()
 
 
-class Experiments:
-    """The experiments on clusters of @count nodes. @options are those of bench/run."""
+class ExistingServers(Servers):
+    """The user's cluster at @bootstrap. Its processes are neither controlled nor observed."""
 
-    def __init__(self, count, options, build, log):
-        self.count, self.options, self.build, self.log = count, options, build, log
-        self.directory, self.closing, self.warm = Path(options.dir).resolve(), contextlib.ExitStack(), {}
+    def __init__(self, bootstrap):
+        contextlib.ExitStack.__init__(self)
+        self.bootstrap, self.addresses = bootstrap, {0: bootstrap}
+        if not (response := self.call(0, "Metadata", 4, Topics=[])):
+            raise harness.ClusterError(f"no response from {bootstrap}; specify a Kafka listener that needs neither TLS nor a login")
+        self.addresses = {broker["NodeId"]: f"{broker['Host']}:{broker['Port']}" for broker in response["Brokers"]}
+        self.numbers = sorted(self.addresses)
+
+    def pids(self):
+        return []
+
+    def create(self, partition_count=1, configs=None):
+        return super().create(partition_count, {"min.insync.replicas": str(min(len(self.numbers), 2)), **(configs or {})})
+
+
+def for_existing(entries, options):
+    """Return those of @entries that need only the addresses of the user's clusters, without the targets that depend on their disks."""
+    apache_kafka.install()
+    ours, theirs = (len(ExistingServers(address).numbers) for address in (options.pyralog, options.kafka))
+    if ours != theirs or ours == 2:
+        raise harness.ClusterError(f"the clusters have {ours} and {theirs} nodes; they need the same number, either one or at least three")
+    return [entry | ({"aim": "", "writes": None} if "writes" in entry else {}) for entry in entries
+            if entry.get("experiment", [""])[0] in ("produce", "pipeline", "consume") and "cold" not in entry["experiment"]
+            and entry["figure"] not in ("server CPU", "memory") and (entry["nodes"], entry["apart_ms"]) == (min(ours, 3), 0)]
+
+
+class Experiments:
+    """The experiments of @entries, which all need the same clusters. @options are those of bench/run."""
+
+    def __init__(self, entries, options, build, log):
+        self.count, self.apart_ms, self.options, self.build, self.log = entries[0]["nodes"], entries[0]["apart_ms"], options, build, log
+        self.directory, self.closing, self.warm, self.java = Path(options.dir).resolve(), contextlib.ExitStack(), {}, None
         self.seconds = options.seconds or SECONDS
+        self.loads = sorted({entry["experiment"] for entry in entries if entry["experiment"][0] in ("produce", "pipeline")})
 
     def close(self):
         self.closing.close()
-        self.warm = {}
+        self.warm, self.java = {}, None
 
     def servers(self, side):
-        """Return the warm cluster of @side. On first use, start it and run all loads against it in turn."""
+        """Return the warm cluster of @side. On first use, start it and run the loads against it in turn."""
         side = UNSYNCED if side in (UNSYNCED, SYNCED) else OURS
         if side not in self.warm:
             self.log(f"warming up {side}")
-            self.warm[side] = servers = self.closing.enter_context(Servers(side, self.count, self.directory))
-            servers.cluster.launch()
-            # Pyralog has no compiler to warm up, but needs to create its WAL files.
-            cases, seconds = (LOADS, self.options.warm_up) if servers.is_kafka else (["bulk, 1 KB"], min(self.options.warm_up, 10))
-            for case in cases if seconds else []:
-                self.produce(side, case, max(seconds // len(cases) - 1, 1))
+            if address := self.options.pyralog if side == OURS else self.options.kafka:
+                self.warm[side] = servers = ExistingServers(address)
+            else:
+                self.warm[side] = servers = self.closing.enter_context(Servers(side, self.count, self.directory, self.apart_ms))
+                servers.cluster.launch()
+            loads, seconds = self.loads or [("produce", case) for case in LOADS], self.options.warm_up
+            if side == OURS:  # Pyralog has no compiler to warm up, but needs to create its WAL files.
+                loads, seconds = [("produce", "bulk, 1 KB")], min(seconds, 10)
+            for name, case in loads if seconds else []:
+                getattr(self, name)(side, case, max(seconds // len(loads) - 1, 1))
+            if side == OURS and seconds and ("pipeline", "full speed") in self.loads:  # The Java client compiles for over a minute.
+                self.pipeline(side, "full speed", max(self.options.warm_up // 3, 1))
             with servers.topic(megabytes=TAIL_MB if seconds else 0) as topic:
                 for _ in range(seconds // 10):
                     self.client(servers, topic, "consume", 1)
         return self.warm[side]
+
+    @contextlib.contextmanager
+    def pinned(self, servers, case):
+        """If @case calls for it, give half of the cores to the server, and the others to the clients."""
+        cores, own = sorted(os.sched_getaffinity(0)), [os.getpid(), *([self.java.pid] if self.java else [])]
+        if case in PINNED and len(servers.pids()) == 1 and len(cores) > 1:
+            pin(own, cores[:len(cores) // 2])
+            pin(servers.pids(), cores[len(cores) // 2:])
+        yield
+        pin(own + servers.pids(), cores)
 
     def client(self, servers, topic, case, seconds):
         """Run a case of kafka.c. Return its figures, and the most memory that the servers used meanwhile."""
@@ -171,12 +283,55 @@ class Experiments:
             lines = [json.loads(line) for line in process.stdout]
         if process.returncode != 0:
             raise harness.ClusterError(f"peer_kafka --case='{case}' exited with status {process.returncode}")
-        return {"rate": lines[0], "memory": figure(max(memory), "MiB")} | {line["case"]: line for line in lines[1:]}
+        return {"rate": lines[0], "memory": figure(max(memory), "MiB")} | latency_figures(lines[0]) | {line["case"]: line for line in lines[1:]}
 
     def produce(self, side, case, seconds=None):
         servers = self.servers(side)
-        with servers.topic(LOADS[case], {"flush.messages": "1"} if side == SYNCED else None) as topic:
-            return self.client(servers, topic, case, seconds or self.options.seconds or (BULK_SECONDS if "bulk" in case else SECONDS))
+        with servers.topic(LOADS[case], {"flush.messages": "1"} if side == SYNCED else None) as topic, self.pinned(servers, case):
+            return self.client(servers, topic, case, seconds or self.options.seconds or (self.options.bulk_seconds if "bulk" in case else SECONDS))
+
+    def ask_java(self, *words):
+        """Send the command @words, if any, to Pipeline.java, and return its next response."""
+        if words and self.java.poll() is None:
+            print(*words, file=self.java.stdin, flush=True)
+        if not (line := self.java.stdout.readline()):
+            raise harness.ClusterError(f"Pipeline.java exited with status {self.java.wait()}")
+        return json.loads(line)
+
+    def pipeline(self, side, case, seconds=None, meanwhile=None):
+        """Run a load of Pipeline.java for @seconds, or until the function @meanwhile returns, which gets the servers and the topic."""
+        servers, (partition_count, rate, keys, configs) = self.servers(side), PIPELINES[case]
+        seconds = seconds or self.options.seconds or PIPELINE_SECONDS
+        if not self.java:
+            words = apache_kafka.java(Path(__file__).with_name("Pipeline.java"), jvm=["-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.log.org=error"])
+            self.java = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        with servers.topic(10 if side == FEW else partition_count, configs) as topic, self.pinned(servers, case), contextlib.ExitStack() as on_error:
+            on_error.callback(self.java.kill)  # Otherwise its producer could create the deleted topic again.
+            self.ask_java(servers.bootstrap, topic, rate, keys, GROUPS)
+            time.sleep(min(seconds, LEAD_IN_SECONDS))
+            self.ask_java("begin")
+            before_ns, client_before_ns = servers.cpu_ns(), cpu_ns_of(self.java.pid)
+            if meanwhile:
+                meanwhile(servers, topic)
+            else:
+                time.sleep(seconds)
+            cpu_ns, line = servers.cpu_ns() - before_ns, self.ask_java("end")
+            line["client_cores"] = round((cpu_ns_of(self.java.pid) - client_before_ns) / line["ns"], 2)
+            self.ask_java()
+            on_error.pop_all()
+        if not line["records"]:
+            raise harness.ClusterError(f"{side}: a group read no record within {seconds} s")
+        return latency_figures(line) | {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
+                                        "server CPU": figure(cpu_ns / line["records"], "ns/record")}
+
+    def rolling_restart(self, side):
+        """Restart the nodes in turn under a light load. The first is left out, because it is Kafka's only controller."""
+        def restart(servers, topic):
+            for number in servers.numbers[1:]:
+                servers.restart(number)
+                servers.wait_in_sync(topic)
+                time.sleep(3)  # The clients' longest backoff is 1 s.
+        return self.pipeline(side, "rolling restart", meanwhile=restart)
 
     def consume(self, side, source):
         """Read records that were just written, or that are neither in the page cache nor in Pyralog's own cache."""
@@ -205,7 +360,7 @@ class Experiments:
             write()
             seconds = time.monotonic() - begin
             servers.cluster.launch(leader)
-            harness.wait_for("the old leader is in sync", lambda: len(servers.partitions([topic]).get((topic, 0), {}).get("IsrNodes", [])) == 3)
+            servers.wait_in_sync(topic)
         return {"time": figure(seconds, "s")}
 
     def start(self, side):
@@ -285,24 +440,40 @@ class Experiments:
         return count, (servers.cpu_ns() - before_ns) / count
 
 
-# In this order: the loads need warm servers, a failover restarts one of them, and the last two start clusters of their own.
-ORDER = ["protocol", "produce", "consume", "failover", "start", "partitions"]
+# In this order: the loads need warm servers, the next two restart servers, and the last two start clusters of their own.
+RESTARTING = ["rolling_restart", "failover", "start", "partitions"]
+ORDER = ["protocol", "produce", "pipeline", "consume", *RESTARTING]
+
+
+def allowance(entry, options):
+    """Measure the time of the bare durable writes that the target of @entry allows."""
+    count, case = entry.get("writes") or (0, None)
+    return {"allowance": count * programs.run("bench_device", case, options, seconds=1)[0]["p50"]} if count else {}
+
+
+def measure_group(experiments, group, options, log):
+    """Run the experiment that the entries @group share, and yield like measure()."""
+    name, *arguments = group[0]["experiment"]
+    sides, runs = dict.fromkeys([OURS, *(entry["against"] for entry in group)]), [[] for _ in group]
+    for side in sides if name not in RESTARTING else []:
+        experiments.servers(side)  # Kafka's warm-up also warms up the Java client, which the first run of Pyralog needs too.
+    for number in range(options.restarts or options.runs if name in RESTARTING else options.runs):
+        for side in sides:
+            log(f"{group[0]['row']}: {group[0]['case']}: {side}: run {number + 1}")
+            sides[side] = getattr(experiments, name)(side, *arguments)
+        for entry, pairs in zip(group, runs):
+            pairs.append((sides[OURS][entry["figure"]] | {"sync": "as configured" if options.pyralog else "always"} | allowance(entry, options),
+                          sides[entry["against"]][entry["figure"]]))
+    yield from zip(group, runs)
 
 
 def measure(entries, options, build, log):
     """Run the experiments of @entries. Yield each entry with its runs, which are pairs of our figure and the peer's."""
     apache_kafka.install()
-    for count in sorted({entry["nodes"] for entry in entries}):
-        groups = collections.defaultdict(list)
-        for entry in sorted(entries, key=lambda entry: ORDER.index(entry["experiment"][0])):
-            groups[entry["experiment"]] += [entry] * (entry["nodes"] == count)
-        with contextlib.closing(Experiments(count, options, build, log)) as experiments:
-            for (name, *arguments), group in ((key, group) for key, group in groups.items() if group):
-                runs = {side: [] for side in [OURS, *(entry["against"] for entry in group)]}
-                for number in range(options.restarts or options.runs if name in ORDER[3:] else options.runs):
-                    for side, figures in runs.items():
-                        log(f"{group[0]['row']}: {group[0]['case']}: {side}: run {number + 1}")
-                        figures.append(getattr(experiments, name)(side, *arguments))
-                for entry in group:
-                    yield entry, [(ours[entry["figure"]] | {"sync": "always"}, theirs[entry["figure"]])
-                                  for ours, theirs in zip(runs[OURS], runs[entry["against"]])]
+    for shape in sorted({(entry["nodes"], entry["apart_ms"]) for entry in entries}):
+        chosen, groups = [entry for entry in entries if (entry["nodes"], entry["apart_ms"]) == shape], collections.defaultdict(list)
+        for entry in sorted(chosen, key=lambda entry: ORDER.index(entry["experiment"][0])):
+            groups[entry["experiment"]].append(entry)
+        with contextlib.closing(Experiments(chosen, options, build, log)) as experiments:
+            for group in groups.values():
+                yield from measure_group(experiments, group, options, log)

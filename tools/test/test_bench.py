@@ -4,6 +4,7 @@ import importlib.machinery
 import importlib.util
 import re
 import subprocess
+import tempfile
 import unittest
 from pathlib import Path
 
@@ -103,6 +104,9 @@ class TestBench(unittest.TestCase):
                 name, *arguments = entry["experiment"]
                 self.assertTrue(name in bench.kafka.ORDER and hasattr(bench.kafka.Experiments, name), entry)
                 self.assertTrue(name != "produce" or f'"{arguments[0]}"' in source_of("peers/kafka"), entry)
+                self.assertTrue(name != "pipeline" or arguments[0] in bench.kafka.PIPELINES, entry)
+                if "writes" in entry:
+                    self.check_case("bench_device", entry["writes"][1])
                 continue
             case = entry.get("program_case", entry["case"])
             self.check_case(entry["program"], case, entry.get("figure"))
@@ -115,6 +119,9 @@ class TestBench(unittest.TestCase):
             self.assertIn(figure_name or case, ("rate", "bandwidth", "p50"))
             for option in re.findall(r"--[a-z-]+", case):
                 self.assertIn(f"  {option}=", (ROOT / "test/cli/golden/pyralog-load.txt").read_text(encoding="utf-8"))
+            return
+        if program == bench.programs.SQL:
+            self.assertIn(figure_name, bench.programs.sql.QUERIES)
             return
         name, _, settings = case.partition(":")
         for word in (name, figure_name or name, *re.findall(r"(\w+)=", settings)):
@@ -155,6 +162,27 @@ class TestBench(unittest.TestCase):
         lines = [bench.median_line({**ENTRY, "aim": "", "case": f"get: beside {name}"}, [(figure(6), figure(theirs))])
                  for name, theirs in (("A", 3), ("B", 12))]
         self.assertEqual(bench.ratios(lines)[3:], ["| N2 | get | 6 records/s | **2** (3) | **0.5** (12) | 1 |"])
+
+    def test_allowance(self):
+        """an allowance for durable writes can meet a target, but does not hide that Kafka is ahead"""
+        entry = {**ENTRY, "aim": "ratio<=1", "against": "Kafka"}
+        line = bench.median_line(entry, [(figure(150, "us", allowance=100), figure(100, "us"))])
+        self.assertEqual((line["ratio"], line["met"], line["against_value"], bench.headline.is_lost(line)), (0.75, True, 100, True))
+
+    def test_headline(self):
+        """the README and the report show the same results, and the report lists each case in which Kafka is ahead"""
+        def result(value):
+            return figure(value, **dict.fromkeys(bench.PERCENTILES, value))
+        lines = [bench.median_line(entry, [(result(ours), result(900 if entry["row"] == "K1" else 100)) for ours in (300, 500, 400)])
+                 | {"machine": "m", "commit": "c"} for entry in bench.headline.entries()]
+        with tempfile.TemporaryDirectory() as directory:
+            bench.headline.write(lines, Path(directory))
+            readme, report = (Path(directory, name).read_text(encoding="utf-8") for name in ("README.md", "docs/benchmarks.md"))
+        self.assertEqual(readme.count("| 400 | 400 | 400 |"), 3)
+        self.assertIn("| 32 producers | 400 records/s | **900 records/s** |", readme)
+        self.assertEqual(report.count("400 records/s (300 to 500)"), len(lines))
+        self.assertEqual(re.findall(r"(?m)^- (K\d+)", report), ["K1", "K1"])
+        self.assertRegex(bench.headline.page("README.md", ["new"], ROOT), r"(?s)^# Pyralog.*-->\nnew\n<!--.*## Learn more")
 
     def test_usage(self):
         """an unknown row is a usage error that lists the known rows"""

@@ -1,0 +1,133 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The rows of `bench/run --headline`, and the pages that it writes from their results.
+
+The plan for three runs, in minutes: the native rows 4, starting and warming up three pairs of clusters 11, K1 to K4 14, K6 7,
+K9 12 and K10 4.
+"""
+import json
+import re
+
+import plot
+from common.programs import ROOT, Failure, shorten
+from peers import kafka
+from rows import ROWS, THOUSANDS
+
+MARK = "<!-- headline -->"
+RUNS, BULK_SECONDS = 3, 20
+# The README's first table: the title of each line, the field that it shows, and its case in each column.
+NATIVE = [
+    ("One producer, p50 latency, us", "p50", "always, 1 appender, 100 B", "one node, 1 producer, p50", "three nodes, W = 2, 1 producer, p50"),
+    ("64 producers, records/s", "value", "always, 64 blocking appenders, 100 B", "one node, 64 producers", "three nodes, W = 2, 64 producers"),
+    ("Batches of 1000, 8 in flight, records/s", "value", "always, batches of 1000, 8 outstanding, 100 B", f"one node, {THOUSANDS}",
+     f"three nodes, W = 2, {THOUSANDS}"),
+    ("Sequential read, records/s", "value", "sequential read, records of 100 B", "one node, sequential read, each record", None),
+]
+# The comparisons with Kafka, as a pattern for the cases of each row.
+COMPARED = {"K1": "three nodes, 32", "K2": "three nodes, .*partition.*against Kafka|one node, .*one batch", "K3": "", "K4": "one node",
+            "K5": "three nodes, resident memory, bulk", "K6": "", "K9": "(?!.*apart.*full speed)", "K10": "one node"}
+UNITS = {"us": ("ms", 1e3), "bytes/s": ("MB/s", 1e6), "ns/record": ("us/record", 1e3)}
+
+
+def entries(is_existing=False):
+    """Return the entries to measure. Existing clusters have only one size, which leaves time for every case of the compared rows."""
+    if is_existing:
+        return [entry for entry in ROWS if entry["row"] in COMPARED]
+    native = {case for _, _, *cases in NATIVE for case in cases}
+    return [entry for entry in ROWS if entry["case"] in native or entry["row"] in COMPARED and re.match(COMPARED[entry["row"]], entry["case"])]
+
+
+def is_lost(line):
+    """Return whether Kafka's median is better than Pyralog's, whatever the target allows."""
+    if line.get("against") not in (kafka.UNSYNCED, kafka.SYNCED):
+        return False
+    return line["value"] < line["against_value"] if line["unit"].endswith("/s") else line["value"] > line["against_value"]
+
+
+def amount(line, prefix="", with_range=True):
+    """Format Pyralog's result in @line, or with the @prefix "against_" that of its reference."""
+    if f"{prefix}value" not in line:
+        return ""
+    unit, divisor = UNITS.get(line["unit"], (line["unit"], 1))
+    median, low, high = (shorten(line[prefix + name] / divisor) for name in ("value", "min", "max"))
+    return f"{median} {unit}" + f" ({low} to {high})" * with_range
+
+
+def workload(line):
+    return "embedded, " * line["row"].startswith("N") + line["case"].partition(", against ")[0]
+
+
+def table(head, rows):
+    return "\n".join("| " + " | ".join(cells) + " |" for cells in [head, ["---"] * len(head), *rows])
+
+
+def origin(lines):
+    first = lines[0]
+    where = f"Measured on the existing clusters {first['clusters']}, with the clients of" if "clusters" in first else "All servers and clients shared one host. They ran"
+    return f"{where} commit {first['commit']} on {first['machine']}. Figures are medians; runs per figure: {first['runs']}."
+
+
+def readme(lines):
+    by_case, head = {line["case"]: line for line in lines}, "Workload ([details](docs/benchmarks.md#headline-results))"
+
+    def cell(line, field):
+        return shorten(line["value" if line["unit"] == "us" else field]) if line else ""
+    native = [[title, *(cell(by_case.get(case), field) for case in cases)] for title, field, *cases in NATIVE]
+    compared = []
+    for line in lines:
+        if line.get("against") == kafka.UNSYNCED and line["case"].startswith("three nodes, "):
+            cells = [amount(line, prefix, False) for prefix in ("", "against_")]
+            cells[is_lost(line)] = f"**{cells[is_lost(line)]}**"
+            compared.append([workload(line).removeprefix("three nodes, "), *cells])
+    return [f"{origin(lines)} With the native protocol and 100-byte records, acknowledged after fsync:",
+            table([head, "Embedded", "One node", "Three nodes"], native), "Against Apache Kafka 4.2, on three nodes with the same Kafka clients:",
+            table([head, "Pyralog, with fsync", "Kafka, without fsync"], compared)]
+
+
+def target(line):
+    allowance = f", after adding {shorten(line['allowance'] / 1e3)} ms for durable writes" if "allowance" in line else ""
+    text = re.sub(r"(?:ratio)?([<>])=(.*)", lambda match: f"at {'most' if match[1] == '<' else 'least'} {match[2]}{allowance}", line["aim"])
+    text = re.sub(r"value>(\d+)", lambda match: f"over {int(match[1]):,}", text)
+    return {True: f"Met: {text}", False: f"**Missed:** {text}", None: ""}[line["met"]]
+
+
+def p50(line):
+    """Return the latency that the README quotes from @line, unless it is the line's main result."""
+    return f", p50 {shorten(line['p50'])} us" if line["case"] in NATIVE[0] and line["unit"] != "us" else ""
+
+
+def details(lines, has_plot):
+    lost = [f"- {line['row']}, {workload(line)}: {amount(line, '', False)}, against {amount(line, 'against_', False)} for {line['against']}"
+            for line in lines if is_lost(line)]
+    rows = [[f"{line['row']}: {workload(line)}", amount(line) + p50(line), line.get("against") or "", amount(line, "against_"),
+             shorten(line["ratio"]) if line.get("ratio") else "", target(line)] for line in lines]
+    return [f"{origin(lines)} The lowest and highest run are in parentheses. [headline.jsonl](../bench/baseline/headline.jsonl) has all results.",
+            *(["**Kafka is ahead in these cases:**", "\n".join(lost)] if lost else ["Kafka is ahead in none of these cases."]),
+            *["![Latency percentiles of Pyralog and Kafka](headline-latency.svg)"] * has_plot,
+            "The ratio says how many times better Pyralog is. If the target says \"at most\", it is Pyralog's cost divided by the reference's.",
+            table(["Workload", "Pyralog", "Reference", "Its result", "Ratio", "Target"], rows)]
+
+
+def page(name, paragraphs, directory):
+    """Return the page @name with @paragraphs between its markers. A report outside the source tree has only the paragraphs."""
+    parts, text = (ROOT / name).read_text(encoding="utf-8").split(MARK), "\n\n".join(paragraphs) + "\n"
+    if len(parts) != 3:
+        raise Failure(f"{name} must contain the line '{MARK}' twice")
+    return MARK.join([parts[0], f"\n{text}", parts[2]]) if directory == ROOT else text
+
+
+def write(lines, directory):
+    """Write the results @lines, their plot and the pages below @directory."""
+    order = [entry["case"] for entry in ROWS]
+    lines, panels = sorted(lines, key=lambda line: order.index(line["case"])), {}
+    for line in lines:
+        if "percentiles" in line:
+            panels.setdefault(re.sub(r"p\d+|longest pause", "latency", workload(line)), {}).update(line["percentiles"])
+    files = {"bench/baseline/headline.jsonl": "".join(json.dumps(line) + "\n" for line in lines),
+             "docs/benchmarks.md": page("docs/benchmarks.md", details(lines, bool(panels)), directory)}
+    if panels:
+        files["docs/headline-latency.svg"] = plot.latency_chart(panels)
+    if "clusters" not in lines[0]:
+        files["README.md"] = page("README.md", readme(lines), directory)
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text, encoding="utf-8")
