@@ -403,6 +403,11 @@ static bool file_posix_map_is_resident(struct io *io, struct bytes span)
     return true;
 }
 
+static void file_posix_drop_cached(struct io_file *file, int64_t position, size_t count)
+{
+    (void)posix_fadvise(file_posix_fd(file), position, (off_t)count, POSIX_FADV_DONTNEED);
+}
+
 /* -- The lock -- */
 
 /* Return the process ID in the lock file, or 0 if there is none. */
@@ -466,5 +471,6 @@ void file_posix_set_ops(struct io_ops *ops)
     ops->map = file_posix_map;
     ops->unmap = file_posix_unmap;
     ops->map_is_resident = file_posix_map_is_resident;
+    ops->drop_cached = file_posix_drop_cached;
     ops->lock = file_posix_lock;
 }

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "io/ops.h"
+#include "io/page_cache.h"
 #include "io/testing.h"
 #include "io/turn.h"
 
@@ -261,6 +262,26 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count)
 bool io_map_is_resident(struct io *io, struct bytes span)
 {
     return span.count == 0 || io->ops->map_is_resident(io, span);
+}
+
+bool io_is_cached(struct io *io, struct io_file *file, int64_t position, size_t count)
+{
+    const uint8_t *map = NULL;
+    size_t end = (size_t)position + count;
+    ASSERT(position >= 0);
+
+    if (io_map(io, file, end, &map) != 0) {
+        return false;
+    }
+    bool is_resident = io_map_is_resident(io, (struct bytes){map + position, count});
+    io_unmap(io, map, end);
+    return is_resident;
+}
+
+void io_drop_cached(struct io *io, struct io_file *file, int64_t position, size_t count)
+{
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
+    io->ops->drop_cached(file, position, count);
 }
 
 int io_rename(struct io *io, const char *from, const char *to)

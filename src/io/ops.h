@@ -98,6 +98,9 @@ struct io_ops {
      * never waits for the disk. */
     bool (*map_is_resident)(struct io *io, struct bytes span);
 
+    /* Free the clean, cached pages in a range, if possible. Blocking, idempotent. Cannot fail. */
+    void (*drop_cached)(struct io_file *file, int64_t position, size_t count);
+
     /* Rename a file. Blocking. Not idempotent: a second call gives ENOENT. Other errors: EIO,
      * ENOSPC, EXDEV. */
     int (*rename)(struct io *io, const char *from, const char *to);

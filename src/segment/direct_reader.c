@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "io/full_io.h"
+#include "io/page_cache.h"
 
 enum pyr_err direct_reader_open(struct direct_reader *reader,
                                 struct segment_view *view,
@@ -97,22 +98,6 @@ enum pyr_err segment_view_read_uncached(struct segment_view *view,
     return is_read ? PYR_OK : segment_view_read(view, want, ret_run, reterr);
 }
 
-/* Return whether the range is in the page cache. Uses a mapping, because probing with a
- * non-blocking read would trigger readahead. */
-static bool is_cached(const struct segment_view *view, int64_t position, size_t count)
-{
-    const uint8_t *map = NULL;
-    size_t end = (size_t)position + count;
-    ASSERT(position >= 0);
-
-    if (io_map(view->io, view->handle->log, end, &map) != 0) {
-        return false;
-    }
-    bool is_resident = io_map_is_resident(view->io, (struct bytes){map + position, count});
-    io_unmap(view->io, map, end);
-    return is_resident;
-}
-
 int segment_view_read_raw(const struct segment_view *view,
                           struct bytes_mut span,
                           int64_t position,
@@ -120,8 +105,8 @@ int segment_view_read_raw(const struct segment_view *view,
 {
     ASSERT(position <= view->info.end.position);
 
-    if (view->direct_reader &&
-        !(view->direct_reader->uses_page_cache && is_cached(view, position, span.count))) {
+    if (view->direct_reader && !(view->direct_reader->uses_page_cache &&
+                                 io_is_cached(view->io, view->handle->log, position, span.count))) {
         return read_through_buffer(view->direct_reader, view->io, span, position, ret_count);
     }
     return io_read_or_miss(view->io, view->handle->log, span, position, view->miss, ret_count);

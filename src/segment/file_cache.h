@@ -34,6 +34,7 @@ struct segment_handle {
     /* The active segment's .log, opened for direct I/O by an append job, or NULL. Only the shard's
      * thread uses this field (bypass.h). */
     struct io_file *direct;
+    struct chunk_notes *_Atomic notes; /* NULL until drop_behind.c needs them. */
 };
 
 /* A cache of open segment files, and a pool of buffers for direct I/O. */

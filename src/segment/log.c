@@ -393,6 +393,7 @@ void segment_log_take_view(struct segment_log *log,
         .dir = log->dir,
         .guard = log->guard,
         .use_mmap = log->use_mmap,
+        .is_active = segment->state == SEGMENT_STATE_OPEN,
     };
     if (!ret_view->handle && segment->pinned) {
         segment_handle_acquire(segment->pinned);

@@ -19,6 +19,7 @@
 #include "segment/chain.h"
 #include "segment/digest_index.h"
 #include "segment/direct_reader.h"
+#include "segment/drop_behind.h"
 
 enum { WINDOW_BYTES = 4096 };
 
@@ -265,6 +266,9 @@ static enum pyr_err seek_offset(struct reader *reader)
 {
     const struct segment_info *info = &reader->view->info;
     TRY(choose_start(reader));
+    if (reader->want->drops_behind) {
+        drop_behind_probe(reader->view, reader->point.position, reader->want->bytes_max);
+    }
     while (reader->point.position < info->end.position) {
         const uint8_t *header = NULL;
         TRY(current_header(reader, &header));
@@ -445,6 +449,7 @@ static enum pyr_err read_run(struct reader *reader)
     TRY(seek_offset(reader));
     struct digest_entry after = reader->point;
     run->internal_count = after.internal_count;
+    run->position = after.position;
     if (reader->point.position < info->end.position) {
         struct bytes data = {0};
         TRY(fetch(reader, &data));
@@ -516,6 +521,9 @@ enum pyr_err segment_view_read(struct segment_view *view,
         *ret_run = (struct segment_run){.offset_next = run.offset_next};
     }
     TRY(err);
+    if (want->drops_behind) {
+        drop_behind_advance(view, &run);
+    }
     if (is_zero_copy(view) && run.data.count > 0) {
         segment_handle_acquire(view->handle);
         run.handle = view->handle;

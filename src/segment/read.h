@@ -36,6 +36,7 @@ struct segment_read {
     /* If true, `offset` counts only user records, not the log's internal entries
      * (partition/log/offsets.h). `cursor` must then be NULL. */
     bool is_record_offset;
+    bool drops_behind;  /* Free the cached pages that the consumer has passed (drop_behind.h). */
     int64_t offset_end; /* Return only batches that end at or below this; INT64_MAX for all. */
     size_t bytes_max;   /* Size limit; at least one batch is always returned. */
     /* Read buffer. The returned batches may start anywhere in it. A memory-mapped log normally
@@ -51,6 +52,7 @@ struct segment_run {
     int64_t offset_next;    /* The offset to read next. */
     int64_t internal_count; /* Internal entries in the log before `data`. */
     int64_t record_next;    /* The record offset to read next. */
+    uint32_t position;      /* Where `data` starts in the .log file. */
     uint32_t batches;
     uint32_t records;    /* Record count, according to the batch headers. */
     size_t bytes_needed; /* Required buffer size; set if the read returns PYR_ERR_TOO_LARGE. */

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests two measures that keep a lagging follower's catch-up from slowing down clients: bypassing the page cache,
-and short scheduler time slices.
+and short scheduler time slices. Also tests that a consumer of old records leaves the caches to the newest ones.
 
 bench/cluster/failover.py measures their effect.
 """
@@ -13,6 +13,7 @@ import unittest
 from pathlib import Path
 
 import harness
+import wire
 
 SECONDS_MAX = 120
 MIB = 1 << 20
@@ -21,14 +22,14 @@ BEHIND_MIB, FAR_MIB, AHEAD_MIB = 64, 16, 8
 SHORT_NS = 1000000
 
 
-def cached(path, bytes_count):
-    """Estimate the fraction of the first @bytes_count bytes of @path that is in the page cache."""
+def cached(path, bytes_count, first=MIB):
+    """Estimate the fraction of the bytes from @first to @bytes_count of @path that is in the page cache."""
     # A read with RWF_NOWAIT would not do: it starts the I/O, and a fast device can finish it in time.
     pages = (ctypes.c_ubyte * (bytes_count // mmap.PAGESIZE))()
     with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
         address = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapping)))
         assert ctypes.CDLL(None).mincore(address, ctypes.c_size_t(len(pages) * mmap.PAGESIZE), pages) == 0
-    found = pages[MIB // mmap.PAGESIZE:]
+    found = pages[first // mmap.PAGESIZE:]
     return sum(page & 1 for page in found) / len(found)
 
 
@@ -88,3 +89,35 @@ class CatchUp(unittest.TestCase):
 
         self.assertEqual({turn for name, turn in turns.items() if name.startswith(("pyr-shard", "nng"))}, {SHORT_NS})
         self.assertGreater(turns["pyr-job"], SHORT_NS)
+
+
+class Replay(unittest.TestCase):
+    """Tests on one node, with a log that is four times as large as its write cache."""
+
+    def test_caches(self):
+        """replay: a consumer frees the pages that it has loaded, and evicts nothing from the page cache or the write cache"""
+        cluster = self.enterContext(harness.Cluster(1, {"storage.cache_config.max_size": 16 * MIB, "storage.cache_config.max_buffer_time_ms": 1}))
+        node = cluster.nodes[1]
+        cluster.start()
+        subprocess.run([harness.program().with_name("pyralog-load"), f"--cluster={node.client}", "--topic=orders", "--count=1600",
+                        "--size=40KiB", "--async=32"], stdout=subprocess.DEVNULL, check=True, timeout=SECONDS_MAX)
+        cluster.stop()
+        cluster.start()
+        harness.wait_for("a leader is elected", lambda: cluster.type("produce", "orders", lines="newest\n").returncode == 0, SECONDS_MAX)
+        path = min(node.data.glob("orders-0/*.log"))
+        forget(path)
+        if cached(path, 40 * MIB) > 0.5:
+            self.skipTest("the files are on an in-memory file system")
+        with open(path, "rb") as file:
+            os.pread(file.fileno(), 20 * MIB, 40 * MIB)
+        client = self.enterContext(cluster.connect(1, SECONDS_MAX))
+        log, offset = client.partition("orders", 0)["log"], 0
+
+        while offset < 1600:  # Jobs serve the large fetches, and the shard's thread serves the small ones.
+            offset = client.call("FETCH", log=log, offset=offset, bytes_max=MIB if offset < 600 else 100000)[0]["offset_next"]
+
+        self.assertLess(cached(path, 40 * MIB), 0.2)
+        self.assertGreater(cached(path, 60 * MIB, 40 * MIB), 0.8)
+        path.write_bytes(b"")  # Now only the write cache has the newest record.
+        _, batches = client.call("FETCH", log=log, offset=1600, bytes_max=MIB)
+        self.assertEqual(next(wire.records_of(batches)).value, b"newest")

@@ -243,6 +243,7 @@ static void fetch_segment(struct hosted_partition *hosted,
                                   .view = view->segment,
                                   .want = {.offset = fetch->offset.value,
                                            .is_record_offset = true,
+                                           .drops_behind = true,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch->bytes_granted}};
     fetch_memory_charge(hosted->broker, fetch, read_charge(fetch));

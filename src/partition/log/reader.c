@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "segment/direct_reader.h"
+#include "segment/drop_behind.h"
 
 /* Max bytes read from the page cache on the shard's own thread. Copying and checksumming this much
  * takes about 20 microseconds. */
@@ -92,13 +93,15 @@ static bool can_miss(const struct log_read *read)
            (!view->handle->log_map || view->guard);
 }
 
-/* Try @read from its beginning, with a buffer of at most @buffer_bytes_max. */
-static void attempt(struct log_read *read, size_t buffer_bytes_max)
+/* Try @read from its beginning, on the shard's thread if @is_inline. */
+static void attempt(struct log_read *read, bool is_inline)
 {
+    size_t buffer_bytes_max = is_inline ? INLINE_BYTES_MAX : SIZE_MAX;
+    struct segment_read want = read->want;
+    want.drops_behind = want.drops_behind && !is_inline;
     read->miss = (struct io_miss){0};
     read->view.miss = can_miss(read) ? &read->miss : NULL;
-    read->err =
-        read_bounded(&read->reader, &read->view, read->want, buffer_bytes_max, &read->error);
+    read->err = read_bounded(&read->reader, &read->view, want, buffer_bytes_max, &read->error);
     read->view.miss = NULL;
 }
 
@@ -107,13 +110,15 @@ static bool attempt_inline(struct log_read *read)
     if (!can_miss(read) || read->reader.buffer.count > INLINE_BYTES_MAX) {
         return false;
     }
-    attempt(read, INLINE_BYTES_MAX);
-    return read->err == PYR_OK;
+    attempt(read, true);
+    /* Dropping pages blocks, so a job repeats the few small reads after which that is due. */
+    return read->err == PYR_OK &&
+           !(read->want.drops_behind && drop_behind_is_due(&read->view, &read->reader.run));
 }
 
 static void read_job_run(struct io_job *job)
 {
-    attempt(job->ctx, SIZE_MAX);
+    attempt(job->ctx, false);
 }
 
 static void read_job_done(struct io_job *job)

@@ -256,6 +256,19 @@ void sim_destroy(struct sim *sim)
     }
 }
 
+/* The simulated page cache does not depend on what was read. */
+static void sim_drop_cached(struct io_file *file, int64_t position, size_t count)
+{
+    (void)position;
+    (void)count;
+    sim_of(file->io)->drop_count++;
+}
+
+uint64_t sim_drop_count(const struct sim *sim)
+{
+    return sim->drop_count;
+}
+
 static const struct io_ops sim_ops = {
     .destroy = sim_io_destroy,
     .now_mono_ns = sim_now_mono_ns,
@@ -274,6 +287,7 @@ static const struct io_ops sim_ops = {
     .map = sim_file_map,
     .unmap = sim_file_unmap,
     .map_is_resident = sim_file_map_is_resident,
+    .drop_cached = sim_drop_cached,
     .rename = sim_file_rename,
     .remove = sim_file_remove,
     .create_dir = sim_file_make_dir,

@@ -153,6 +153,9 @@ void sim_step_wall(struct sim *sim, int64_t ms);
 /** Make io_map_is_resident() return false, as for a file that is not in the page cache. */
 void sim_set_cold(struct sim *sim, bool is_cold);
 
+/** Return how often io_drop_cached() was called. */
+uint64_t sim_drop_count(const struct sim *sim);
+
 /** Make cached reads return zeros for paths containing @name, as if the page cache had missed
  * direct writes. NULL turns this off. @name must stay valid until the next call. */
 void sim_set_stale(struct sim *sim, const char *name);

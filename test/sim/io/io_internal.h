@@ -51,6 +51,7 @@ struct sim {
     uint64_t now_ns;
     int64_t wall_step_ms;
     uint64_t slept_ns;
+    uint64_t drop_count;
     bool is_cold;
     const char *stale_name; /* See sim_set_stale(). */
 

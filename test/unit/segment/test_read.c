@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests how many disk reads a lookup needs, and that no shortcut skips verification. Covers
- * segment/read.c, segment/digest_index.c and uncached reads in segment/direct_reader.c.
+ * segment/read.c, segment/digest_index.c, segment/drop_behind.c and uncached reads in
+ * segment/direct_reader.c.
  */
 #include "base/prng.h"
+#include "base/time_units.h"
 #include "lib/case.h"
 #include "log_case.h"
 #include "record/batch.h"
@@ -22,6 +24,7 @@ struct fixture {
     uint8_t *memory;                /* Read buffer. */
     size_t memory_bytes;            /* Usable size of the buffer. */
     struct bytes_mut direct_buffer; /* If not empty, read through this direct I/O buffer. */
+    bool drops_behind;
 };
 
 static void setup(struct fixture *fixture)
@@ -58,6 +61,7 @@ static enum pyr_err read_at(struct fixture *fixture, int64_t offset, size_t byte
         .offset = offset,
         .offset_end = INT64_MAX,
         .bytes_max = bytes_max,
+        .drops_behind = fixture->drops_behind,
         .buffer = {fixture->memory, fixture->memory_bytes},
         .cursor = &fixture->cursor,
     };
@@ -88,6 +92,35 @@ static void expect_at(struct fixture *fixture, int64_t offset, size_t bytes_max)
         used += bytes;
     }
     CHECK_INT(fixture->run.offset_next, next);
+}
+
+/* -- The page cache -- */
+
+/* Read the whole log after @pause_s seconds, and return how many chunks were dropped. */
+static uint64_t replay(struct fixture *fixture, uint64_t pause_s)
+{
+    uint64_t before = sim_drop_count(fixture->sim);
+    sim_set_now(fixture->sim, io_now_mono_ns(sim_io(fixture->sim)) + pause_s * NS_PER_S);
+    for (int64_t offset = 0; offset < log_case_end(&fixture->log);
+         offset = fixture->run.offset_next) {
+        assert_int_equal(read_at(fixture, offset, MEMORY_BYTES), PYR_OK);
+    }
+    return sim_drop_count(fixture->sim) - before;
+}
+
+/* The log has a full segment of 8 chunks, and an active one of 5 chunks and a part. */
+TEST(drop_behind, drops_only_old_chunks_that_one_consumer_has_loaded)
+{
+    struct fixture fixture;
+    setup_filled(&fixture, 470, 10000);
+    CHECK_INT(log_case_append(&fixture.log, 470), PYR_OK);
+    fixture.drops_behind = true;
+
+    CHECK_INT(replay(&fixture, 0), 0);
+    sim_set_cold(fixture.sim, true);
+    CHECK_INT(replay(&fixture, 61), 8 + 1);
+    CHECK_INT(replay(&fixture, 30), 0);
+    teardown(&fixture);
 }
 
 /* -- Number of disk reads -- */
