@@ -5,6 +5,7 @@
  */
 #include "io/io.h"
 
+#include <stdlib.h>
 #include <sys/random.h>
 #include <time.h>
 
@@ -41,11 +42,10 @@ void io_init(struct io *io, const struct io_ops *ops, uint64_t seed)
 {
     io->ops = ops;
     atomic_init(&io->seed_state, seed != 0 ? seed : seed_draw());
-    atomic_init(&io->syncs, 0);
-    atomic_init(&io->allocations, 0);
+    atomic_init(&io->failed_allocations, 0);
     memset(&io->usage, 0, sizeof io->usage);
     (void)pthread_mutex_init(&io->usage.lock, NULL);
-    atomic_init(&io->allocation_fail_at, 0);
+    atomic_init(&io->allocations_until_failure, 0);
     io->description[0] = 0;
 }
 
@@ -56,6 +56,9 @@ void io_deinit(struct io *io)
     struct usage_sampler *sampler = io->usage.sampler;
     if (sampler) {
         sampler->destroy(sampler);
+    }
+    for (size_t core = 0; core < io->usage.core_count; core++) {
+        free(io->usage.cores[core]);
     }
 }
 
@@ -191,7 +194,7 @@ int io_write_at(struct io *io,
 /* Count a sync that began at @start_ns and returned @error, and return @error. */
 static int count_sync(struct io *io, enum usage_file file, uint64_t start_ns, int error)
 {
-    usage_add(&io->syncs, error == 0);
+    usage_add(&usage_local(io)->syncs, error == 0);
     return usage_count_op(io, file, USAGE_OP_SYNC, start_ns, 0, error);
 }
 

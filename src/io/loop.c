@@ -56,7 +56,7 @@ void loop_op_completed(struct io_loop *loop, struct io_op *op, int error, size_t
     } else if (op->kind == IO_OP_WRITE_BACK) {
         kind = USAGE_OP_WRITEBACK;
     } else if (op->kind == IO_OP_SYNC && op->is_background) {
-        usage_add(&loop->io->syncs, error == 0);
+        usage_add(&usage_local(loop->io)->syncs, error == 0);
     }
     op->error = usage_count_op(loop->io, op->file->kind, kind, op->submitted_ns, count_done, error);
     op->count_done = count_done;

@@ -91,15 +91,16 @@ static int64_t sample_weight(uint64_t bytes)
 
 static void count_allocation(struct io *io, struct tag *tag, void *frame)
 {
-    struct usage_memory *memory = &io->usage.totals.memory[tag->subsystem];
+    struct usage_memory *memory = &usage_local(io)->memory[tag->subsystem];
     usage_add(&memory->allocations, 1);
     uint64_t before = usage_add(&memory->allocated_bytes, tag->bytes);
-    uint64_t freed = atomic_load_explicit(&memory->freed_bytes, memory_order_relaxed);
-    if (before + tag->bytes > freed) {
-        usage_raise(&memory->peak_bytes, before + tag->bytes - freed);
+    bool is_sampled = before % SAMPLE_BYTES + tag->bytes >= SAMPLE_BYTES;
+    /* Updating the peak reads the counters of all cores, so most small allocations skip it. */
+    if (is_sampled || tag->bytes >= SAMPLE_BYTES / 4) {
+        (void)usage_measure_memory(io, tag->subsystem);
     }
     struct usage_sampler *sampler = io->usage.sampler;
-    if (sampler && before % SAMPLE_BYTES + tag->bytes >= SAMPLE_BYTES) {
+    if (sampler && is_sampled) {
         tag->stack = sampler->find(sampler, false, subsystems[tag->subsystem].name, frame);
         tag->stack[0] += sample_weight(tag->bytes);
         tag->stack[1] += sample_weight(tag->bytes);
@@ -112,9 +113,10 @@ void *io_alloc_for(struct io *io, size_t count, size_t alignment, bool is_zeroed
     ASSERT(alignment > 0);
     ASSERT((alignment & (alignment - 1)) == 0);
 
-    uint64_t number = usage_add(&io->allocations, 1) + 1;
-    if (number == atomic_load_explicit(&io->allocation_fail_at, memory_order_relaxed) ||
-        count > SIZE_MAX / 2) {
+    bool must_fail = io->allocations_until_failure > 0 &&
+                     atomic_fetch_sub(&io->allocations_until_failure, 1) == 1;
+    if (must_fail || count > SIZE_MAX / 2) {
+        usage_add(&io->failed_allocations, 1);
         return NULL;
     }
     void *memory = NULL;
@@ -146,8 +148,9 @@ void io_free(struct io *io, void *memory)
     struct tag *tag = tag_of(memory);
     ASAN_UNPOISON_MEMORY_REGION(tag, sizeof *tag);
     ASSERT(tag->subsystem < USAGE_SUBSYSTEM_COUNT);
-    usage_add(&io->usage.totals.memory[tag->subsystem].frees, 1);
-    usage_add(&io->usage.totals.memory[tag->subsystem].freed_bytes, tag->bytes);
+    struct usage_memory *counters = &usage_local(io)->memory[tag->subsystem];
+    usage_add(&counters->frees, 1);
+    usage_add(&counters->freed_bytes, tag->bytes);
     if (tag->stack) {
         tag->stack[1] -= sample_weight(tag->bytes);
     }
@@ -173,28 +176,31 @@ uint64_t io_freed_bytes(struct io *io)
 {
     uint64_t bytes = 0;
     for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
-        bytes += io->usage.totals.memory[index].freed_bytes;
+        bytes += usage_sum(io, &io->usage.shared.memory[index].freed_bytes);
     }
     return bytes;
 }
 
 void io_testing_fail_allocation(struct io *io, uint64_t nth)
 {
-    uint64_t number = nth == 0 ? 0 : atomic_load(&io->allocations) + nth;
-    atomic_store(&io->allocation_fail_at, number);
+    io->allocations_until_failure = (int64_t)nth;
 }
 
 uint64_t io_testing_allocations(struct io *io)
 {
-    return atomic_load(&io->allocations);
+    uint64_t count = io->failed_allocations;
+    for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
+        count += usage_sum(io, &io->usage.shared.memory[index].allocations);
+    }
+    return count;
 }
 
 uint64_t io_testing_allocations_live(struct io *io)
 {
     uint64_t count = 0;
     for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
-        count -= io->usage.totals.memory[index].frees;
-        count += io->usage.totals.memory[index].allocations;
+        count -= usage_sum(io, &io->usage.shared.memory[index].frees);
+        count += usage_sum(io, &io->usage.shared.memory[index].allocations);
     }
     return count;
 }

@@ -85,7 +85,7 @@ static void back_off_if_busy(struct io_mutex *mutex)
 
 void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
 {
-    struct usage_waits *site = &usage_of(mutex->io)->totals.sites[mutex->site];
+    struct usage_waits *site = &usage_of(mutex->io)->shared.sites[mutex->site];
     struct usage_edge *edge = find_edge(mutex, caller);
     uint64_t number = usage_add(&site->started, 1);
     int64_t weight = number < SAMPLE_INTERVAL ? 1 : SAMPLE_INTERVAL;
@@ -104,7 +104,7 @@ void io_mutex_lock_contended(struct io_mutex *mutex, const char *caller)
     ASSERT(error == 0);
     uint64_t wait_ns = io_now_mono_ns(mutex->io) - start_ns;
 
-    usage_time(&site->wait, wait_ns);
+    usage_time(&site->wait, &site->wait, wait_ns);
     if (edge) {
         usage_add(&edge->waits, 1);
         usage_add(&edge->total_ns, wait_ns);

@@ -176,10 +176,9 @@ struct io {
     const struct io_ops *ops;
     /* State of the random generator that produces seeds for other generators. */
     _Atomic uint64_t seed_state;
-    _Atomic uint64_t syncs;       /* Successful calls of io_sync and io_sync_dir so far. */
-    _Atomic uint64_t allocations; /* Calls of io_alloc so far. */
-    /* Number of the io_alloc call that is made to fail; 0 for none. See io/testing.h. */
-    _Atomic uint64_t allocation_fail_at;
+    _Atomic uint64_t failed_allocations;
+    /* The io_alloc call that counts this down to 0 fails. See io/testing.h. */
+    _Atomic int64_t allocations_until_failure;
     uint32_t job_threads; /* The size of each loop's job pool; 0 if loops have none. */
     char description[IO_DESCRIPTION_BYTES_MAX];
     struct usage_state usage;

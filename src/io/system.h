@@ -33,7 +33,7 @@ int64_t kernel_now_wall_ms(struct io *io);
 /** Return how many blocking or background syncs have succeeded, on all threads. */
 static inline uint64_t kernel_sync_count(struct io *io)
 {
-    return atomic_load(&io->syncs);
+    return usage_sum(io, &io->usage.shared.syncs);
 }
 
 /** Return the struct kernel (the real, non-simulated I/O environment) that contains @io. */

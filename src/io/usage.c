@@ -2,10 +2,13 @@
 #include "io/usage.h"
 
 #include <inttypes.h>
+#include <sched.h>
+#include <stdlib.h>
 
 #include "base/time_units.h"
 #include "io/ops.h"
 
+#define CACHE_LINE_BYTES 64
 #define WATCH_PERIOD_NS  (300 * NS_PER_S)
 #define GROWTH_BYTES_MIN 16384 /* A smaller rise from one period to the next is not growth. */
 
@@ -14,21 +17,63 @@ struct usage_state *usage_of(struct io *io)
     return &io->usage;
 }
 
+struct usage *usage_local(struct io *io)
+{
+    struct usage_state *state = &io->usage;
+    uint32_t core = (uint32_t)sched_getcpu() % USAGE_CORES_MAX;
+    struct usage *local = state->cores[core];
+    if (local) {
+        return local;
+    }
+    local = aligned_alloc(CACHE_LINE_BYTES, align_up(sizeof *local, CACHE_LINE_BYTES));
+    if (!local) {
+        return &state->shared;
+    }
+    memset(local, 0, sizeof *local);
+    usage_raise(&state->core_count, core + 1);
+    struct usage *none = NULL;
+    if (!atomic_compare_exchange_strong(&state->cores[core], &none, local)) {
+        free(local);
+    }
+    return state->cores[core];
+}
+
+uint64_t usage_sum(struct io *io, const _Atomic uint64_t *counter)
+{
+    size_t index = ((uintptr_t)counter - (uintptr_t)&io->usage.shared) / sizeof *counter;
+    uint64_t sum = *counter;
+    for (uint64_t core = io->usage.core_count; core-- > 0;) {
+        const _Atomic uint64_t *copy = (void *)atomic_load(&io->usage.cores[core]);
+        sum += copy ? copy[index] : 0;
+    }
+    return sum;
+}
+
+uint64_t usage_measure_memory(struct io *io, size_t subsystem)
+{
+    struct usage_memory *memory = &io->usage.shared.memory[subsystem];
+    uint64_t allocated = usage_sum(io, &memory->allocated_bytes);
+    uint64_t freed = usage_sum(io, &memory->freed_bytes);
+    uint64_t bytes = allocated > freed ? allocated - freed : 0;
+    usage_raise(&memory->peak_bytes, bytes);
+    return bytes;
+}
+
 void usage_read(struct io *io, struct usage *ret_usage)
 {
     struct usage_state *state = &io->usage;
-    _Atomic uint64_t *from = (void *)&state->totals;
+    _Atomic uint64_t *from = (void *)&state->shared;
     _Atomic uint64_t *to = (void *)ret_usage;
 
     (void)pthread_mutex_lock(&state->lock);
+    state->watch.period_ns = WATCH_PERIOD_NS;
+    usage_watch_feed(&state->watch, io); /* This also updates the peaks. */
     for (size_t index = 0; index < sizeof *ret_usage / sizeof *to; index++) {
-        atomic_init(&to[index], from[index]);
+        atomic_init(&to[index], usage_sum(io, &from[index]));
     }
     for (struct usage_source *source = state->sources; source; source = source->next) {
         source->add(source, ret_usage);
     }
-    state->watch.period_ns = WATCH_PERIOD_NS;
-    usage_watch_feed(&state->watch, io);
     for (size_t index = USAGE_SUBSYSTEM_WRITE_CACHE + 1; index < USAGE_SUBSYSTEM_COUNT; index++) {
         ret_usage->memory[index].growth_bytes_per_second = usage_watch_growth(&state->watch, index);
     }
@@ -60,7 +105,7 @@ void usage_unregister(struct io *io, struct usage_source *source)
         return;
     }
     (void)pthread_mutex_lock(&io->usage.lock);
-    source->add(source, &io->usage.totals);
+    source->add(source, &io->usage.shared);
     *source->link = source->next;
     if (source->next) {
         source->next->link = source->link;
@@ -80,8 +125,7 @@ void usage_watch_feed(struct usage_watch *watch, struct io *io)
         period->start_ns = now_ns;
     }
     for (size_t index = 0; index < USAGE_SUBSYSTEM_COUNT; index++) {
-        uint64_t freed = io->usage.totals.memory[index].freed_bytes;
-        uint64_t bytes = io->usage.totals.memory[index].allocated_bytes - freed;
+        uint64_t bytes = usage_measure_memory(io, index);
         if (is_new || bytes < period->lowest_bytes[index]) {
             period->lowest_bytes[index] = bytes;
         }
@@ -104,13 +148,13 @@ uint64_t usage_watch_growth(const struct usage_watch *watch, size_t subsystem)
 
 /* -- Waits and file I/O -- */
 
-void usage_time(struct usage_timing *timing, uint64_t duration_ns)
+void usage_time(struct usage_timing *timing, struct usage_timing *shared, uint64_t duration_ns)
 {
     uint64_t duration_us = duration_ns / NS_PER_US;
     int bucket = duration_us == 0 ? 0 : 64 - __builtin_clzll(duration_us);
     usage_add(&timing->buckets[bucket < USAGE_BUCKETS ? bucket : USAGE_BUCKETS - 1], 1);
     usage_add(&timing->total_ns, duration_ns);
-    usage_raise(&timing->max_ns, duration_ns);
+    usage_raise(&shared->max_ns, duration_ns);
 }
 
 uint64_t usage_timing_count(const struct usage_timing *timing)
@@ -124,10 +168,10 @@ uint64_t usage_timing_count(const struct usage_timing *timing)
 
 void usage_dequeue(struct io *io, enum usage_site site, uint64_t since_ns)
 {
-    struct usage_waits *queue = &io->usage.totals.sites[site];
+    struct usage_waits *queue = &usage_local(io)->sites[site];
     usage_add(&queue->acquisitions, 1);
     if (since_ns != 0) {
-        usage_time(&queue->wait, io_now_mono_ns(io) - since_ns);
+        usage_time(&queue->wait, &io->usage.shared.sites[site].wait, io_now_mono_ns(io) - since_ns);
     }
 }
 
@@ -163,9 +207,10 @@ int usage_count_op(struct io *io,
                    size_t bytes,
                    int error)
 {
-    struct usage_ops *ops = &io->usage.totals.files[file][op];
+    struct usage_ops *ops = &usage_local(io)->files[file][op];
     usage_add(error == 0 ? &ops->bytes : &ops->errors, error == 0 ? bytes : 1);
-    usage_time(&ops->latency, io_now_mono_ns(io) - start_ns);
+    usage_time(&ops->latency, &io->usage.shared.files[file][op].latency,
+               io_now_mono_ns(io) - start_ns);
     return error;
 }
 
@@ -180,7 +225,7 @@ void usage_lookup(struct io *io,
 {
     struct usage_state *state = &io->usage;
     if (cache != USAGE_CACHE_TABLE) {
-        usage_add(&state->totals.caches[cache].lookups[outcome], 1);
+        usage_add(&usage_local(io)->caches[cache].lookups[outcome], 1);
     }
     if (!atomic_load_explicit(&state->is_tracing, memory_order_relaxed)) {
         return;

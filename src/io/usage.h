@@ -5,8 +5,10 @@
  * Each struct io has one set, so it describes one node or one embedded store. The counters are
  * always on, and nothing in the engine makes a decision from them.
  *
- * Most events add to a shared atomic counter. That is too slow for an uncontended lock or a table
- * lookup, so such an object counts in its own memory and registers a struct usage_source.
+ * Each core has its own copy of the counters, so that shards do not write the same cache lines, and
+ * readers add the copies up. The copies are atomic, because a thread can move to another core at
+ * any time. That is too slow for an uncontended lock or a table lookup, so such an object counts in
+ * its own memory and registers a struct usage_source.
  *
  * Threads: any thread may call these functions.
  */
@@ -22,6 +24,7 @@
 #define USAGE_FILES_MAX 509
 #define USAGE_PERIODS   4
 #define USAGE_EDGES_MAX 128
+#define USAGE_CORES_MAX 256 /* Further cores share the counters of these. */
 
 /* The owner of an allocation, which follows from the source file that calls io_alloc(). */
 enum usage_subsystem {
@@ -91,9 +94,8 @@ struct usage_memory {
     _Atomic uint64_t frees;
     _Atomic uint64_t allocated_bytes;
     _Atomic uint64_t allocations;
-    _Atomic uint64_t peak_bytes;
+    _Atomic uint64_t peak_bytes;              /* Set by usage_measure_memory(). */
     _Atomic uint64_t growth_bytes_per_second; /* Set by usage_read(); see struct usage_watch. */
-    _Atomic uint64_t padding[2];              /* Limits false sharing between subsystems. */
 };
 
 struct usage_timing {
@@ -128,6 +130,7 @@ struct usage {
     struct usage_waits sites[USAGE_SITE_COUNT];
     struct usage_ops files[USAGE_FILE_COUNT][USAGE_OP_COUNT];
     struct usage_lookups caches[USAGE_CACHE_COUNT];
+    _Atomic uint64_t syncs; /* Successful calls of io_sync and io_sync_dir. */
 };
 
 /* An object that keeps its own counts. `add` adds them to @usage, and may run on any thread. */
@@ -175,7 +178,9 @@ struct usage_state {
     atomic_bool is_tracing;
     /* Maps a source file's name to its subsystem; see io/memory.c. */
     _Atomic uint64_t subsystem_of_file[USAGE_FILES_MAX];
-    struct usage totals;
+    _Atomic uint64_t core_count; /* No entry of `cores` from this index on is set. */
+    _Atomic(struct usage *) cores[USAGE_CORES_MAX]; /* Each is allocated at its first use. */
+    struct usage shared; /* Maximums, waits for locks, and the final counts of sources. */
     struct usage_edge edges[USAGE_EDGES_MAX];
 
     pthread_mutex_t lock; /* Guards the fields below. */
@@ -192,6 +197,16 @@ static inline uint64_t usage_add(_Atomic uint64_t *counter, uint64_t amount)
 
 /** Return the counters of @io. */
 struct usage_state *usage_of(struct io *io);
+
+/** Return the copy of the counters of @io to which the caller's core adds. */
+struct usage *usage_local(struct io *io);
+
+/** Return the sum of all copies of @counter, which is a member of usage_of(@io)->shared. */
+uint64_t usage_sum(struct io *io, const _Atomic uint64_t *counter);
+
+/** Return the bytes that @subsystem holds, and update its peak. Concurrent allocations and frees
+ * can make the result too low, but never too high. */
+uint64_t usage_measure_memory(struct io *io, size_t subsystem);
 
 /** Copy the counters of @io, including those of its sources. This also feeds a growth watch with
  * periods of five minutes, which ignores the write cache. */
@@ -212,8 +227,8 @@ void usage_register(struct io *io, struct usage_source *source);
 /** Keep the final counts of @source, and forget it. Does nothing if it was never registered. */
 void usage_unregister(struct io *io, struct usage_source *source);
 
-/** Record one duration in @timing. */
-void usage_time(struct usage_timing *timing, uint64_t duration_ns);
+/** Record one duration in @timing. Maximums cannot be added up, so they go to its @shared copy. */
+void usage_time(struct usage_timing *timing, struct usage_timing *shared, uint64_t duration_ns);
 
 /** Return the number of durations in @timing. */
 uint64_t usage_timing_count(const struct usage_timing *timing);

@@ -242,7 +242,7 @@ size_t kv_table_find_cold(struct kv_table *table, const struct kv_entry **ret_en
     }
     table->evicted += found;
     if (found > 0) {
-        usage_add(&usage_of(table->io)->totals.caches[USAGE_CACHE_TABLE].evictions, found);
+        usage_add(&usage_local(table->io)->caches[USAGE_CACHE_TABLE].evictions, found);
     }
     maybe_resize(table);
     return found;

@@ -314,7 +314,7 @@ static void move_or_evict(struct kv_table *table, struct kv_entry *entry, bool m
     if (!(is_kept && replace_entry(table, newer, entry, kv_entry_value(entry), false)) &&
         replace_entry(table, newer, entry, kv_entry_value(entry), true)) {
         table->evicted++;
-        usage_add(&usage_of(table->io)->totals.caches[USAGE_CACHE_TABLE].evictions, 1);
+        usage_add(&usage_local(table->io)->caches[USAGE_CACHE_TABLE].evictions, 1);
     }
 }
 

@@ -26,6 +26,8 @@ void client_memory_init(struct client_memory *memory,
                                      .transport = transport,
                                      .shard_count = shard_count,
                                      .small_bytes_max = share / 4 / shard_count,
+                                     .credit_bytes_max =
+                                         MIN(share / 4 / shard_count, CHANNEL_CACHED_BYTES_MAX),
                                      .requests = {.bytes_max = share / 4 * 3},
                                      .responses = {.bytes_max = share}};
     bool is_reserved = transport_reserve(transport, memory->small_bytes_max * shard_count);
@@ -56,6 +58,63 @@ void client_memory_release(struct client_memory *memory, struct memory_share *sh
     (void)atomic_fetch_sub(&share->bytes, bytes);
 }
 
+/* -- Credit -- */
+
+void request_pool_init(struct request_pool *pool, struct client_memory *memory)
+{
+    pool->memory = memory;
+    pool->next = memory->pools;
+    memory->pools = pool;
+}
+
+void request_pool_return_credit(struct request_pool *pool)
+{
+    struct client_memory *memory = pool->memory;
+    if (pool->request_credit > 0) {
+        client_memory_release(memory, &memory->requests, atomic_exchange(&pool->request_credit, 0));
+    }
+    if (pool->provisional_credit > 0) {
+        memory->provisional_bytes -= atomic_exchange(&pool->provisional_credit, 0);
+    }
+}
+
+static void reclaim_credit(struct client_memory *memory)
+{
+    for (struct request_pool *pool = memory->pools; pool; pool = pool->next) {
+        request_pool_return_credit(pool);
+    }
+}
+
+static bool spend_credit(_Atomic uint64_t *credit, uint64_t bytes)
+{
+    /* The exchange fails only if another shard has reclaimed all of the credit. */
+    uint64_t before = *credit;
+    return before >= bytes && atomic_compare_exchange_strong(credit, &before, before - bytes);
+}
+
+static bool charge_shared(struct request_pool *pool, uint64_t bytes)
+{
+    struct client_memory *memory = pool->memory;
+    if (spend_credit(&pool->request_credit, bytes) ||
+        client_memory_reserve(memory, &memory->requests, bytes)) {
+        return true;
+    }
+    reclaim_credit(memory);
+    return client_memory_reserve(memory, &memory->requests, bytes);
+}
+
+static bool charge_provisional(struct request_pool *pool, uint64_t bytes, uint64_t bytes_max)
+{
+    _Atomic uint64_t *total = &pool->memory->provisional_bytes;
+    /* The credit may have been granted under a higher limit. */
+    if ((*total <= bytes_max && spend_credit(&pool->provisional_credit, bytes)) ||
+        pool_add_within(total, bytes, bytes_max)) {
+        return true;
+    }
+    reclaim_credit(pool->memory);
+    return pool_add_within(total, bytes, bytes_max);
+}
+
 /* -- Buffers -- */
 
 /* Return the memory that a request of @count bytes takes. */
@@ -67,10 +126,11 @@ static uint32_t buffer_bytes(size_t count)
 
 static void uncharge(struct request_pool *pool, const struct request_buffer *buffer)
 {
-    if (buffer->is_shared) {
-        client_memory_release(pool->memory, &pool->memory->requests, buffer->bytes);
-    } else {
+    struct client_memory *memory = pool->memory;
+    if (!buffer->is_shared) {
         pool->small_bytes -= buffer->bytes;
+    } else if (!pool_add_within(&pool->request_credit, buffer->bytes, memory->credit_bytes_max)) {
+        client_memory_release(memory, &memory->requests, buffer->bytes);
     }
 }
 
@@ -84,7 +144,7 @@ static struct request_buffer *acquire(struct request_pool *pool, size_t count)
         count > CHANNEL_SMALL_BYTES || pool->small_bytes + header.bytes > memory->small_bytes_max;
     if (!header.is_shared) {
         pool->small_bytes += header.bytes;
-    } else if (!client_memory_reserve(memory, &memory->requests, header.bytes)) {
+    } else if (!charge_shared(pool, header.bytes)) {
         return NULL;
     }
     struct request_buffer *buffer = header.class < POOL_CLASSES ? pool->cached[header.class] : NULL;
@@ -110,7 +170,7 @@ static struct request_buffer *acquire_provisional(struct request_pool *pool,
                                                   uint64_t bytes_max)
 {
     uint32_t bytes = buffer_bytes(count);
-    if (!pool_add_within(&pool->memory->provisional_bytes, bytes, bytes_max)) {
+    if (!charge_provisional(pool, bytes, bytes_max)) {
         return NULL;
     }
     struct request_buffer *buffer = acquire(pool, count);
@@ -144,10 +204,12 @@ struct request_buffer *request_acquire(struct request_pool *pool, size_t bytes, 
 
 void request_confirm(struct request_pool *pool, struct request_buffer *buffer)
 {
-    if (buffer->is_provisional) {
-        buffer->is_provisional = false;
-        (void)atomic_fetch_sub(&pool->memory->provisional_bytes, buffer->bytes);
+    struct client_memory *memory = pool->memory;
+    if (buffer->is_provisional &&
+        !pool_add_within(&pool->provisional_credit, buffer->bytes, memory->credit_bytes_max)) {
+        (void)atomic_fetch_sub(&memory->provisional_bytes, buffer->bytes);
     }
+    buffer->is_provisional = false;
 }
 
 void request_release(struct request_pool *pool, struct request_buffer *buffer)

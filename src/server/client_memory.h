@@ -6,6 +6,10 @@
  * requests is divided among the shards and kept for small requests, so the common case touches no
  * shared counter, and large requests cannot keep small ones out.
  *
+ * When a large request ends, its shard keeps the reservation as credit for the next one, so a
+ * steady load writes no shared counter either. Credit still counts toward the limits. A shard that
+ * reaches a limit first takes back the credit of all shards, so credit never keeps a request out.
+ *
  * A client can announce a long frame and never send it, so there is a limit on memory allocated for
  * bytes that have not arrived. Below that limit, a frame gets its whole buffer at once. Above it,
  * the buffer starts small and grows fourfold each time it is full. Enough memory for one frame of
@@ -17,6 +21,7 @@
  *          which leaves the rest to the traffic between nodes
  *
  * Threads: struct client_memory is shared by all shards, and struct request_pool belongs to one.
+ * Other shards touch only its credit.
  */
 #pragma once
 
@@ -39,7 +44,9 @@ struct client_memory {
     /* Tracks the combined memory use of client and peer connections. */
     struct transport *transport;
     uint32_t shard_count;
-    uint64_t small_bytes_max; /* Each shard's memory for small requests. */
+    uint64_t small_bytes_max;   /* Each shard's memory for small requests. */
+    uint64_t credit_bytes_max;  /* For each shard. */
+    struct request_pool *pools; /* The list is complete before any shard runs. */
     /* Shared by all shards, for requests that do not fit in a shard's own memory. */
     struct memory_share requests;
     struct memory_share responses;
@@ -60,6 +67,9 @@ struct request_buffer {
 
 struct request_pool {
     struct client_memory *memory;
+    struct request_pool *next;
+    _Atomic uint64_t request_credit;     /* Unused bytes that count in memory->requests. */
+    _Atomic uint64_t provisional_credit; /* Unused bytes that count in memory->provisional_bytes. */
     uint64_t small_bytes;
     uint64_t cached_bytes;
     struct request_buffer *cached[POOL_CLASSES];
@@ -87,6 +97,12 @@ MUST_CHECK bool client_memory_reserve(struct client_memory *memory,
 void client_memory_release(struct client_memory *memory,
                            struct memory_share *share,
                            uint64_t bytes);
+
+/** Add the zeroed @pool to @memory. It must stay allocated while any pool is in use. */
+void request_pool_init(struct request_pool *pool, struct client_memory *memory);
+
+/** Give back the credit of @pool. Any shard may call this. */
+void request_pool_return_credit(struct request_pool *pool);
 
 /** Return a buffer for a frame of @bytes, or NULL if the memory limit for requests is reached. When
  * memory is short, the buffer may be smaller than the frame, but it is always larger than the

@@ -556,7 +556,7 @@ static enum pyr_err start_workers(struct server *server, struct pyr_error *reter
         .ctx = server,
         .is_pinned = server->options.config->node.pin_shards,
         .after_iteration = on_loop_iteration,
-        .polled_transport = server->dir.shards == 1 ? server->network.transport : NULL,
+        .transport = server->network.transport,
         .logger = server->options.logger,
         .failed = worker_failed};
     for (uint32_t index = 0; index < server->dir.shards; index++) {

@@ -147,6 +147,11 @@ static void wait_for_work(struct worker *worker)
     io_loop_wait(worker->loop, MIN(clients_ns, deadline_ns));
 }
 
+static uint32_t lane_of(const struct worker *worker)
+{
+    return worker->options.broker.shard.index + 1;
+}
+
 static void run_shard(struct worker *worker)
 {
     struct processor *processor = worker->options.processor;
@@ -154,7 +159,7 @@ static void run_shard(struct worker *worker)
     bool has_peer_data = processor_receive(processor, io_now_mono_ns(worker->options.io));
     io_turn_end_phase("handling client requests");
     if (has_peer_data) {
-        (void)transport_poll(worker->options.polled_transport);
+        (void)transport_poll(worker->options.transport, lane_of(worker));
         io_turn_end_phase("reading from other nodes");
     }
     worker->has_read = has_peer_data || processor_request_count(processor) > request_count;
@@ -290,11 +295,8 @@ static void drain(struct worker *worker)
 static void work(struct worker *worker)
 {
     struct pyr_error error;
-    struct transport *transport = worker->options.polled_transport;
-    int peers_fd = -1;
-    if (transport) { /* This must happen before any node connects. */
-        peers_fd = transport_enable_inline_poll(transport);
-    }
+    /* This must happen before any node connects. */
+    int peers_fd = transport_enable_inline_poll(worker->options.transport, lane_of(worker));
     int result = processor_start(worker->options.processor, worker->broker, peers_fd);
     if (result != 0) {
         (void)err_set_errno(&error, result, "watch the sockets of other nodes");

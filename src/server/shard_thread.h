@@ -53,8 +53,8 @@ struct worker_options {
     struct stats_slot *slot;
     struct logger *logger;
     struct processor *processor;
-    /* If set, the shard thread reads the peers' sockets, which saves a thread switch per frame. */
-    struct transport *polled_transport;
+    /* With the socket backend, the shard's thread reads its own connections from peers. */
+    struct transport *transport;
     bool is_pinned; /* Pin the thread to a core. */
     void *ctx;      /* Passed to the callbacks, which run on the shard thread. */
     /** Called after each event loop iteration, to flush outgoing frames. */

@@ -327,6 +327,7 @@ static void tick(struct processor *processor, uint64_t now_ns)
     if (is_stalled) {
         report_stall(processor);
     }
+    request_pool_return_credit(&processor->pool);
     if (processor->request_count == processor->request_count_seen) {
         request_pool_trim(&processor->pool);
     }
@@ -380,7 +381,7 @@ uint64_t processor_deadline_ns(struct processor *processor)
 {
     bool has_work = !list_is_empty(&processor->unflushed) ||
                     (!list_is_empty(&processor->readable) && !processor_is_overloaded(processor));
-    bool needs_tick = !list_is_empty(&processor->channels);
+    bool needs_tick = !list_is_empty(&processor->channels) || processor->pool.request_credit > 0;
     for (uint32_t index = 0; index < listener_count_of(processor); index++) {
         has_work |= can_accept(&processor->server->listeners[index]);
         needs_tick |= processor->server->listeners[index].has_failed;
@@ -459,7 +460,7 @@ static int processor_create(struct socket_server *server, uint32_t index)
     }
     server->processors[index] = processor;
     processor->server = server;
-    processor->pool.memory = &server->memory;
+    request_pool_init(&processor->pool, &server->memory);
     list_init(&processor->channels);
     processor->epoll = epoll_create1(EPOLL_CLOEXEC);
     return processor->epoll >= 0 ? 0 : errno;
@@ -530,6 +531,7 @@ void socket_server_destroy(struct socket_server *server)
          index++) {
         struct processor *processor = server->processors[index];
         ASSERT(processor_is_empty(processor) && processor->pool.small_bytes == 0);
+        request_pool_return_credit(&processor->pool);
         request_pool_trim(&processor->pool);
         if (processor->epoll >= 0) {
             (void)close(processor->epoll);

@@ -571,8 +571,7 @@ void connection_init(struct connection *connection, struct transport *transport,
     io_mutex_init(&connection->lock, transport->io, USAGE_SITE_CONNECTION);
     connection->stream = (struct stream){.on_read = connection_on_read,
                                          .on_write = connection_on_write,
-                                         .ctx = connection,
-                                         .watch.poller = transport->poller};
+                                         .ctx = connection};
 }
 
 void connection_deinit(struct connection *connection)
@@ -651,6 +650,8 @@ uint64_t connection_check(struct connection *connection, uint64_t now_ns)
         connection_shut(connection, reason);
     } else if (connection->state == CONNECTION_CLOSED && !connection_can_finish(connection)) {
         stream_cancel(&connection->stream);
+        /* The shard that polls the socket may be stalled, and would never end the pending read. */
+        watch_move(&connection->stream.watch, transport->lanes[TRANSPORT_LANE_CONTROL].poller);
     }
     bool can_finish = connection_can_finish(connection);
     connection->is_finishing = can_finish;

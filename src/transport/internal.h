@@ -43,6 +43,9 @@ enum link_state {
 struct lane {
     struct pool pool;
     struct transport *transport;
+    /* Reads the lane's incoming connections. The control lane's poller serves all other sockets,
+     * and is the only one if there is one shard. NULL if nng is used. */
+    struct poller *poller;
     uint32_t index;
     /* A connection is waiting for memory, so releasing a buffer must wake the housekeeper. */
     _Atomic bool is_starved;
@@ -122,7 +125,6 @@ struct transport {
     _Atomic(struct link *) links[EPOCH_NODES];
 
     const struct stream_ops *backend;
-    struct poller *poller; /* NULL if nng is used. */
     pthread_t housekeeper;
     _Atomic bool is_stalled; /* See struct transport_counters. */
 

@@ -59,7 +59,7 @@ static enum pyr_err listener_start(struct listener *listener, struct pyr_error *
     const struct stream_ops *backend = listener->transport->backend;
     enum pyr_err err = PYR_ERR_IO;
 
-    listener->stream.watch.poller = listener->transport->poller;
+    listener->stream.watch.poller = listener->transport->lanes[TRANSPORT_LANE_CONTROL].poller;
     listener->stream.on_accept = listener_on_accept;
     listener->stream.ctx = listener;
 

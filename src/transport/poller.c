@@ -141,26 +141,44 @@ void watch_tried(struct watch *watch,
 
 /* -- Opening and closing -- */
 
-int watch_open(struct watch *watch, int fd)
+static int watch_register(struct watch *watch, const struct poller *poller)
 {
     struct epoll_event event = {
         .events = EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET,
         .data.ptr = watch,
     };
+    return epoll_ctl(poller->epoll, EPOLL_CTL_ADD, watch->fd, &event) == 0 ? 0 : errno;
+}
+
+static void watch_unregister(const struct watch *watch, const struct poller *poller)
+{
+    int result = epoll_ctl(poller->epoll, EPOLL_CTL_DEL, watch->fd, NULL);
+    ASSERT(result == 0);
+}
+
+int watch_open(struct watch *watch, int fd)
+{
     ASSERT(fd >= 0);
 
     /* Clear all flags but BUSY: a thread may still be in the callback for the old descriptor. */
     (void)atomic_fetch_and(&watch->state, BUSY);
     watch->fd = fd;
-    return epoll_ctl(watch->poller->epoll, EPOLL_CTL_ADD, fd, &event) == 0 ? 0 : errno;
+    return watch_register(watch, watch->poller);
+}
+
+void watch_move(struct watch *watch, struct poller *poller)
+{
+    /* POLL-2: a new registration reports every direction that is ready. */
+    if (poller && poller != watch->poller && watch_register(watch, poller) == 0) {
+        watch_unregister(watch, atomic_exchange(&watch->poller, poller));
+    }
 }
 
 void watch_close(struct watch *watch)
 {
     ASSERT(watch->fd >= 0);
 
-    int result = epoll_ctl(watch->poller->epoll, EPOLL_CTL_DEL, watch->fd, NULL);
-    ASSERT(result == 0);
+    watch_unregister(watch, watch->poller);
     watch->fd = -1;
 }
 

@@ -22,8 +22,8 @@
  *   POLL-2  if a socket operation has been requested and the socket is ready for it, the operation
  *           runs: no edge-triggered epoll event is lost
  *
- * Thread-safe. A watch must stay allocated until the poller has stopped, because a stale event can
- * still point to it. It may be reopened in the meantime.
+ * Thread-safe. A watch must stay allocated until its pollers have stopped, because a stale event
+ * can still point to it. It may be reopened in the meantime.
  */
 #pragma once
 
@@ -43,7 +43,7 @@ enum watch_direction {
 };
 
 struct watch {
-    struct poller *poller;
+    _Atomic(struct poller *) poller;
     int fd;
     /* Called when the socket is ready for the operation requested with watch_want. Each watch_want
      * requests one call. */
@@ -80,6 +80,11 @@ void poller_return(struct poller *poller);
 /** Start watching the socket @fd. The caller must first set watch->poller and watch->ready. Return
  * 0 or an errno value. */
 MUST_CHECK int watch_open(struct watch *watch, int fd);
+
+/** Let @poller (NULL does nothing) serve the open @watch from now on, unless the kernel lacks the
+ * memory. The old poller still serves the events that it has already taken. Must not run
+ * concurrently with watch_close. */
+void watch_move(struct watch *watch, struct poller *poller);
 
 /** Unregister the descriptor of @watch without closing it. No operation may be waiting. */
 void watch_close(struct watch *watch);

@@ -119,13 +119,14 @@ static struct connection *slot_create(struct transport *transport)
 }
 
 /* Take a free slot, or return NULL. The caller holds the transport's lock. Skip a slot whose last
- * connection has unreleased or unflushed frames: their shard may be stalled, and would stall the
- * new connection too. */
+ * connection has unreleased or unflushed frames, or is queued for a poller: its shard may be
+ * stalled, and would stall the new connection too. */
 static struct connection *slot_reuse(struct transport *transport)
 {
     for (uint32_t i = transport->free_count; i-- > 0;) {
         struct connection *connection = transport->slots[transport->free_slots[i]];
-        if (connection->window_used == 0 && !connection->is_listed) {
+        if (connection->window_used == 0 && !connection->is_listed &&
+            !connection->stream.watch.is_kicked) {
             transport->free_slots[i] = transport->free_slots[--transport->free_count];
             return connection;
         }
@@ -164,6 +165,7 @@ static struct connection *slot_acquire(struct transport *transport,
     if (connection) {
         *ret_id = ++transport->serial << CONNECTION_INDEX_BITS | connection->index;
         connection->kind = kind;
+        connection->stream.watch.poller = transport->lanes[TRANSPORT_LANE_CONTROL].poller;
         transport->open_count++;
         transport->open_counts[kind]++;
     }
@@ -222,6 +224,9 @@ bool transport_assign_lane(struct transport *transport,
     }
     found->lane = &transport->lanes[lane];
     found->reader.pool = &transport->lanes[lane].pool;
+    io_mutex_lock(&found->lock); /* connection_check also moves the watch. */
+    watch_move(&found->stream.watch, transport->lanes[lane].poller);
+    io_mutex_unlock(&found->lock);
     return true;
 }
 
@@ -348,13 +353,21 @@ static enum pyr_err limits_check(const struct transport_limits *limits, struct p
     return PYR_OK;
 }
 
-/* Initialize the locks, and start the poller and the housekeeper. */
+static void for_each_poller(struct transport *transport, void (*action)(struct poller *poller))
+{
+    for (uint32_t i = 0; i < transport->lane_count && transport->lanes[i].poller; i++) {
+        action(transport->lanes[i].poller);
+    }
+}
+
+/* Initialize the locks, and start the pollers and the housekeeper. */
 static enum pyr_err transport_start(struct transport *transport, struct pyr_error *reterr)
 {
     pthread_condattr_t attributes;
+    uint32_t poller_count = transport->lane_count > 2 ? transport->lane_count : 1;
 
-    if (transport->backend == &socket_stream_ops) {
-        TRY(poller_start(transport->io, &transport->poller, reterr));
+    for (uint32_t i = 0; i < poller_count && transport->backend == &socket_stream_ops; i++) {
+        TRY(poller_start(transport->io, &transport->lanes[i].poller, reterr));
     }
 
     io_mutex_init(&transport->lock, transport->io, USAGE_SITE_TRANSPORT);
@@ -378,7 +391,7 @@ static void transport_free(struct transport *transport)
     struct io *io = transport->io;
     ASSERT(transport->open_count == 0);
 
-    poller_destroy(transport->poller);
+    for_each_poller(transport, poller_destroy);
     tls_context_release(transport->tls);
     transport_buffer_release(transport->heartbeat);
     for (uint32_t i = 0; i < transport->lane_count; i++) {
@@ -430,7 +443,7 @@ enum pyr_err transport_create(const struct transport_options *options,
     transport->backend = is_nng ? &nng_stream_ops : &socket_stream_ops;
     enum pyr_err err = transport_start(transport, reterr);
     if (err != PYR_OK) {
-        poller_stop(transport->poller);
+        for_each_poller(transport, poller_stop);
         transport_free(transport);
         return err;
     }
@@ -474,18 +487,16 @@ void transport_stop(struct transport *transport)
         return;
     }
 
-    if (transport->poller) {
-        /* An application thread may have taken over polling the sockets. Make the poller's own
+    /* An application thread may have taken over polling the sockets. Make the poller's own
          * thread poll again, so that shutdown does not depend on the application. */
-        poller_return(transport->poller);
-    }
+    for_each_poller(transport, poller_return);
     int error = pthread_join(transport->housekeeper, NULL);
     ASSERT(error == 0);
     listener_stop(transport);
     links_stop(transport);
     connections_stop(transport);
     ASSERT(transport->open_count == 0); /* TRP-3 */
-    poller_stop(transport->poller);
+    for_each_poller(transport, poller_stop);
 }
 
 void transport_destroy(struct transport *transport)
@@ -507,20 +518,26 @@ void transport_destroy(struct transport *transport)
 
 /* -- Inline polling -- */
 
-int transport_enable_inline_poll(struct transport *transport)
+static struct poller *poller_of(const struct transport *transport, uint32_t lane)
 {
+    return transport->lanes[transport->lanes[lane].poller ? lane : TRANSPORT_LANE_CONTROL].poller;
+}
+
+int transport_enable_inline_poll(struct transport *transport, uint32_t lane)
+{
+    struct poller *poller = poller_of(transport, lane);
     /* The calling thread takes over polling the sockets from the transport's own thread. Hold the
      * lock, so that a concurrent transport_stop runs either before the takeover and prevents it, or
      * after the takeover and undoes it. */
     io_mutex_lock(&transport->lock);
-    int fd = transport->poller && !transport->is_stopping ? poller_borrow(transport->poller) : -1;
+    int fd = poller && !transport->is_stopping ? poller_borrow(poller) : -1;
     io_mutex_unlock(&transport->lock);
     return fd;
 }
 
-bool transport_poll(struct transport *transport)
+bool transport_poll(struct transport *transport, uint32_t lane)
 {
-    return poller_poll_once(transport->poller);
+    return poller_poll_once(poller_of(transport, lane));
 }
 
 /* -- Single connections -- */

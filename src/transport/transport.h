@@ -356,15 +356,15 @@ bool transport_peer_is_gone(struct transport *transport, struct node_id node);
 
 /* -- Inline polling -- */
 
-/** Move socket reads and their callbacks from the transport's epoll thread to the calling thread,
- * which saves a thread switch per frame. Return a file descriptor; the caller must call
- * transport_poll whenever it is readable. Return -1 if the transport does not use
- * TRANSPORT_BACKEND_SOCKET or is stopping. */
-int transport_enable_inline_poll(struct transport *transport);
+/** Move the socket reads of @lane and their callbacks to the calling thread, which saves a thread
+ * switch per frame. If there is only one shard, this moves all sockets. Return a file descriptor;
+ * the caller must call transport_poll whenever it is readable. Return -1 if the transport does not
+ * use TRANSPORT_BACKEND_SOCKET or is stopping. */
+int transport_enable_inline_poll(struct transport *transport, uint32_t lane);
 
 /** Read and deliver available frames. Return false once the transport is stopping and no more calls
  * are needed. Only for the thread that called transport_enable_inline_poll, outside callbacks. */
-bool transport_poll(struct transport *transport);
+bool transport_poll(struct transport *transport, uint32_t lane);
 
 /* -- Counters -- */
 

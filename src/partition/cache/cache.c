@@ -403,7 +403,7 @@ bool cache_evict_one(struct cache *cache)
     }
     drop_oldest(cache);
     cache->evictions++;
-    usage_add(&usage_of(cache->io)->totals.caches[USAGE_CACHE_WRITE].evictions, 1);
+    usage_add(&usage_local(cache->io)->caches[USAGE_CACHE_WRITE].evictions, 1);
     return true;
 }
 

@@ -11,6 +11,7 @@
 
 #include "base/endian.h"
 #include "base/time_units.h"
+#include "io/testing.h"
 #include "partition/shard/internal.h"
 #include "sim/cluster/internal.h"
 
@@ -556,6 +557,10 @@ struct cluster_sim_costs cluster_sim_costs(const struct cluster_sim *cluster)
             costs.writes += sim_count(node->sim, SIM_WRITE);
             costs.write_bytes += sim_write_bytes(node->sim);
             costs.syncs += sim_count(node->sim, SIM_SYNC);
+            costs.allocations += io_testing_allocations(sim_io(node->sim));
+            for (enum sim_kind kind = 0; kind < SIM_KIND_END; kind++) {
+                costs.file_ops += sim_count(node->sim, kind);
+            }
         }
     }
     return costs;

@@ -162,6 +162,8 @@ struct cluster_sim_costs {
     uint64_t writes;
     uint64_t write_bytes;
     uint64_t syncs;
+    uint64_t file_ops; /* Of every kind, including the writes and syncs. */
+    uint64_t allocations;
 };
 
 /** Return the work done so far. */

@@ -40,11 +40,17 @@ enum {
     X(produce_write_bytes) \
     X(produce_syncs)       \
     X(produce_copies)      \
+    X(produce_allocations) \
     X(fetch_messages)      \
     X(fetch_handoffs)      \
     X(fetch_wakeups)       \
     X(fetch_copies)        \
-    X(bulk_copies)
+    X(fetch_allocations)   \
+    X(fetch_file_ops)      \
+    X(bulk_copies)         \
+    X(bulk_allocations)    \
+    X(stored_file_ops)     \
+    X(stored_write_bytes)
 
 #define AS_ENUM(name) COUNT_##name,
 #define AS_TEXT(name) #name,
@@ -142,7 +148,9 @@ static struct cluster_sim_costs run_for(struct run *run, uint64_t ns)
                                       .wakeups = after.wakeups - before.wakeups,
                                       .writes = after.writes - before.writes,
                                       .write_bytes = after.write_bytes - before.write_bytes,
-                                      .syncs = after.syncs - before.syncs};
+                                      .syncs = after.syncs - before.syncs,
+                                      .file_ops = after.file_ops - before.file_ops,
+                                      .allocations = after.allocations - before.allocations};
 }
 
 /* Send the produce or fetch @request to the leader of partition @number, and return its costs. */
@@ -199,6 +207,7 @@ static void sample_produce(struct run *run, int32_t index)
     run->samples[COUNT_produce_writes][index] = (uint32_t)costs.writes;
     run->samples[COUNT_produce_write_bytes][index] = (uint32_t)costs.write_bytes;
     run->samples[COUNT_produce_syncs][index] = (uint32_t)costs.syncs;
+    run->samples[COUNT_produce_allocations][index] = (uint32_t)costs.allocations;
 }
 
 static void sample_fetch(struct run *run, int32_t index)
@@ -209,6 +218,8 @@ static void sample_fetch(struct run *run, int32_t index)
 
     struct cluster_sim_costs costs = send_request(run, index / SERIES, fetch);
     run->samples[COUNT_fetch_copies][index] = copy_count;
+    run->samples[COUNT_fetch_allocations][index] = (uint32_t)costs.allocations;
+    run->samples[COUNT_fetch_file_ops][index] = (uint32_t)costs.file_ops;
     run->samples[COUNT_fetch_messages][index] = (uint32_t)costs.messages;
     run->samples[COUNT_fetch_handoffs][index] = (uint32_t)costs.handoffs;
     run->samples[COUNT_fetch_wakeups][index] = (uint32_t)costs.wakeups;
@@ -238,6 +249,7 @@ static void measure(struct shape shape, double *ret_counts)
     memset(&run, 0, sizeof run);
     start_cluster(&run, shape);
     const struct cluster_sim_costs idle = run_for(&run, IDLE_SECONDS * NS_PER_S);
+    const struct cluster_sim_costs start = cluster_sim_costs(run.cluster);
     for (int32_t index = 0; index < REQUESTS; index++) {
         sample_produce(&run, index);
     }
@@ -245,14 +257,20 @@ static void measure(struct shape shape, double *ret_counts)
         sample_fetch(&run, index);
     }
     for (int32_t index = 0; index < REQUESTS; index++) {
-        (void)send_produce(&run, index, BULK_BYTES);
+        run.samples[COUNT_bulk_allocations][index] =
+            (uint32_t)send_produce(&run, index, BULK_BYTES).allocations;
         run.samples[COUNT_bulk_copies][index] = copy_count;
     }
+    cluster_sim_run(run.cluster, IDLE_SECONDS * NS_PER_S);
+    const struct cluster_sim_costs end = cluster_sim_costs(run.cluster);
     cluster_sim_destroy(run.cluster);
     CHECK_INT(run.samples[COUNT_produce_copies][0] > 0, COUNTS_COPIES);
     for (int32_t count = 0; count < COUNT_END; count++) {
         ret_counts[count] = interquartile_mean(run.samples[count]);
     }
+    ret_counts[COUNT_stored_file_ops] = (double)(end.file_ops - start.file_ops) / (2 * REQUESTS);
+    ret_counts[COUNT_stored_write_bytes] =
+        (double)(end.write_bytes - start.write_bytes) / (2 * REQUESTS);
     ret_counts[COUNT_idle_messages] = (double)idle.messages / (IDLE_SECONDS * shape.nodes);
     ret_counts[COUNT_idle_wakeups] = (double)idle.wakeups / (IDLE_SECONDS * shape.nodes);
     ret_counts[COUNT_idle_writes] = (double)idle.writes / (IDLE_SECONDS * shape.nodes);

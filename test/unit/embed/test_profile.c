@@ -172,7 +172,7 @@ TEST(store_profile, shows_a_planted_lock_wait)
 
     io_mutex_lock_as(&fixture.kv->lock, "planted_holder");
     CHECK_INT(pthread_create(&thread, NULL, planted_waiter, fixture.kv), 0);
-    while (usage_of(fixture.store->io)->totals.sites[USAGE_SITE_TABLE].started == 0) {
+    while (usage_of(fixture.store->io)->shared.sites[USAGE_SITE_TABLE].started == 0) {
         (void)usleep(1000);
     }
     kv_unlock(fixture.kv);

@@ -49,6 +49,31 @@ TEST(usage, charges_memory_to_the_subsystem_that_allocated_it)
     io_destroy(io);
 }
 
+TEST(usage, adds_up_the_counters_of_all_cores)
+{
+    struct io *io = create();
+    cpu_set_t allowed;
+    void *memory = NULL;
+    uint64_t count = 0;
+    CHECK_INT(sched_getaffinity(0, sizeof allowed, &allowed), 0);
+    for (size_t core = 0; core < USAGE_CORES_MAX; core++) {
+        cpu_set_t one;
+        CPU_ZERO(&one);
+        CPU_SET(core, &one);
+        if (sched_setaffinity(0, sizeof one, &one) == 0) {
+            io_free(io, memory); /* Another core allocated it. */
+            memory = io_alloc_for(io, 1 << 20, 8, false, "src/partition/cache/cache.c");
+            CHECK_INT(usage_local(io)->memory[USAGE_SUBSYSTEM_WRITE_CACHE].allocations, 1);
+            count++;
+        }
+    }
+    CHECK_INT(sched_setaffinity(0, sizeof allowed, &allowed), 0);
+    io_free(io, memory);
+    CHECK_INT(memory_of(io, "write_cache")->freed_bytes, count << 20);
+    CHECK_INT(memory_of(io, "write_cache")->peak_bytes, 1 << 20);
+    io_destroy(io);
+}
+
 static void *wait_for_lock(void *mutex)
 {
     io_mutex_lock(mutex);
@@ -66,7 +91,7 @@ TEST(usage, times_only_contended_acquisitions)
 
     io_mutex_lock_as(&mutex, "holder");
     CHECK_INT(pthread_create(&thread, NULL, wait_for_lock, &mutex), 0);
-    while (usage_of(io)->totals.sites[USAGE_SITE_TABLE].started == 0) {
+    while (usage_of(io)->shared.sites[USAGE_SITE_TABLE].started == 0) {
         (void)sched_yield();
     }
     io_mutex_unlock(&mutex);

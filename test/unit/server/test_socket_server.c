@@ -406,7 +406,7 @@ TEST(socket_server, echoes_frames_from_any_split)
         processor_at(0)->leftover_bytes -= leftover;
         CHECK_INT(processor_at(0)->pool.small_bytes + processor_at(0)->leftover_bytes +
                       node.server->memory.requests.bytes,
-                  0);
+                  processor_at(0)->pool.request_credit);
     }
     CHECK_INT(counters().bytes_received, counters().bytes_sent);
     CHECK_INT(close(fd), 0);
@@ -781,4 +781,37 @@ TEST(socket_server, limits_the_open_connections_of_each_address)
     CHECK_INT(close(first) + close(other), 0);
     CHECK(node.refusal[0] == '\0');
     node_stop(1, "from this address");
+}
+
+TEST(client_memory, credit_saves_shared_writes_and_changes_no_limit)
+{
+    enum { BYTES = 100000, BUFFERS_MAX = 512 };
+    static struct request_buffer *buffers[BUFFERS_MAX];
+    node_start(2, 10);
+    struct client_memory *memory = &node.server->memory;
+    struct request_pool *first = &processor_at(0)->pool;
+    struct request_pool *second = &processor_at(1)->pool;
+    uint64_t bytes = 0;
+    for (int round = 0; round < 3; round++) {
+        struct request_buffer *buffer = request_acquire(first, BYTES, 0);
+        bytes = buffer->bytes;
+        CHECK(memory->requests.bytes == bytes && memory->provisional_bytes == bytes);
+        request_release(first, buffer);
+        CHECK(memory->requests.bytes == bytes && memory->provisional_bytes == bytes);
+    }
+
+    size_t count = 0;
+    while ((buffers[count] = request_acquire(second, BYTES, BYTES))) {
+        count++;
+        CHECK(count < BUFFERS_MAX);
+    }
+    CHECK_INT(count, memory->requests.bytes_max / bytes);
+    CHECK(!request_acquire(first, BYTES, BYTES));
+    while (count > 0) {
+        request_release(second, buffers[--count]);
+    }
+    CHECK(memory->requests.bytes <= memory->credit_bytes_max);
+    pass_ms(2 * CHANNEL_TICK_MS);
+    CHECK_INT(memory->requests.bytes, 0);
+    node_stop(0, "");
 }

@@ -60,7 +60,9 @@ TEST(poller, loses_no_edge)
     pthread_t sender;
     uint64_t total = 0;
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    CHECK_INT(poller_start(io, &receiver.watch.poller, NULL), PYR_OK);
+    struct poller *poller = NULL;
+    CHECK_INT(poller_start(io, &poller, NULL), PYR_OK);
+    receiver.watch.poller = poller;
     CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
     CHECK_INT(watch_open(&receiver.watch, fds[0]), 0);
     for (uint64_t i = 0; i < case_scale(20000); i++) {
@@ -93,7 +95,9 @@ TEST(poller, ignores_stopped_watch)
     struct receiver receiver = {.watch.ready = receiver_ready};
     int fds[2];
     CHECK_INT(io_create(&(struct io_options){.backend = IO_BACKEND_POSIX}, &io, NULL), PYR_OK);
-    CHECK_INT(poller_start(io, &receiver.watch.poller, NULL), PYR_OK);
+    struct poller *poller = NULL;
+    CHECK_INT(poller_start(io, &poller, NULL), PYR_OK);
+    receiver.watch.poller = poller;
 
     for (uint64_t i = 0; i < case_scale(500); i++) {
         CHECK_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);

@@ -471,10 +471,10 @@ static void *reader_run(void *ctx)
 {
     struct reader *reader = ctx;
     struct transport *transport = reader->endpoint->transport;
-    struct pollfd row = {.fd = transport_enable_inline_poll(transport), .events = POLLIN};
+    struct pollfd row = {.fd = transport_enable_inline_poll(transport, 0), .events = POLLIN};
 
     (void)pthread_barrier_wait(&reader->borrowed);
-    while (row.fd >= 0 && transport_poll(transport)) {
+    while (row.fd >= 0 && transport_poll(transport, 0)) {
         CHECK(poll(&row, 1, 100) >= 0); /* Time out, so that the next call notices a stop. */
     }
     return NULL;
@@ -518,7 +518,7 @@ TEST(transport, refuses_inline_polling_after_stop)
     (void)endpoint_listen_open(node);
 
     transport_stop(node->transport);
-    CHECK_INT(transport_enable_inline_poll(node->transport), -1);
+    CHECK_INT(transport_enable_inline_poll(node->transport, 0), -1);
     endpoint_destroy(node);
 }
 

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Does a record cost more on nodes with more shards?
+
+pyralog-load appends records of 100 bytes to 16 partitions as fast as it can. For each number of shards, a line of JSON gives the
+rate, and the costs of all nodes together per 1,000 records. Each figure is the median of --runs runs.
+
+    cpu us          user and system time
+    sleeps          times that a thread went to sleep
+    lock waits      contended acquisitions of Pyralog's locks; those inside nng are not counted
+    lock wait us    the time that they took
+    messages        messages to a shard from another shard, or from another node
+    file ops        reads, writes and syncs
+
+The costs can be compared even if the machine has fewer cores than shards. Use --dir=/dev/shm to leave out the device, and
+--set='network.backend="socket"' to leave out nng.
+"""
+import contextlib
+import json
+import re
+import statistics
+import tempfile
+import time
+from pathlib import Path
+
+import harness
+from common.programs import LOAD, SECONDS, execute
+
+SHARD_COUNTS = (1, 2, 4, 8)
+LOCKS = r'\{site="(?!mailbox|job_queue)'
+METRICS = {"lock waits": ("waits_total" + LOCKS, 1), "lock wait us": ("wait_seconds_total" + LOCKS, 1e6),
+           "messages": (r'wait_acquisitions_total\{site="mailbox"', 1), "file ops": ("io_operations_total", 1)}
+
+
+def read_costs(node):
+    pid = node.process.pid
+    threads = ""
+    for path in Path(f"/proc/{pid}/task").glob("*/status"):
+        with contextlib.suppress(OSError):  # The thread may have exited.
+            threads += path.read_text()
+    with node.get("/metrics", 10) as response:
+        page = response.read().decode()
+    return {"cpu us": time.clock_gettime_ns(~pid << 3 | 2) / 1e3,  # Linux's id of the CPU clock of a process.
+            "sleeps": sum(map(int, re.findall(r"\nvoluntary_ctxt_switches:\s*(\d+)", threads))),
+            **{name: scale * sum(map(float, re.findall(rf"\npyralog_{pattern}.* (\S+)", page))) for name, (pattern, scale) in METRICS.items()}}
+
+
+def measure(cluster, load, seconds):
+    before = [read_costs(node) for node in cluster.nodes.values()]
+    records = json.loads(execute([harness.program().with_name(LOAD), f"--cluster={cluster.nodes[1].client}", "--json",
+                                  f"--duration={round(seconds * 1000)}ms", *load.split()]))["append"]["records"]
+    after = [read_costs(node) for node in cluster.nodes.values()]
+    return {"records/s": records / seconds,
+            **{name: sum(new[name] - old[name] for old, new in zip(before, after)) * 1000 / records for name in before[0]}}
+
+
+def compare(options, node_count, load_of):
+    seconds = options.seconds or SECONDS
+    for shards in SHARD_COUNTS:
+        # The WAL has the same total size for any number of shards, and is small enough for the warm-up to create its files.
+        settings = {"storage.shards": shards, "storage.wal.file_bytes": f"{16 // shards}MiB", **options.settings}
+        with tempfile.TemporaryDirectory(dir=options.dir) as directory, \
+                harness.Cluster(node_count, settings, with_proxy=False, keep=Path(directory, "nodes")) as cluster:
+            cluster.start()
+            cluster.type("topic", "create", "load", "--partitions=16").check_returncode()
+            _, *runs = [measure(cluster, load_of(shards), seconds) for _ in range(1 + options.runs)]
+        print(json.dumps({"shards": shards, **{name: round(statistics.median(run[name] for run in runs), 2) for name in runs[0]}}))
+
+
+def single_records(options):
+    """One node, and single records with 64 in flight."""
+    compare(options, 1, lambda _: "--threads=2 --async=32")
+
+
+def growing_load(options):
+    """One node, and single records with 64 in flight per shard, so that each WAL can group as many records."""
+    compare(options, 1, lambda shards: f"--threads=2 --async={32 * shards}")
+
+
+def batches(options):
+    """One node, and batches of 200 records with 64 in flight."""
+    compare(options, 1, lambda _: "--threads=2 --async=32 --batch=200")
+
+
+def replicated(options):
+    """Three nodes, and batches of 10 records with 64 in flight."""
+    compare(options, 3, lambda _: "--threads=2 --async=32 --batch=10")
+
+
+SCENARIOS = [single_records, growing_load, batches, replicated]
