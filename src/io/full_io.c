@@ -96,6 +96,7 @@ void io_transfer_start(struct io_loop *loop, struct io_transfer *transfer)
     transfer->tries_stuck = 0;
     transfer->op = (struct io_op){.kind = transfer->kind,
                                   .is_durable = transfer->is_durable,
+                                  .syncs_separately = transfer->syncs_separately,
                                   .is_background = transfer->is_background,
                                   .file = transfer->file,
                                   .complete = piece_complete,

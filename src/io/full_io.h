@@ -25,9 +25,10 @@
 
 /* One whole read or write in flight. The submitter owns it and its memory until complete(). */
 struct io_transfer {
-    enum io_op_kind kind; /* A sync or a writeback is a single operation. */
-    bool is_durable;      /* As in struct io_op. */
-    bool is_background;   /* As in struct io_op. */
+    enum io_op_kind kind;  /* A sync or a writeback is a single operation. */
+    bool is_durable;       /* As in struct io_op. */
+    bool syncs_separately; /* As in struct io_op. */
+    bool is_background;    /* As in struct io_op. */
     struct io_file *file;
     uint8_t *data;
     size_t count;

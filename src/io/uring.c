@@ -152,8 +152,8 @@ static void slot_issue(struct uring_loop *loop, uint32_t index)
                                       FILE_POSIX_WRITE_BACK_FLAGS);
     } else {
         struct kernel *kernel = kernel_of(loop->base.io);
-        slot->has_flag =
-            op->is_durable && !atomic_load_explicit(&kernel->without_dsync, memory_order_relaxed);
+        slot->has_flag = op->is_durable && !op->syncs_separately &&
+                         !atomic_load_explicit(&kernel->without_dsync, memory_order_relaxed);
         io_uring_prep_write(sqe, fd, op->data, count, (uint64_t)op->position);
         if (slot->has_flag && !MUTANT(no_durable_flag_uring)) {
             sqe->rw_flags = RWF_DSYNC;

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Writes the blocks that an indirect entry refers to, before the flush that holds the entry.
+ * Writes the blocks that an indirect entry refers to.
  *
  * The blocks are copied to the far end of the flush's buffer, so they share its memory limit and
- * its lifetime. Their write starts at once, and the flush is not submitted until it has completed
- * (WAL-10).
+ * its lifetime. Their write starts at once, and the flush waits for it (WAL-10).
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -26,6 +25,9 @@ static void blocks_complete(struct io_transfer *transfer)
         reason.code = PYR_ERR_IO;
         wal_fail(wal, &reason);
     }
+    if (wal->state != WAL_STATE_FAILED) { /* WAL-4 */
+        wal_flush_retire(wal);
+    }
     wal_poll(wal);
 }
 
@@ -42,6 +44,7 @@ void wal_bypass_start(struct wal *wal, struct wal_flush *flush, const struct wal
     *transfer = (struct io_transfer){
         .kind = IO_OP_WRITE,
         .is_durable = !MUTANT(bypass_not_synced),
+        .syncs_separately = flush == wal->order_first && flush->bypass_count == 1,
         .file = blocks->file,
         .data = flush->data + flush->capacity - flush->bypass_bytes,
         .count = count,

@@ -369,6 +369,7 @@ enum pyr_err wal_flush_append(struct wal *wal,
     flush->used += (uint32_t)bytes;
     flush->entry_count++;
     if (entry->blocks.file) {
+        flush->bypass_position = entry->segment.position;
         wal_bypass_start(wal, flush, &entry->blocks);
     }
     wal->entries_end = flush->header.position + flush->used;
@@ -441,7 +442,8 @@ static void flush_retire(struct wal *wal, struct wal_flush *flush)
 
 void wal_flush_retire(struct wal *wal)
 {
-    while (wal->order_first && wal->order_first->state == WAL_FLUSH_STATE_WRITTEN) {
+    while (wal->order_first && wal->order_first->state == WAL_FLUSH_STATE_WRITTEN &&
+           (wal->order_first->bypass_running == 0 || MUTANT(bypass_not_awaited))) {
         flush_retire(wal, wal->order_first);
     }
     wal_buffered_advance(wal);
@@ -484,6 +486,7 @@ static void flush_start(struct wal *wal, struct wal_flush *flush)
     flush->transfer = (struct io_transfer){
         .kind = IO_OP_WRITE,
         .is_durable = flush->needs_durable,
+        .syncs_separately = flush->bypass_running > 0,
         .file = flush->file->file,
         .data = flush->data,
         .count = flush->header.bytes,
@@ -529,16 +532,25 @@ static struct wal_flush *next_queued(const struct wal_flush *flush)
     return next;
 }
 
+/* Return whether a submitted flush still waits for its blocks. Only the oldest one can. */
+static bool is_overlapping(const struct wal *wal)
+{
+    const struct wal_flush *flush = wal->order_first;
+    return flush && flush->bypass_running > 0 && flush != wal->gathering &&
+           flush != wal->queue_first && !MUTANT(bypass_overtaken);
+}
+
 void wal_flush_submit(struct wal *wal)
 {
     ASSERT(wal->state == WAL_STATE_OPEN || wal->state == WAL_STATE_STOPPING);
 
-    while (wal->in_flight < wal->options.depth) {
+    while (wal->in_flight < wal->options.depth && !is_overlapping(wal)) {
         if (!wal->queue_first && wal->gathering && gathering_is_due(wal)) {
             wal_flush_close(wal);
         }
         struct wal_flush *flush = wal->queue_first;
-        if (!flush || (flush->bypass_running > 0 && !MUTANT(bypass_not_awaited))) { /* WAL-10 */
+        if (!flush || (flush->bypass_running > 0 &&
+                       !wal_flush_overlaps(&flush->header, flush->bypass_position))) { /* WAL-10 */
             break;
         }
         wal->queue_first = next_queued(flush);

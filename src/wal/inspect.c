@@ -220,6 +220,13 @@ void wal_inspect_reject(struct wal_inspect *inspect, uint64_t sequence, const ch
     (void)err_set(&inspect->rejection, PYR_ERR_CORRUPT, "%s", reason);
 }
 
+enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,
+                                         bool *ret_is_torn,
+                                         struct pyr_error *reterr)
+{
+    return wal_replay_discard_if_torn(&inspect->replay, ret_is_torn, reterr);
+}
+
 enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
                                const struct wal_flush_header **ret_header,
                                struct pyr_error *reterr)

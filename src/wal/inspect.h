@@ -105,6 +105,11 @@ MUST_CHECK enum pyr_err wal_inspect_flush(struct wal_inspect *inspect,
  * uses this if data that the flush refers to is damaged. */
 void wal_inspect_reject(struct wal_inspect *inspect, uint64_t sequence, const char *reason);
 
+/** Like wal_discard_if_torn(), for the entry that wal_inspect_entry() has just returned. */
+MUST_CHECK enum pyr_err wal_inspect_discard_if_torn(struct wal_inspect *inspect,
+                                                    bool *ret_is_torn,
+                                                    struct pyr_error *reterr);
+
 /** Read the next intact entry of the current WAL flush (one group-commit write), or return false if
  * there is none. Its payload is valid until the next WAL flush is read. */
 bool wal_inspect_entry(struct wal_inspect *inspect, struct wal_inspect_entry *ret_entry);

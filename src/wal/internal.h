@@ -54,6 +54,7 @@ struct wal_flush {
     struct io_transfer transfer;
     /* Writes of the blocks that the flush's indirect entries refer to; see bypass.c. */
     struct io_transfer bypass[WAL_BYPASS_WRITES_MAX];
+    int64_t bypass_position; /* Where the batches of the last such entry start. */
     uint32_t bypass_count;
     uint32_t bypass_running;
     uint32_t bypass_bytes; /* The blocks take this much of the end of `data`. */

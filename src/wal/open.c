@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/mutant.h"
 #include "base/time_units.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
@@ -448,6 +449,11 @@ enum pyr_err wal_replay_next(struct wal *wal,
     return PYR_OK;
 }
 
+enum pyr_err wal_discard_if_torn(struct wal *wal, bool *ret_is_torn, struct pyr_error *reterr)
+{
+    return wal_replay_discard_if_torn(&wal->replay, ret_is_torn, reterr);
+}
+
 int64_t wal_replay_locate(const struct wal *wal,
                           const struct wal_replay_entry *entry,
                           char path[PATH_BYTES_MAX])
@@ -495,6 +501,20 @@ static enum pyr_err activate_files(struct wal *wal, struct pyr_error *reterr)
     return PYR_OK;
 }
 
+/* Erase the header of a torn flush. If the next flush starts a new file instead of overwriting it,
+ * a later replay would otherwise stop at the torn one. */
+static enum pyr_err erase_torn_flush(struct wal *wal, struct pyr_error *reterr)
+{
+    uint64_t position = wal->replay.torn_position;
+    if (position != wal->link.position || MUTANT(torn_flush_kept)) {
+        return PYR_OK;
+    }
+    const struct bytes zeros = {memset(wal->flushes[0].data, 0, BLOCK_BYTES), BLOCK_BYTES};
+    int errnum = io_write_whole(wal->io, wal->active->file, zeros,
+                                wal_file_position_of(&wal->identity, position), true);
+    return err_check_errno(reterr, errnum, "erase a torn write in '%s'", wal->dir);
+}
+
 enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
 {
     ASSERT(wal->state == WAL_STATE_REPLAYING);
@@ -509,6 +529,7 @@ enum pyr_err wal_start(struct wal *wal, struct pyr_error *reterr)
             wal->dir, (unsigned long long)wal->run, (unsigned long long)wal->link.run);
     }
     TRY(activate_files(wal, reterr));
+    TRY(erase_torn_flush(wal, reterr));
     struct wal_run run = {
         .run = wal->run + 1,
         .random = io_random_seed(wal->io),

@@ -355,6 +355,37 @@ static enum pyr_err replay_end(struct wal_replay *replay, struct pyr_error *rete
     return PYR_OK;
 }
 
+enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
+                                        bool *ret_is_torn,
+                                        struct pyr_error *reterr)
+{
+    const struct wal_flush_header flush = replay->header;
+    *ret_is_torn = false;
+    if (!wal_flush_overlaps(&flush, replay->entry.entry.segment.position) ||
+        replay->options.checkpoint_durable_upto > flush.position) {
+        return PYR_OK;
+    }
+    wal_replay_scan_start(replay);
+    const struct wal_flush_header *later = NULL;
+    do {
+        TRY(wal_replay_scan_next(replay, &later, reterr));
+        /* Every later flush has waited for the blocks (WAL-10), except a buffered one. */
+        if (later && later->run >= flush.run && !MUTANT(bypass_damage_as_torn) &&
+            (!(later->flags & WAL_FLUSH_OPEN) || later->durable_upto > flush.position)) {
+            return PYR_OK;
+        }
+    } while (later);
+    *ret_is_torn = true;
+    replay->link = replay->link_before;
+    replay->is_last_empty = replay->was_last_empty;
+    replay->good_end = replay->link.position;
+    replay->torn_position = flush.position;
+    replay->report.flushes--;
+    replay->report.position = replay->link.position;
+    replay->report.run = replay->link.run;
+    return replay_end(replay, reterr);
+}
+
 /* -- Iteration -- */
 
 /* Accept the flush (one WAL write) that was just verified, and record its position and checksum to
@@ -369,6 +400,8 @@ static void flush_accept(struct wal_replay *replay)
     ASSERT(may_follow);
 
     bool is_open = (header->flags & WAL_FLUSH_OPEN) != 0;
+    replay->link_before = replay->link;
+    replay->was_last_empty = replay->is_last_empty;
     replay->link = wal_link_after(header, is_open ? replay->end : header->bytes_used);
     replay->good_end = is_open ? header->position + replay->link.used : replay->link.position;
     replay->is_last_empty = (header->flags & WAL_FLUSH_EMPTY) != 0;
@@ -401,6 +434,7 @@ enum pyr_err wal_replay_flush(struct wal_replay *replay,
         TRY(validate_flush_on_device(replay, next, WAL_FILE_DATA_POSITION, &flush_status, reterr));
     }
     if (flush_status != FLUSH_GOOD) {
+        replay->torn_position = flush_status == FLUSH_BAD ? replay->header.position : 0;
         replay->end = 0;
         return replay_end(replay, reterr);
     }

@@ -66,6 +66,9 @@ struct wal_replay {
     /* WAL position where the last valid WAL write ends. If entries were still being added to that
      * write when the node stopped, this is the end of its last valid entry. */
     uint64_t good_end;
+    struct wal_link link_before; /* The value of `link` before the last valid WAL write. */
+    bool was_last_empty;         /* Likewise for `is_last_empty`. */
+    uint64_t torn_position;      /* Of a discarded WAL write whose header is valid; 0: none. */
     bool is_ended;
     /* The last valid WAL write has no new entries. It may repeat entries of the previous write. */
     bool is_last_empty;
@@ -95,6 +98,17 @@ static inline struct wal_link wal_link_after(const struct wal_flush_header *head
                              .used = used};
 }
 
+/** Return whether the flush with @header is written at the same time as the blocks of its indirect
+ * entry, whose batches start at @segment_position (WAL-10). The entry must be alone in a WAL that
+ * is otherwise durable, so that replay can discard it and lose nothing else. */
+static inline bool wal_flush_overlaps(const struct wal_flush_header *header,
+                                      int64_t segment_position)
+{
+    uint64_t head = align_up((uint64_t)segment_position, BLOCK_BYTES) - (uint64_t)segment_position;
+    return header->entry_count == 1 && header->durable_upto == header->position &&
+           head >= WAL_OVERLAP_HEAD_BYTES;
+}
+
 /** Prepare @replay; it reads nothing yet. */
 void wal_replay_init(struct wal_replay *replay, const struct wal_replay_options *options);
 
@@ -117,6 +131,11 @@ bool wal_replay_entry(struct wal_replay *replay, struct wal_entry_view *ret_view
 MUST_CHECK enum pyr_err wal_replay_entry_next(struct wal_replay *replay,
                                               const struct wal_replay_entry **ret_entry,
                                               struct pyr_error *reterr);
+
+/** Implement wal_discard_if_torn(). */
+MUST_CHECK enum pyr_err wal_replay_discard_if_torn(struct wal_replay *replay,
+                                                   bool *ret_is_torn,
+                                                   struct pyr_error *reterr);
 
 /* -- Scanning past the last good flush -- */
 

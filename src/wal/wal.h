@@ -59,7 +59,9 @@
  *   WAL-9  Replay returns a gapless prefix of the appended entries. It never discards an entry that
  *          is recorded as durable, either by the checkpoint or by the durable_upto field in the
  *          header of a flush (a group-commit write to the WAL).
- *   WAL-10  A flush is submitted only after the blocks that its entries refer to are durable.
+ *   WAL-10  The blocks that a flush refers to are durable before the flush counts as written, and
+ *           before the next flush is submitted. Unless wal_flush_overlaps() holds, they are also
+ *           durable before the flush itself is submitted.
  *
  * Threads: the loop's owner makes every call. Memory: allocated in wal_open(), except for a
  * checkpoint's copy of its body. Reference: docs/internals/wal.md, docs/reference/formats/wal.md.
@@ -124,7 +126,7 @@ struct wal_segment_ref {
     int64_t offset_end;   /* The offset after the last batch. */
 };
 
-/* Whole blocks to write durably before the entry that refers to them. */
+/* Whole blocks to write durably along with the entry that refers to them (WAL-10). */
 struct wal_blocks {
     struct io_file *file;  /* Opened for direct I/O. The WAL closes it if the append succeeds. */
     struct bytes parts[2]; /* Borrowed. Together they are a whole number of blocks. */
@@ -291,6 +293,13 @@ struct bytes wal_checkpoint_body(const struct wal *wal);
 MUST_CHECK enum pyr_err wal_replay_next(struct wal *wal,
                                         const struct wal_replay_entry **ret_entry,
                                         struct pyr_error *reterr);
+
+/** Report that the blocks of the indirect entry that was just replayed are damaged. If a crash may
+ * have interrupted their write, set *@ret_is_torn and end the WAL before the entry. The entry's
+ * payload becomes invalid. Blocks. */
+MUST_CHECK enum pyr_err wal_discard_if_torn(struct wal *wal,
+                                            bool *ret_is_torn,
+                                            struct pyr_error *reterr);
 
 /** Write the path of the file that holds @entry to @path, and return the entry's offset in that
  * file. @entry must be the last one that wal_replay_next() returned. */

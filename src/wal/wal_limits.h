@@ -25,6 +25,11 @@
 /* Direct writes to segments that one WAL flush can wait for. */
 #define WAL_BYPASS_WRITES_MAX 16
 
+/* An indirect entry is written together with its blocks only if it holds this much of the first
+ * batch. That includes the batch's checksum, so the blocks of a truncated batch cannot pass for
+ * the new ones. */
+#define WAL_OVERLAP_HEAD_BYTES 21
+
 /* A WAL flush is submitted at this size; devices gain little from larger writes. */
 #define WAL_FLUSH_BYTES_TARGET_DEFAULT (1 * MIB)
 

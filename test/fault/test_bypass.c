@@ -10,6 +10,7 @@
 #include "base/prng.h"
 #include "cli/log/datadir.h"
 #include "fault/shard_case.h"
+#include "io/full_io.h"
 #include "lib/case.h"
 #include "partition/log/bypass.h"
 #include "partition/shard/internal.h"
@@ -22,6 +23,7 @@ enum {
     STEPS = 160,
     SEGMENT_BYTES = 512 << 10,
     TICKS_MAX = 10000,
+    SLOW_WRITE_NS = 100000000,
 };
 
 #define SEGMENT_PATH "/data/log-0/00000000000000000000.log"
@@ -371,6 +373,15 @@ TEST(bypass, failed_write_is_not_acknowledged)
     sim_disk_destroy(disk);
 }
 
+/* Delay the next write to a file whose path contains @name. */
+static void delay_write(struct rig *rig, const char *name)
+{
+    sim_fault_add(rig->fixture.sim, &(struct sim_fault){.kind = SIM_WRITE,
+                                                        .name = name,
+                                                        .effect = SIM_SLOW,
+                                                        .delay_ns = SLOW_WRITE_NS});
+}
+
 /* The other replicas can commit a batch before this one has written it. */
 TEST(bypass, slow_write_delays_the_wal_and_the_flush)
 {
@@ -378,10 +389,7 @@ TEST(bypass, slow_write_delays_the_wal_and_the_flush)
     struct sim_disk *disk = sim_disk_create();
     rig_prepare(&rig, disk, true);
     int64_t offset = rig.log->offset_end;
-    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_WRITE,
-                                                       .name = SEGMENT_PATH,
-                                                       .effect = SIM_SLOW,
-                                                       .delay_ns = 100000000});
+    delay_write(&rig, SEGMENT_PATH);
     append(&rig, LARGE, 1);
     commit(&rig, rig.log->offset_end);
     for (int turn = 0; turn < 50; turn++) {
@@ -429,10 +437,7 @@ TEST(bypass, slow_write_delays_the_flush_of_the_batch_that_shares_its_block)
     append(&rig, LARGE, 1);
     CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
     int64_t offset = rig.log->offset_end;
-    sim_fault_add(rig.fixture.sim, &(struct sim_fault){.kind = SIM_WRITE,
-                                                       .name = SEGMENT_PATH,
-                                                       .effect = SIM_SLOW,
-                                                       .delay_ns = 100000000});
+    delay_write(&rig, SEGMENT_PATH);
     append(&rig, LARGE, 1);
     commit(&rig, rig.log->offset_end);
     for (int turn = 0; turn < 50; turn++) {
@@ -462,4 +467,127 @@ TEST(bypass, recovered_batch_does_not_share_its_block)
     CHECK_INT(segment_bypass_lead(rig.log->segments, bypass_position(rig.log)), 0);
     shard_case_end(&rig.fixture);
     sim_disk_destroy(disk);
+}
+
+/* Also leave the WAL idle, and near the start of a file so that the next write stays in it. */
+static void rig_prepare_idle(struct rig *rig, struct sim_disk *disk, bool is_replicated)
+{
+    rig_prepare(rig, disk, is_replicated);
+    struct wal_usage usage;
+    do {
+        append(rig, SMALL, 1);
+        shard_case_run(&rig->fixture, 50);
+        wal_usage(rig->fixture.shard->wal, &usage);
+    } while (usage.position_end % usage.file_bytes > usage.file_bytes / 3);
+}
+
+TEST(bypass, lone_batch_waits_for_one_write)
+{
+    static struct rig rig;
+    for (int is_replicated = 0; is_replicated < 2; is_replicated++) {
+        struct sim_disk *disk = sim_disk_create();
+        rig_prepare_idle(&rig, disk, is_replicated);
+        uint64_t start_ns = io_now_mono_ns(rig.fixture.io);
+        uint64_t bytes = bypassed(&rig);
+        delay_write(&rig, SEGMENT_PATH);
+        delay_write(&rig, "/wal/");
+
+        append(&rig, LARGE, 1);
+        CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+
+        CHECK_INT((io_now_mono_ns(rig.fixture.io) - start_ns) / SLOW_WRITE_NS, 1);
+        CHECK(bypassed(&rig) > bytes);
+        shard_case_destroy(&rig.fixture);
+    }
+}
+
+/* WAL-10: the entry reaches the disk and its blocks do not, while another append waits. */
+TEST(bypass, torn_lone_batch_is_discarded_for_good)
+{
+    static struct rig rig;
+    for (int round = 0; round < 4; round++) {
+        bool is_replicated = round % 2 == 1;
+        struct sim_disk *disk = sim_disk_create();
+        rig_prepare_idle(&rig, disk, is_replicated);
+        int64_t offset = rig.log->offset_end;
+        delay_write(&rig, SEGMENT_PATH);
+        append(&rig, LARGE, 1);
+        shard_case_run(&rig.fixture, 10);
+        append(&rig, SMALL, 1);
+        shard_case_run(&rig.fixture, 10);
+        disk = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
+        shard_case_destroy(&rig.fixture);
+
+        CHECK_INT(offline_end(disk, false), offset);
+        CHECK_INT(rig_open(&rig, disk, is_replicated, 2), PYR_OK);
+        CHECK_INT(rig.log->offset_end, offset);
+        CHECK(strstr(rig.fixture.report.truncate_reason, "torn write"));
+        if (round >= 2) {
+            append(&rig, SMALL, 1);
+            CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+            offset += SMALL;
+        }
+        disk = sim_disk_crash(disk, SIM_CRASH_NONE, 2);
+        shard_case_destroy(&rig.fixture);
+
+        CHECK_INT(rig_open(&rig, disk, is_replicated, 3), PYR_OK);
+        CHECK_INT(rig.log->offset_end, offset);
+        CHECK(!strstr(rig.fixture.report.truncate_reason, "torn write"));
+        shard_case_destroy(&rig.fixture);
+    }
+}
+
+/* Any later WAL write proves that the blocks were durable: the one after an idle period, or an
+ * append that was submitted while the batch's entry was still in flight. */
+TEST(bypass, damaged_lone_batch_is_not_taken_for_torn)
+{
+    static struct rig rig;
+    for (int is_idle = 0; is_idle < 2; is_idle++) {
+        struct sim_disk *disk = sim_disk_create();
+        rig_prepare_idle(&rig, disk, true);
+        int64_t position = bypass_position(rig.log);
+        delay_write(&rig, "/wal/");
+        append(&rig, LARGE, 1);
+        shard_case_run(&rig.fixture, is_idle ? 200 : 10);
+        if (!is_idle) {
+            append(&rig, SMALL, 1);
+            CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+        }
+        disk = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
+        shard_case_destroy(&rig.fixture);
+        CHECK(sim_disk_flip(disk, SEGMENT_PATH, position + 8 * KIB, 3));
+
+        CHECK_INT(offline_end(disk, false), -1);
+        CHECK_INT(rig_open(&rig, disk, true, 2), PYR_ERR_CORRUPT);
+        CHECK(strstr(rig.fixture.error.message, SEGMENT_PATH));
+        shard_case_destroy(&rig.fixture);
+    }
+}
+
+/* A killed process can leave blocks that are readable, but not durable. */
+TEST(bypass, recovery_makes_the_last_blocks_durable)
+{
+    static struct rig rig;
+    struct sim_disk *disk = sim_disk_create();
+    rig_prepare(&rig, disk, true);
+    int64_t position = bypass_position(rig.log) + 8 * KIB;
+    append(&rig, LARGE, 1);
+    CHECK_INT(shard_case_settle(&rig.fixture), PYR_OK);
+    int64_t offset = rig.log->offset_end;
+    struct io *io = rig.fixture.io;
+    struct io_file *file = NULL;
+    uint8_t byte = 0;
+    CHECK_INT(io_open(io, SEGMENT_PATH, IO_OPEN_READ | IO_OPEN_WRITE, &file), 0);
+    CHECK_INT(io_read_exact(io, file, (struct bytes_mut){&byte, 1}, position), 0);
+    CHECK(sim_disk_flip(disk, SEGMENT_PATH, position, 3));
+    CHECK_INT(io_write_whole(io, file, (struct bytes){&byte, 1}, position, false), 0);
+    io_close(io, file);
+    shard_case_crash(&rig.fixture);
+
+    CHECK_INT(rig_open(&rig, disk, true, 2), PYR_OK);
+
+    struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
+    CHECK_INT(offline_end(image, false), offset);
+    sim_disk_destroy(image);
+    shard_case_destroy(&rig.fixture);
 }

@@ -213,10 +213,16 @@ static enum pyr_err apply_indirect(const struct offline *offline,
 {
     struct bypass_read read;
     enum pyr_err err = offline_bypass_read(offline, log, entry, log->offset_end, &read, reterr);
-    if (err == PYR_OK) {
+    bool is_torn = false;
+    if (err == PYR_OK && !read.is_complete) {
+        err = wal_inspect_discard_if_torn(offline->wals[log->shard].inspect, &is_torn, reterr);
+    }
+    if (is_torn) {
+        log->entry_number = MAX(entry->number - 1, log->entry_checkpointed);
+    } else if (err == PYR_OK) {
         err = apply_batches(log, read.batches, reterr);
     }
-    log->missing_sequence = read.is_complete ? 0 : sequence;
+    log->missing_sequence = read.is_complete || is_torn ? 0 : sequence;
     log->missing_segment = entry->segment.segment_base;
     io_free(offline->io, read.memory);
     return err;

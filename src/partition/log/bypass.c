@@ -165,3 +165,21 @@ enum pyr_err bypass_read(struct io *io,
     ret_read->is_complete = iter.position == ref->count;
     return err;
 }
+
+enum pyr_err bypass_sync(const struct partition *partition,
+                         int64_t segment_base,
+                         struct pyr_error *reterr)
+{
+    struct io *io = partition->shard->io;
+    char dir[PATH_BYTES_MAX] = "";
+    char path[PATH_BYTES_MAX] = "";
+    struct io_file *file = NULL;
+    dir_path(partition->shard->dir, partition->name, dir);
+    segment_log_path(path, dir, segment_base);
+    int errnum = io_open(io, path, IO_OPEN_READ | IO_OPEN_WRITE, &file);
+    if (errnum == 0) {
+        errnum = io_sync(io, file);
+        io_close(io, file);
+    }
+    return err_check_errno(reterr, errnum == ENOENT ? 0 : errnum, "sync '%s'", path);
+}

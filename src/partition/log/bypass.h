@@ -60,3 +60,8 @@ MUST_CHECK enum pyr_err bypass_read(struct io *io,
                                     int64_t offset,
                                     struct bypass_read *ret_read,
                                     struct pyr_error *reterr);
+
+/** Sync the segment with @segment_base of @partition, if it exists. Blocks. */
+MUST_CHECK enum pyr_err bypass_sync(const struct partition *partition,
+                                    int64_t segment_base,
+                                    struct pyr_error *reterr);

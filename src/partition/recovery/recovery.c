@@ -299,6 +299,17 @@ static enum pyr_err recover_indirect(struct partition *partition,
     dir_path(partition->shard->dir, partition->name, dir);
     enum pyr_err err =
         bypass_read(partition->shard->io, dir, entry, partition->offset_end, &read, reterr);
+    bool is_torn = false;
+    if (err == PYR_OK && !read.is_complete) {
+        err = wal_discard_if_torn(partition->shard->wal, &is_torn, reterr);
+    }
+    if (is_torn) {
+        /* The entry is no longer in the WAL, so the next one takes its number (PAR-5). */
+        partition->entry_seen = entry->number - 1;
+        partition->entry_number = MAX(partition->entry_seen, partition->entry_checkpointed);
+        io_free(partition->shard->io, read.memory);
+        return err;
+    }
     bool is_in_place = ref->segment_base == segment_log_end(partition->segments).segment &&
                        read.position == bypass_position(partition);
     if (err == PYR_OK && segment_bypass_reserve(partition->segments) != PYR_OK) {
@@ -451,9 +462,13 @@ static enum pyr_err recover_wal(struct shard *shard,
                                 struct pyr_error *reterr)
 {
     const struct wal_replay_entry *entry = NULL;
+    struct wal_entry indirect = {0};
     TRY(wal_replay_next(shard->wal, &entry, reterr));
     while (entry) {
         shard->position_end = entry->position_end;
+        if (entry->entry.kind == WAL_ENTRY_APPEND_INDIRECT) {
+            indirect = entry->entry;
+        }
         enum pyr_err err = recover_entry(shard, entry, report, reterr);
         if (err == PYR_ERR_CORRUPT) {
             char path[PATH_BYTES_MAX];
@@ -463,8 +478,14 @@ static enum pyr_err recover_wal(struct shard *shard,
         TRY(err);
         TRY(wal_replay_next(shard->wal, &entry, reterr));
     }
+    /* The process may have died after it wrote the last blocks, but before they were durable. */
+    const struct partition *last = logs_find(shard, &indirect.log);
+    if (last) {
+        TRY(bypass_sync(last, indirect.segment.segment_base, reterr));
+    }
     struct wal_replay_report found;
     wal_replay_report(shard->wal, &found);
+    shard->position_end = MIN(found.position, shard->position_end); /* After a torn entry. */
     report->bytes_scanned += found.bytes_scanned;
     report->bytes_truncated += found.bytes_truncated;
     report->was_clean = found.was_clean;

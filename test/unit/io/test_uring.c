@@ -224,6 +224,20 @@ TEST(uring, falls_back_to_fdatasync)
     fixture_destroy(&fixture);
 }
 
+TEST(uring, syncs_separately_on_request)
+{
+    struct fixture fixture = fixture_create();
+    struct io_op op = write_op(&fixture);
+    op.syncs_separately = true;
+
+    io_submit(fixture.loop, &op);
+    backend_drain(fixture.loop);
+
+    CHECK_INT(kernel.completions, 2); /* Written, synced. */
+    CHECK_INT(op.error, 0);
+    fixture_destroy(&fixture);
+}
+
 static void transfer_done(struct io_transfer *transfer)
 {
     int *count = transfer->ctx;

@@ -66,6 +66,21 @@ TEST(replay, appends_over_a_torn_tail)
     wal_case_deinit(&c);
 }
 
+TEST(replay, passes_a_torn_tail_if_the_next_flush_starts_a_new_file)
+{
+    struct wal_case c;
+    wal_case_killed_with(&c, 12);
+    wal_case_flip(&c, first_file, place(11) + 100, 3);
+    wal_case_start(&c);
+
+    wal_case_wait(&c, wal_case_append(&c, "new", 3 * (size_t)BLOCK_BYTES));
+    wal_case_kill(&c);
+    wal_case_start(&c);
+
+    CHECK_TEXT(wal_case_texts(&c), "0 1 2 3 4 5 6 7 8 9 10 new");
+    wal_case_deinit(&c);
+}
+
 /* A later flush records that the damaged one was durable, so replay reports corruption with file
  * and position (REPL-2). */
 TEST(replay, reports_damage_that_a_later_flush_covers)
