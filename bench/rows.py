@@ -29,7 +29,7 @@ comparison and a number. Without a name, it applies to the ratio if there is one
 microseconds.
 """
 from cluster.nodes import READ_RECORDS
-from common.programs import LOAD, SQL, TCP
+from common.programs import LOAD, SQL, TAIL, TCP
 from tables.sql import QUERIES
 
 
@@ -153,6 +153,8 @@ ROWS += [entry("P15", f"one node in memory, two shards, {case}", "bench_node", a
                directory="/dev/shm", settings={"storage.shards": 2}, peer_settings={"storage.shards": 1}, peer=("bench_node", case),
                against="one shard")
          for case, aim in (("1 producer", "ratio>=1"), ("64 producers", "ratio>=1.5"), ("16 producers, batches of 100", "ratio>=1.5"))]
+ROWS += [entry("P16", f"one node at 20 MB/s with retention, {name}", TAIL, aim, program_case="tail", figure=name)
+         for name, aim in (("p99", "ratio<=3"), ("p99.9", "ratio<=5"))]
 
 
 def option(change, default, measurement, case, figure):

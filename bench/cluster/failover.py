@@ -48,7 +48,6 @@ LOADED_SECONDS = 10
 POLL_SECONDS = 0.2
 SETTLE_SECONDS = 10  # Lets the disk and the leader's latency baseline recover after writing 1 GiB.
 PIECE_BYTES = 256 << 10
-TAIL_WRITES, TAIL_WRITE_BYTES = 2000, 12 << 10  # Batches per second, and the size of a WAL write that holds one.
 
 
 class Prober(threading.Thread):
@@ -476,44 +475,6 @@ def under_load(testbed, work):
             f"in the worst second {max(before):.1f} and {max(during):.1f}")
 
 
-def bare_p99(directory):
-    """Return the median per-second p99, in ms, of durable writes with the size and rate of the WAL's in tail()."""
-    block, seconds = mmap.mmap(-1, TAIL_WRITE_BYTES), []
-    with open(os.open(directory / "bare", os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC), "wb", buffering=0) as file:
-        file.write(mmap.mmap(-1, TAIL_WRITES * TAIL_WRITE_BYTES))
-        for _ in range(LOADED_SECONDS // 2):
-            file.seek(0)
-            started, spent = time.monotonic(), []
-            for index in range(TAIL_WRITES):
-                time.sleep(max(0, started + index / TAIL_WRITES - time.monotonic()))
-                before = time.monotonic()
-                file.write(block)
-                spent.append(time.monotonic() - before)
-            seconds.append(statistics.quantiles(spent, n=100)[-1] * 1e3)
-    return statistics.median(seconds)
-
-
-def tail(options):
-    """one node at 20 MB/s in batches of 10 KB. Target: p99 at most 3 times that of a bare durable write"""
-    with harness.Cluster(1, options.settings, with_proxy=False) as cluster:
-        cluster.start()
-        clients.create_topic(cluster, nodes.TOPIC, 1)
-        node, report = cluster.nodes[1], cluster.directory / "load.json"
-        load = [harness.program().with_name("pyralog-load"), f"--cluster={node.client}", f"--topic={nodes.TOPIC}", "--size=1000B",
-                "--batch=10"]
-        # Small batches go through the WAL, so they make it create all of its files.
-        subprocess.run([*load, "--async=64", "--count=900000"], stdout=subprocess.DEVNULL, check=True)
-        os.sync()
-        bare, cpu = bare_p99(cluster.directory), cpu_seconds(node.process)
-        subprocess.run([*load, f"--rate={10 * TAIL_WRITES}", "--threads=4", f"--duration={LOADED_SECONDS}s", f"--report={report}"],
-                       stdout=subprocess.DEVNULL, check=True)
-        cpu = (cpu_seconds(node.process) - cpu) / LOADED_SECONDS
-        seconds = [second["p99_ns"] / 1e6 for second in json.loads(report.read_text())["append"]["over_time"]]
-        usual = statistics.median(seconds)
-        return (f"p99 {usual:.2f} ms, {usual / bare:.1f} times a bare write's {bare:.2f}; in the worst second {max(seconds):.1f}; "
-                f"{100 * cpu:.0f} % of a core")
-
-
 def cpu_seconds(process):
     """Return the processor time that @process has taken."""
     fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -559,4 +520,4 @@ def idle_many(options):
 
 
 SCENARIOS = [kill, pause, cut, client_kill, client_pause, client_cut, client_isolate, move, stop, calm,
-             catch_up, catch_up_loaded, catch_up_apart, catch_up_bare, tail, idle, idle_three, idle_many]
+             catch_up, catch_up_loaded, catch_up_apart, catch_up_bare, idle, idle_three, idle_many]

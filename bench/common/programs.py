@@ -10,11 +10,12 @@ import threading
 import time
 from pathlib import Path
 
+from cluster import tail
 from tables import sql
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BUILD = Path(os.environ.get("PYRALOG_BUILD", ROOT / "build" / "release")).resolve()
-LOAD, TCP, SQL = "pyralog-load", "plain TCP", "pyralog sql"
+LOAD, TCP, SQL, TAIL = "pyralog-load", "plain TCP", "pyralog sql", "tail"
 SECONDS, SECONDS_MAX = 2, 600
 
 
@@ -45,7 +46,7 @@ def execute(words, seconds_max=None, environment=None):
 
 def build(names):
     """Build pyralog, pyralog-load and the programs @names. Return the names of those that this machine cannot build."""
-    names = set(names) - {LOAD, TCP, SQL}
+    names = set(names) - {LOAD, TCP, SQL, TAIL}
 
     def unknown():
         targets = {line.split(":")[0] for line in execute(["ninja", "-C", BUILD, "-t", "targets", "all"]).splitlines()}
@@ -70,6 +71,8 @@ def run(name, case, options, environment=None, seconds=None, wrapper=()):
         return run_load(case, options.dir, environment or {}, seconds, wrapper)
     if name == SQL:
         return list(sql.run(BUILD / "src" / "cli" / "pyralog", environment["PYRALOG_NODE"]))
+    if name == TAIL:
+        return tail.run(options.dir, options.seconds or tail.SECONDS)
     if name == TCP:
         return run_tcp(seconds)
     words = [*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={options.dir}", f"--seconds={seconds}"]

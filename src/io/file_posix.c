@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -188,6 +189,18 @@ static int file_posix_bytes(struct io *io, struct io_file *file, int64_t *ret_by
     }
     *ret_bytes = info.st_size;
     return 0;
+}
+
+static bool file_posix_is_last_reference(struct io *io, struct io_file *file)
+{
+    (void)io;
+    struct stat info;
+    int fd = file_posix_fd(file);
+
+    /* The kernel grants a write lease only if nothing else has the file open or mapped. An open
+     * through /proc would break the lease with a signal, so choose one that is ignored by default. */
+    return fstat(fd, &info) == 0 && info.st_nlink == 0 && fcntl(fd, F_SETSIG, SIGURG) == 0 &&
+           fcntl(fd, F_SETLEASE, F_WRLCK) == 0 && fcntl(fd, F_SETLEASE, F_UNLCK) == 0;
 }
 
 static int file_posix_read_at(struct io *io,
@@ -470,6 +483,7 @@ void file_posix_set_ops(struct io_ops *ops)
     ops->bytes = file_posix_bytes;
     ops->map = file_posix_map;
     ops->unmap = file_posix_unmap;
+    ops->is_last_reference = file_posix_is_last_reference;
     ops->map_is_resident = file_posix_map_is_resident;
     ops->drop_cached = file_posix_drop_cached;
     ops->lock = file_posix_lock;

@@ -10,6 +10,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "io/by_path.h"
 #include "io/ops.h"
 #include "io/page_cache.h"
 #include "io/testing.h"
@@ -260,6 +261,12 @@ void io_unmap(struct io *io, const uint8_t *data, size_t count)
     ASSERT(count > 0);
 
     io->ops->unmap(io, data, count);
+}
+
+bool io_is_last_reference(struct io *io, struct io_file *file)
+{
+    io_turn_count_blocking(__func__, usage_file_name(file->kind));
+    return atomic_load(&file->shares) == 0 && io->ops->is_last_reference(io, file);
 }
 
 bool io_map_is_resident(struct io *io, struct bytes span)

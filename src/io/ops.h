@@ -101,6 +101,9 @@ struct io_ops {
     /* Free the clean, cached pages in a range, if possible. Blocking, idempotent. Cannot fail. */
     void (*drop_cached)(struct io_file *file, int64_t position, size_t count);
 
+    /* See io_is_last_reference. Blocking, idempotent. Cannot fail. */
+    bool (*is_last_reference)(struct io *io, struct io_file *file);
+
     /* Rename a file. Blocking. Not idempotent: a second call gives ENOENT. Other errors: EIO,
      * ENOSPC, EXDEV. */
     int (*rename)(struct io *io, const char *from, const char *to);

@@ -49,6 +49,7 @@ enum pyr_err shard_wal_open(struct io_loop *loop,
     char path[PATH_BYTES_MAX];
     dir_wal_path(given->dir, wal_generation, given->index, path);
     struct wal_options options = {.dir = path,
+                                  .scheduler = &given->dir->scheduler,
                                   .shard = given->index,
                                   .may_create = may_create,
                                   .file_bytes = given->wal_file_bytes,

@@ -69,14 +69,22 @@
 #define FLUSH_BYTES_MAX    ((size_t)(8 * MIB))
 #define FLUSH_PARTS_MAX    32
 
-/* Segment flushes yield to WAL writes until appends have paused for this long, or until a quarter
- * of the cache is dirty. */
-#define FLUSH_QUIET_NS    UINT64_C(5000000)
-#define FLUSH_YIELD_SHARE 4
+/* The backlogs at which background work runs at full speed (io/disk_scheduler.h): unflushed data in
+ * 1/FLUSH_BACKLOG_SHARE of the cache, a flush that is overdue by FLUSH_SPREAD_NS, and a checkpoint,
+ * a pass of segment removals or a compaction that has run for this long. */
+#define FLUSH_BACKLOG_SHARE  3
+#define FLUSH_SPREAD_NS      UINT64_C(1000000000)
+#define CHECKPOINT_SPREAD_NS UINT64_C(3000000000)
+#define REMOVAL_SPREAD_NS    UINT64_C(60000000000)
+#define COMPACT_SPREAD_NS    UINT64_C(10000000000)
 
-/* Segment flushes are postponed in favor of WAL writes only above this append rate (a tenth of a
- * fast disk's speed). At lower rates, postponing gains nothing and would stall appends later. */
-#define FLUSH_BURST_BYTES_PER_US 64
+/* An fsync occupies the disk about as long as a write of this size. */
+#define FSYNC_COST_BYTES ((uint64_t)(128 * KIB))
+
+/* The bytes that one step of a compaction reads, or one step of a removal frees, while the disk
+ * scheduler paces it and otherwise. Either costs about half as much as writing them. */
+#define PACED_STEP_BYTES   ((uint64_t)(512 * KIB))
+#define HURRIED_STEP_BYTES ((uint64_t)(8 * MIB))
 
 /* Concurrent background jobs per shard. */
 #define SHARD_JOBS_MAX 8
@@ -129,9 +137,8 @@ ASSERT_STATIC(3 * UNCOMMITTED_OLD_BYTES_MAX / 2 <= WAL_CHECKPOINT_BYTES_MAX,
 #define HOUSEKEEPER_POLL_NS UINT64_C(1000000)
 #define SPACE_RETRY_NS      UINT64_C(20000000)
 
-/* Maximum memory for compaction's key map, and the bytes processed per step. */
-#define COMPACT_MAP_BYTES  ((uint64_t)(32 * MIB))
-#define COMPACT_STEP_BYTES ((uint64_t)(8 * MIB))
+/* Maximum memory for compaction's key map. */
+#define COMPACT_MAP_BYTES ((uint64_t)(32 * MIB))
 
 /* Logs that a shard compacts at the same time. Each has its own key map. */
 #define COMPACTIONS_MAX 2

@@ -126,7 +126,9 @@ enum segment_step data_writer_step(struct data_writer *writer,
                                         : plan_direct_write(writer, count, transfer);
     }
     int64_t position = writer->position;
-    struct bytes data = take(writer, writer->direct ? MIN(count, BLOCK_BYTES - lead) : count);
+    /* A write to the page cache costs CPU time, so it goes only as far as the next writeback. */
+    size_t unit = writer->direct ? BLOCK_BYTES : SEGMENT_WRITE_BACK_BYTES;
+    struct bytes data = take(writer, MIN(count, unit - (size_t)position % unit));
     *transfer = (struct io_transfer){.kind = IO_OP_WRITE,
                                      .file = writer->file,
                                      .data = bytes_unconst(data.data), /* Never modified. */

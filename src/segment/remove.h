@@ -65,6 +65,8 @@ struct segment_removal {
     uint32_t count;
     bool is_unlink_phase; /* Second phase: unlink the renamed files. */
     bool has_deleted_state;
+    uint32_t unlinked_count;
+    struct io_file *shrinking; /* An unlinked .log whose blocks are being freed, or NULL. */
     enum pyr_err err;
     struct pyr_error error;
     uint64_t bytes; /* Result: bytes removed. */
@@ -109,6 +111,10 @@ void segment_removal_add_deleted_state(struct segment_log *log);
 /** Run one of the two passes of a removal: the first renames the segment files to *.deleted, and
  * the second unlinks them. Blocks; any thread. */
 void segment_removal_run(struct segment_removal *job);
+
+/** Run both passes in steps that each free about @step_bytes, because discarding all blocks of a
+ * large file at once would stall the disk. Return whether another step is needed. Blocks. */
+bool segment_removal_step(struct segment_removal *job, int64_t step_bytes);
 
 /** Record that @job has run. If the process stops before the second pass, recovery unlinks the
  * files at the next startup. */

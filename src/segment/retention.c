@@ -160,24 +160,66 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
     }
 }
 
-static enum pyr_err remove_retired(struct segment_removal *job)
+/* Unlink the next segment. If nothing else uses its .log, keep that open so that it can shrink. */
+static void unlink_next(struct segment_removal *job, int64_t step_bytes)
 {
-    for (uint32_t index = 0; index < job->count; index++) {
-        remove_files(job, job->bases[index]);
-    }
     char path[PATH_BYTES_MAX];
+    struct io_stat stat;
+    struct io_file *file = NULL;
+    int64_t base = job->bases[job->unlinked_count++];
+
+    segment_path(path, job->dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_DELETED);
+    if (step_bytes < INT64_MAX && io_stat(job->io, path, &stat) == 0 && stat.bytes > step_bytes) {
+        (void)!io_open(job->io, path, IO_OPEN_WRITE, &file);
+    }
+    remove_files(job, base);
+    if (file && io_is_last_reference(job->io, file)) {
+        job->shrinking = file;
+    } else {
+        io_close(job->io, file);
+    }
+}
+
+static void shrink(struct segment_removal *job, int64_t step_bytes)
+{
+    int64_t bytes = 0;
+    if (io_bytes(job->io, job->shrinking, &bytes) != 0 || bytes <= step_bytes ||
+        io_truncate(job->io, job->shrinking, (bytes - 1) / step_bytes * step_bytes) != 0) {
+        io_close(job->io, job->shrinking);
+        job->shrinking = NULL;
+    }
+}
+
+bool segment_removal_step(struct segment_removal *job, int64_t step_bytes)
+{
+    ASSERT(job->count <= SEGMENT_REMOVE_MAX);
+
+    if (!job->is_unlink_phase) {
+        job->is_unlink_phase = true;
+        job->err = retire(job);
+        return job->err == PYR_OK;
+    }
+    if (job->shrinking) {
+        shrink(job, step_bytes);
+    } else if (job->unlinked_count < job->count) {
+        unlink_next(job, step_bytes);
+    }
+    if (job->shrinking || job->unlinked_count < job->count) {
+        return true;
+    }
     if (job->has_deleted_state) {
+        char path[PATH_BYTES_MAX];
         segment_path_join(path, job->dir, SEGMENT_DELETED_FILE_NAME);
         (void)!io_remove(job->io, path); /* A leftover file is ignored. */
     }
-    return PYR_OK;
+    return false;
 }
 
 void segment_removal_run(struct segment_removal *job)
 {
-    ASSERT(job->count <= SEGMENT_REMOVE_MAX);
-    job->err = job->is_unlink_phase ? remove_retired(job) : retire(job);
-    job->is_unlink_phase = true;
+    bool is_unlink_phase = job->is_unlink_phase;
+    while (segment_removal_step(job, INT64_MAX) && is_unlink_phase) {
+    }
 }
 
 enum pyr_err segment_removal_apply(struct segment_log *log,

@@ -131,6 +131,7 @@ struct wal {
     /* Value of counters.waits_spare (appends that had to wait for an empty WAL file) when the
      * current file became active. */
     uint64_t waits_spare_before;
+    uint64_t prepare_slot_ns; /* When the disk scheduler allows the next chunk of zeros. */
     struct io_job prepare_job;
     struct wal_prepare prepare;
     /* wal_zero_bytes() of zeros for filling new files, then one block for file headers. */

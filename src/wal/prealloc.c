@@ -9,7 +9,7 @@
  *      active   |#########.....................|      written
  *      spare    |0000000000000.................|      zero-filled
  *
- * When the spare is ahead of that target, filling slows to one chunk every PREPARE_PAUSE_NS. A file
+ * When the spare is ahead of that target, each chunk waits for the disk scheduler. A file
  * is filled at full speed if an append is waiting for it, or if it will be one of the empty files
  * that the WAL keeps in reserve for entries other than appends, such as truncations (WAL-8).
  *
@@ -24,10 +24,6 @@
 
 /* Delay before retrying a failed file creation. */
 #define PREPARE_RETRY_NS (100 * NS_PER_MS)
-
-/* Pause between the writes that zero-fill a new WAL file, unless the file will be needed soon. At
- * this pace, zero-filling 64 MiB takes two seconds. */
-#define PREPARE_PAUSE_NS (4 * NS_PER_MS)
 
 /* Empty WAL files to keep ready: one spare, plus those reserved for entries other than appends. */
 enum { FILES_READY_WANTED = 1 + WAL_FILES_RESERVED };
@@ -61,9 +57,14 @@ static void prepare_done(struct io_job *job)
         /* Between the writes that zero-fill a new WAL file, extend the active file if needed. Both
          * tasks share one background job, so the extension would otherwise starve. */
         wal_growth_start(wal);
+        uint64_t now_ns = io_now_mono_ns(wal->io);
+        if (wal->prepare_slot_ns <=
+            now_ns) { /* A chunk that could not wait leaves its slot to the next. */
+            wal->prepare_slot_ns = disk_scheduler_reserve(
+                wal->options.scheduler, wal_zero_bytes(&wal->identity), 0, now_ns);
+        }
         if (wal->state == WAL_STATE_OPEN) {
-            io_timer_start(wal->loop, &wal->retry_timer,
-                           io_now_mono_ns(wal->io) + PREPARE_PAUSE_NS);
+            io_timer_start(wal->loop, &wal->retry_timer, wal->prepare_slot_ns);
         }
         wal_poll(wal);
         return;

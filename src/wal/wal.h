@@ -72,6 +72,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/log_id.h"
+#include "io/disk_scheduler.h"
 #include "stats/counters.h"
 #include "wal/wal_limits.h"
 
@@ -202,7 +203,8 @@ typedef bool (*wal_verify_fn)(void *ctx, const struct wal_replay_entry *entry);
 struct histogram;
 
 struct wal_options {
-    const char *dir; /* <data>/wal/<generation>.<shard>; the parent must exist. */
+    struct disk_scheduler *scheduler; /* Paces the zero-filling of new files. May be NULL. */
+    const char *dir;                  /* <data>/wal/<generation>.<shard>; the parent must exist. */
     uint8_t storage_id[WAL_STORAGE_ID_BYTES]; /* ID of the data directory; seeds every checksum. */
     uint32_t shard;
     bool may_create; /* Create the WAL if it is missing, instead of failing. */

@@ -388,7 +388,7 @@ static bool compaction_is_due(struct partition *partition)
           (compaction_is_worth_it(partition, end) || keyless_is_worth_it(partition, end))) ||
          purge_is_worth_it(partition, checkpoint_purge_offset(partition))) &&
         partition->shard->checkpoint.state == SHARD_CHECKPOINT_IDLE) {
-        shard_checkpoint_request(partition->shard);
+        checkpoint_request_paced(partition->shard);
     }
     uint64_t lag_ms = partition->options.compaction.min_lag_ms;
     if (lag_ms > 0) { /* Check again when the next segment reaches the minimum lag. */
@@ -407,6 +407,7 @@ static void compactions_check(struct shard *shard)
     cleaner->position = shard->position_end;
     cleaner->checkpoints = shard->checkpoint.count;
     cleaner->wake_ns = IO_TIME_NEVER;
+    cleaner->backlog = 0;
     shard->counters.compaction_backlog_bytes = 0;
     for (struct partition *at = shard->partitions; at; at = at->next) {
         uint64_t due_ns = at->compaction.due_ns;
@@ -417,6 +418,10 @@ static void compactions_check(struct shard *shard)
         struct segment_dirty dirty =
             segment_compact_dirty(at->segments, at->cleaned.end, INT64_MAX);
         shard->counters.compaction_backlog_bytes += dirty.bytes;
+        uint64_t uncompacted = dirty.bytes + at->cached.bytes_unwritten;
+        uint32_t backlog = backlog_of(uncompacted - MIN(uncompacted, dirty.clean_bytes),
+                                      2 * segment_bytes_min(shard) + dirty.clean_bytes / 4);
+        cleaner->backlog = MAX(cleaner->backlog, backlog);
         limit_active_segment(at, dirty.clean_bytes);
         cache_evict_below(&at->cached, at->cleaned.end);
         tombstones_age(at);
@@ -453,7 +458,7 @@ static void compactions_continue(struct shard *shard)
     for (uint32_t index = shard->cleaner.running; index > 0; index--) {
         struct work *work = shard_work_free(shard);
         if (work && compaction_plan(shard->cleaner.logs[index - 1], work)) {
-            work_start(work, shard->loop);
+            work_start(work, shard);
         }
     }
 }

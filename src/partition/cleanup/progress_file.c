@@ -206,7 +206,7 @@ void shard_progress_file_step(struct shard *shard)
             work->run = progress_file_job_run;
             work->apply = progress_file_apply;
             progress_file->is_running = true;
-            work_start(work, shard->loop);
+            work_start(work, shard);
         }
         progress_file->due_ns = 0;
     }

@@ -42,7 +42,7 @@ enum pyr_err partition_delete_before(struct partition *partition,
     }
     if (offset > partition->offset_start) {
         partition_advance_start(partition, offset, record_offset_of(offset, 0));
-        shard_checkpoint_request(partition->shard);
+        checkpoint_request_paced(partition->shard);
     }
     return PYR_OK;
 }
@@ -237,6 +237,7 @@ static void removals_start(struct shard *shard)
 {
     if (!shard->retention.removal_next && shard->retention.has_removals) {
         shard->retention.removal_next = shard->partitions;
+        shard->retention.removal_start_ns = io_now_mono_ns(shard->io);
         shard->retention.has_removals = false;
     }
     for (; shard->retention.removal_next;
@@ -250,7 +251,7 @@ static void removals_start(struct shard *shard)
         if (work && segment_removal_plan(at->segments, &work->as.removal)) {
             work_assign(work, WORK_REMOVE, at);
             work->apply = removal_apply;
-            work_start(work, shard->loop);
+            work_start(work, shard);
         } else if (work) {
             at->has_removal = false;
         }

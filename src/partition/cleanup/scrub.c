@@ -251,7 +251,7 @@ void shard_scrub_step(struct shard *shard)
     work->as.scrub = &scrub->inner;
     scrub->is_running = true;
     scrub->step_ns = now_ns;
-    work_start(work, shard->loop);
+    work_start(work, shard);
 }
 
 void scrub_skip_log(struct partition *partition)

@@ -447,7 +447,7 @@ static void trash_remove_start(struct shard *shard, struct deleted *deleted, str
         (struct deleted_clear){.io = shard->io, .parent = shard->dir->path, .deleted = deleted};
     dir_path(shard->dir, name, work->as.clear.path);
     deleted->is_removing = true;
-    work_start(work, shard->loop);
+    work_start(work, shard);
 }
 
 void shard_deleted_step(struct shard *shard)

@@ -29,6 +29,7 @@
 #pragma once
 
 #include "base/limits.h"
+#include "io/disk_scheduler.h"
 #include "io/io.h"
 
 #define DIR_STORAGE_ID_BYTES 16
@@ -50,6 +51,7 @@ struct dir {
     uint64_t quarantined; /* Entries quarantined since opening. */
     /* Number of unexpected files that earlier runs moved to the quarantine/ subdirectory. */
     uint64_t quarantined_before;
+    struct disk_scheduler scheduler; /* For the background I/O of all shards. */
 };
 
 struct dir_options {

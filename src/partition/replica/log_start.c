@@ -211,6 +211,6 @@ void replica_start_step(struct replica *replica)
         return;
     }
     partition_advance_start(partition, start, record_start);
-    shard_checkpoint_request(partition->shard);
+    checkpoint_request_paced(partition->shard);
     report_first_offset(replica);
 }

@@ -20,13 +20,37 @@ void shard_checkpoint_on_wal_full(struct shard *shard, enum pyr_err err)
     if (err == PYR_ERR_BUSY || err == PYR_ERR_DISK_FULL) {
         struct wal_usage usage;
         wal_usage(shard->wal, &usage);
-        shard->checkpoint.is_requested |= usage.files_used > 1;
+        if (usage.files_used > 1) {
+            shard_checkpoint_request(shard);
+        }
     }
 }
 
 void shard_checkpoint_request(struct shard *shard)
 {
     shard->checkpoint.is_requested = true;
+    shard->checkpoint.is_urgent = true;
+}
+
+void checkpoint_request_paced(struct shard *shard)
+{
+    shard->checkpoint.is_requested = true;
+}
+
+uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns)
+{
+    const struct shard_checkpoint *checkpoint = &shard->checkpoint;
+    if (checkpoint->state != SHARD_CHECKPOINT_FLUSHING) {
+        return 0;
+    }
+    if (checkpoint->is_urgent) {
+        return BACKLOG_FULL;
+    }
+    /* The checkpoint must finish long before the WAL is full. */
+    uint64_t bytes = MAX(shard->position_end, checkpoint->position) - checkpoint->position;
+    uint32_t by_bytes = backlog_of(bytes, checkpoint->wal_file_bytes);
+    uint32_t by_age = backlog_of(now_ns - checkpoint->start_ns, CHECKPOINT_SPREAD_NS);
+    return MAX(by_bytes, by_age);
 }
 
 void checkpoint_cover(struct partition *partition)
@@ -72,12 +96,15 @@ static bool checkpoint_is_due(const struct shard *shard)
 static void checkpoint_start(struct shard *shard)
 {
     shard->checkpoint.is_requested = false;
+    shard->checkpoint.is_urgent |= shard->checkpoint.bypass_missed_bytes >= BYPASS_CHECKPOINT_BYTES;
+    shard->checkpoint.start_ns = io_now_mono_ns(shard->io);
     shard->checkpoint.bypassed_bytes = 0;
     shard->checkpoint.bypass_missed_bytes = 0;
     /* The checkpoint can cover the whole WAL: anything after the shard's last append was written by
      * the WAL for its own use and changes no log. */
     struct wal_usage usage;
     wal_usage(shard->wal, &usage);
+    shard->checkpoint.wal_file_bytes = usage.file_bytes;
     shard->checkpoint.position = MAX(usage.position_end, shard->position_end);
     for (struct partition *partition = shard->partitions; partition; partition = partition->next) {
         checkpoint_cover(partition);
@@ -123,7 +150,7 @@ static bool checkpoint_advance(struct shard *shard, struct partition *partition)
         is_planned = flush_plan_sync(partition, work);
     }
     if (is_planned) {
-        work_start(work, shard->loop);
+        work_start(work, shard);
     }
     return is_planned;
 }
@@ -381,6 +408,7 @@ void shard_checkpoint_step(struct shard *shard)
         }
         shard_disk_has_space(shard);
         shard->checkpoint.state = SHARD_CHECKPOINT_IDLE;
+        shard->checkpoint.is_urgent &= shard->checkpoint.is_requested;
         shard->checkpoint.count++;
         mark_logs_durable(shard);
         shard->retention.has_removals = true;

@@ -6,10 +6,6 @@
  * waited buffer_time_ns, when enough has accumulated, when an append needs cache space, or for a
  * checkpoint. Flushed data stays cached for readers until it is evicted.
  *
- * During a burst of appends, a size-triggered flush is postponed while the cache has space, so that
- * it does not compete with the WAL for the device. This does not apply to a follower that is
- * catching up, whose backlog would then hit the device all at once.
- *
  * On a full disk the data stays in the cache and the WAL, appends are rejected, and a timer retries
  * the flush. Any other I/O error fails the shard (SEG-6).
  */
@@ -41,9 +37,6 @@ static void shard_flush_timer(struct shard *shard)
     uint64_t deadline_ns = IO_TIME_NEVER;
     if (first) {
         deadline_ns = first->flush.since_ns + shard->options.buffer_time_ns;
-    }
-    if (first && first->flush.is_large) {
-        deadline_ns = MIN(shard->flush.appended_ns + FLUSH_QUIET_NS, deadline_ns);
     }
     if (shard->is_disk_full) {
         /* The disk is full, so postpone all flushes until the next retry. */
@@ -359,7 +352,7 @@ void flush_roll_idle(struct partition *partition)
         is_planned = flush_plan_sync(partition, work);
     }
     if (is_planned) {
-        work_start(work, partition->shard->loop);
+        work_start(work, partition->shard);
     }
 }
 
@@ -498,34 +491,19 @@ void flush_rewind_clock(struct partition *partition, int64_t clock_ms)
 
 /* -- Scheduling -- */
 
-/* Track the time of the last append, so that segment writes postponed during a burst of appends
- * start when it ends. */
-static void flush_watch_appends(struct shard *shard, uint64_t now_ns)
+uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
 {
-    ASSERT(shard->flush.appended_seen <= shard->position_end);
-
-    if (shard->flush.appended_seen == shard->position_end) {
-        return;
+    if (shard->flush.is_requested) {
+        return BACKLOG_FULL;
     }
-    shard->flush.appended_seen = shard->position_end;
-    shard->flush.appended_ns = now_ns;
     const struct partition *first = dirty_first(shard);
-    if (first && first->flush.is_large) {
-        shard_flush_timer(shard);
-    }
-}
-
-/* Return whether to postpone a size-triggered segment write in favor of WAL writes. */
-static bool flush_should_yield(const struct partition *partition, uint64_t now_ns)
-{
-    const struct shard *shard = partition->shard;
-    ASSERT(shard->flush.appended_ns <= now_ns);
-
-    uint64_t burst_ns = shard->cache.bytes_unwritten / FLUSH_BURST_BYTES_PER_US * NS_PER_US;
-    return partition->offset_end >= partition->offset_awaited &&
-           now_ns < shard->flush.appended_ns + FLUSH_QUIET_NS &&
-           now_ns < partition->flush.since_ns + burst_ns &&
-           shard->cache.bytes_unwritten <= shard->cache.bytes_max / FLUSH_YIELD_SHARE;
+    uint64_t due_ns = first ? first->flush.since_ns + shard->options.buffer_time_ns : IO_TIME_NEVER;
+    /* A short buffer time leaves no room to spread the flush. */
+    uint64_t spread_ns = shard->options.buffer_time_ns < DISK_WAIT_NS_MAX ? 0 : FLUSH_SPREAD_NS;
+    uint32_t by_age = now_ns < due_ns ? 0 : backlog_of(now_ns - due_ns, spread_ns);
+    uint32_t by_bytes =
+        backlog_of(shard->cache.bytes_unwritten, shard->cache.bytes_max / FLUSH_BACKLOG_SHARE);
+    return MAX(by_age, by_bytes);
 }
 
 static bool flush_is_due(struct shard *shard, const struct partition *partition, uint64_t now_ns)
@@ -534,10 +512,8 @@ static bool flush_is_due(struct shard *shard, const struct partition *partition,
         return now_ns >= shard->disk_retry_ns;
     }
     bool is_under_pressure = shard->cache.bytes_unwritten > shard->cache.bytes_max / 2;
-    bool is_worth = partition->flush.is_large && !flush_should_yield(partition, now_ns);
-    bool must_continue = partition->flush.continues && !partition->flush.is_large;
-    return is_worth || must_continue || is_under_pressure || shard->flush.is_requested ||
-           shard->is_stopping || !partition->options.is_cached ||
+    return partition->flush.is_large || partition->flush.continues || is_under_pressure ||
+           shard->flush.is_requested || shard->is_stopping || !partition->options.is_cached ||
            now_ns >= partition->flush.since_ns + shard->options.buffer_time_ns;
 }
 
@@ -579,14 +555,14 @@ static void flush_start_follow_up(struct shard *shard, struct partition *partiti
     bool wants_sync = (!partition->options.is_cached && partition->options.sync_on_write) ||
                       has_unsynced_roll(partition);
     if (work && wants_sync && flush_plan_sync(partition, work)) {
-        work_start(work, shard->loop);
+        work_start(work, shard);
         work = shard_work_free(shard);
     }
     if (work && !partition->works[WORK_PREPARE] &&
         segment_prepare_plan(partition->segments, &work->as.prepare)) {
         work_assign(work, WORK_PREPARE, partition);
         work->apply = prepare_apply;
-        work_start(work, shard->loop);
+        work_start(work, shard);
     }
 }
 
@@ -634,6 +610,11 @@ static void flush_finish_all(struct shard *shard)
 
 void shard_flush_step(struct shard *shard)
 {
+    if (shard->flush.appended_seen != shard->position_end) {
+        shard->flush.appended_seen = shard->position_end;
+        disk_scheduler_on_append(&shard->dir->scheduler, io_now_mono_ns(shard->io));
+    }
+    shard_hurry_works(shard);
     flush_finish_all(shard);
     if (shard->failure.code != PYR_OK || !dirty_first(shard)) {
         shard->flush.is_requested = false;
@@ -641,11 +622,10 @@ void shard_flush_step(struct shard *shard)
     }
 
     uint64_t now_ns = io_now_mono_ns(shard->io);
-    flush_watch_appends(shard, now_ns);
     struct work *work = shard_work_free(shard);
     struct partition *partition = flush_next(shard, now_ns);
     while (work && partition && flush_plan_append(partition, work)) {
-        work_start(work, shard->loop);
+        work_start(work, shard);
         work = shard_work_free(shard);
         partition = flush_next(shard, now_ns);
         if (shard->is_disk_full) {

@@ -218,7 +218,7 @@ void shard_inline_step(struct shard *shard)
         work_assign(work, WORK_CREATE, container_of(node, struct partition, inline_link));
         work->run = create_run;
         work->apply = create_apply;
-        work_start(work, shard->loop);
+        work_start(work, shard);
     }
     if (shard->is_stopping) {
         return;

@@ -72,6 +72,7 @@ struct shard_progress_file {
 
 /* The state of compaction; see partition/cleanup/compaction.c. */
 struct shard_cleaner {
+    uint32_t backlog; /* How far a log has grown beyond twice its compacted size. */
     struct partition *logs[COMPACTIONS_MAX]; /* The logs that have a compaction in progress. */
     uint32_t running;                        /* The number of entries in `logs`. */
     bool has_waiting;     /* True if some log may be due for a compaction that has not started. */
@@ -97,7 +98,6 @@ struct shard_flush {
     bool is_requested; /* Signal: an append is waiting for cache space. */
     struct io_timer timer;
     uint64_t appended_seen; /* The last observed `position_end`. */
-    uint64_t appended_ns;   /* When `position_end` last changed. */
 };
 
 struct shard_checkpoint {
@@ -105,7 +105,10 @@ struct shard_checkpoint {
     uint64_t position;      /* The WAL position that the checkpoint in progress covers. */
     struct partition *next; /* The next log that it needs flushed. */
     uint64_t retry_ns;
+    uint64_t start_ns;
+    uint64_t wal_file_bytes;
     bool is_requested;
+    bool is_urgent;          /* A caller waits for the running or the requested checkpoint. */
     uint64_t count;          /* Checkpoints completed since the shard was opened. */
     uint64_t bypassed_bytes; /* Signal: bytes that bypassed the WAL since the last one began. */
     uint64_t bypass_missed_bytes; /* Signal: bytes that could not, for lack of one (PAR-12). */
@@ -121,6 +124,7 @@ struct shard_inline_logs {
 };
 
 struct shard_retention {
+    uint64_t removal_start_ns;      /* When the current pass of segment removals began. */
     int64_t agreed_offset_ms;       /* See shard_set_agreed_clock(). */
     bool has_removals;              /* Signal: some log has segments to remove. */
     struct partition *removal_next; /* Where the search for those logs continues; may be NULL. */
@@ -351,6 +355,9 @@ void shard_disk_has_space(struct shard *shard);
 /** Start the writes to segments that are due. */
 void shard_flush_step(struct shard *shard);
 
+/** Return the backlog of segment flushes, for the disk scheduler. */
+uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns);
+
 /** Plan a flush of @partition in the unused @work. Returns false if none can start now. */
 bool flush_plan_append(struct partition *partition, struct work *work);
 
@@ -371,6 +378,12 @@ MUST_CHECK enum pyr_err flush_now(struct shard *shard,
 
 /** Advance the current checkpoint, or start one if it is due. */
 void shard_checkpoint_step(struct shard *shard);
+
+/** Request a checkpoint that nothing waits for, so that its I/O may be spread over time. */
+void checkpoint_request_paced(struct shard *shard);
+
+/** Return the backlog of the running checkpoint, for the disk scheduler. */
+uint32_t checkpoint_backlog(const struct shard *shard, uint64_t now_ns);
 
 /** Return the log with @id, or NULL. */
 struct partition *logs_find(struct shard *shard, const struct log_id *id);

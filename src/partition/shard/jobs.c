@@ -7,7 +7,7 @@
 #include "base/limits.h"
 #include "io/by_path.h"
 #include "io/full_io.h"
-#include "partition/shard/partition.h"
+#include "partition/shard/internal.h"
 
 /* Read the synced bytes of the segment's last, partly filled disk block. The checkpoint keeps a
  * copy of them. */
@@ -52,6 +52,7 @@ static enum segment_step work_step(struct work *work, bool may_block)
 static void work_run(struct io_job *job)
 {
     struct work *work = job->ctx;
+    uint64_t step_bytes = work->is_paced ? PACED_STEP_BYTES : HURRIED_STEP_BYTES;
     work->step = SEGMENT_STEP_DONE;
     switch (work->kind) {
     case WORK_APPEND:
@@ -62,13 +63,12 @@ static void work_run(struct io_job *job)
         segment_prepare_run(&work->as.prepare);
         return;
     case WORK_REMOVE:
-        segment_removal_run(&work->as.removal);
-        if (work->as.removal.err == PYR_OK) {
-            segment_removal_run(&work->as.removal); /* The second pass unlinks the files. */
+        if (segment_removal_step(&work->as.removal, (int64_t)step_bytes)) {
+            work->step = SEGMENT_STEP_BLOCK;
         }
         return;
     case WORK_COMPACT:
-        segment_compact_run(work->as.compact, COMPACT_STEP_BYTES);
+        segment_compact_run(work->as.compact, step_bytes);
         return;
     case WORK_SCRUB:
         segment_scrub_run(work->as.scrub);
@@ -86,33 +86,126 @@ static void work_run(struct io_job *job)
 
 static void work_transfer_complete(struct io_transfer *transfer);
 
-/* Start what the last step of @work has asked for. */
-static void work_continue(struct work *work, enum segment_step step)
+/* Return the cost of the next step of @work, for the disk scheduler. */
+static uint64_t step_cost_bytes(const struct work *work, bool is_first)
 {
-    ASSERT(work->state == WORK_STATE_RUNNING);
+    const struct io_transfer *transfer = &work->transfer;
+    if (work->step == SEGMENT_STEP_IO && transfer->kind == IO_OP_SYNC) {
+        return FSYNC_COST_BYTES;
+    }
+    if (work->step == SEGMENT_STEP_IO) {
+        bool is_buffered =
+            transfer->kind == IO_OP_WRITE && transfer->file != work->as.append.direct;
+        return is_buffered ? 0 : transfer->count;
+    }
+    if (work->kind == WORK_SYNC && is_first) {
+        return (uint64_t)work->as.sync.full_count * SEGMENT_KIND_COUNT * FSYNC_COST_BYTES;
+    }
+    if (work->kind == WORK_REMOVE) {
+        return work->as.removal.shrinking ? PACED_STEP_BYTES / 2 : FSYNC_COST_BYTES;
+    }
+    static const uint64_t costs[WORK_KINDS] = {[WORK_APPEND] = FSYNC_COST_BYTES / 4,
+                                               [WORK_PREPARE] = FSYNC_COST_BYTES / 4,
+                                               [WORK_COMPACT] = PACED_STEP_BYTES / 2,
+                                               [WORK_SCRUB] = SCRUB_STEP_BYTES,
+                                               [WORK_CLEAR] = FSYNC_COST_BYTES};
+    return is_first ? costs[work->kind] : 0;
+}
 
-    if (step == SEGMENT_STEP_IO) {
+/* Return how far behind the background work of the shard is. A job holds a slot while it waits, so
+ * it must also hurry for the jobs that need one. */
+static uint32_t work_backlog(const struct work *work, uint64_t now_ns)
+{
+    const struct shard *shard = work->shard;
+    const struct partition *log = work->partition;
+    /* The leader already paces a follower that is catching up (throttle.h). */
+    bool is_awaited = log && (!log->options.is_cached || log->is_deleting ||
+                              log->offset_end < log->offset_awaited);
+    if (is_awaited || shard->is_stopping || shard->is_disk_full || shard->is_space_low) {
+        return BACKLOG_FULL;
+    }
+    uint32_t flush = flush_backlog(shard, now_ns);
+    uint32_t checkpoint = checkpoint_backlog(shard, now_ns);
+    uint32_t own = 0;
+    if (log && work->kind == WORK_COMPACT) {
+        own = backlog_of(now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
+    } else if (work->kind == WORK_REMOVE) {
+        own = backlog_of(now_ns - shard->retention.removal_start_ns, REMOVAL_SPREAD_NS);
+    }
+    if (shard->cleaner.running > 0 || shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
+        own =
+            MAX(own, shard->cleaner.backlog); /* A compaction may be waiting for the checkpoint. */
+    }
+    own = MAX(own, flush);
+    return MAX(own, checkpoint);
+}
+
+static void step_start(struct io_timer *timer)
+{
+    struct work *work = timer->ctx;
+    if (work->step == SEGMENT_STEP_IO) {
         work->transfer.is_background = true;
         work->transfer.complete = work_transfer_complete;
         work->transfer.ctx = work;
-        io_transfer_start(work->job.loop, &work->transfer);
-    } else if (step == SEGMENT_STEP_BLOCK) {
-        io_job_start(work->job.loop, &work->job);
+        io_transfer_start(work->shard->loop, &work->transfer);
     } else {
+        io_job_start(work->shard->loop, &work->job);
+    }
+}
+
+/* Start @step of @work as soon as the disk scheduler allows it. */
+static void step_schedule(struct work *work, enum segment_step step, bool is_first)
+{
+    ASSERT(work->state == WORK_STATE_RUNNING);
+
+    if (step == SEGMENT_STEP_DONE) {
         work->state = WORK_STATE_FINISHED;
+        return;
+    }
+    struct shard *shard = work->shard;
+    work->step = step;
+    work->timer = (struct io_timer){.fire = step_start, .ctx = work};
+    uint64_t now_ns = io_now_mono_ns(shard->io);
+    struct disk_scheduler *scheduler = &shard->dir->scheduler;
+    uint32_t backlog = work_backlog(work, now_ns);
+    work->is_paced = disk_scheduler_is_pacing(scheduler, backlog, now_ns);
+    uint64_t start_ns =
+        disk_scheduler_reserve(scheduler, step_cost_bytes(work, is_first), backlog, now_ns);
+    if (start_ns > now_ns) {
+        io_timer_start(shard->loop, &work->timer, start_ns);
+    } else {
+        step_start(&work->timer);
+    }
+}
+
+void shard_hurry_works(struct shard *shard)
+{
+    uint64_t now_ns = 0;
+    for (struct work *work = shard->works; work < shard->works + SHARD_JOBS_MAX; work++) {
+        if (!work->timer.is_started) {
+            continue;
+        }
+        if (now_ns == 0) {
+            now_ns = io_now_mono_ns(shard->io);
+        }
+        if (work_backlog(work, now_ns) == BACKLOG_FULL) {
+            io_timer_stop(shard->loop, &work->timer);
+            disk_scheduler_reset(&shard->dir->scheduler);
+            step_start(&work->timer);
+        }
     }
 }
 
 static void work_transfer_complete(struct io_transfer *transfer)
 {
     struct work *work = transfer->ctx; /* The step overwrites the transfer. */
-    work_continue(work, work_step(work, false));
+    step_schedule(work, work_step(work, false), false);
 }
 
 static void work_done(struct io_job *job)
 {
     struct work *work = job->ctx;
-    work_continue(work, work->step);
+    step_schedule(work, work->step, false);
 }
 
 void work_assign(struct work *work, enum work_kind kind, struct partition *partition)
@@ -133,7 +226,7 @@ void work_release(struct work *work)
     }
 }
 
-void work_start(struct work *work, struct io_loop *loop)
+void work_start(struct work *work, struct shard *shard)
 {
     ASSERT(work->state != WORK_STATE_RUNNING);
 
@@ -142,7 +235,8 @@ void work_start(struct work *work, struct io_loop *loop)
     work->transfer.error = 0;
     work->job.is_bulk = work->kind == WORK_COMPACT;
     work->job.is_removal = work->kind == WORK_REMOVE || work->kind == WORK_CLEAR;
-    io_job_start(loop, &work->job);
+    work->shard = shard;
+    step_schedule(work, SEGMENT_STEP_BLOCK, true);
 }
 
 void work_run_now(struct work *work)
@@ -151,10 +245,12 @@ void work_run_now(struct work *work)
 
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};
     work->transfer.error = 0;
-    work_run(&work->job);
-    while (work->step == SEGMENT_STEP_IO) {
-        io_transfer_run(&work->transfer);
+    work->is_paced = false;
+    do {
         work_run(&work->job);
-    }
+        if (work->step == SEGMENT_STEP_IO) {
+            io_transfer_run(&work->transfer);
+        }
+    } while (work->step != SEGMENT_STEP_DONE);
     work->state = WORK_STATE_FINISHED;
 }

@@ -10,6 +10,8 @@
  * its data writes and fsyncs. A slot has at most one operation in flight, so flushes take at most
  * SHARD_JOBS_MAX of the loop's slots, and leave the rest to the WAL.
  *
+ * Each step that uses the disk first waits for its turn (io/disk_scheduler.h).
+ *
  * Threads: the shard's thread; work_run runs on the thread pool.
  */
 #pragma once
@@ -75,9 +77,12 @@ struct progress_file_write {
 };
 
 struct work {
+    struct shard *shard;
     struct io_job job;
+    struct io_timer timer;       /* Fires when the disk scheduler allows the next step. */
     enum segment_step step;      /* The result of the last step on the thread pool. */
     struct io_transfer transfer; /* The operation that an append or a sync has asked for. */
+    bool is_paced;               /* The next step should be small. */
     enum work_state state;
     enum work_kind kind;
     struct partition *partition;
@@ -112,8 +117,11 @@ void work_assign(struct work *work, enum work_kind kind, struct partition *parti
 /** Mark the finished @work as unused. */
 void work_release(struct work *work);
 
-/** Start the planned @work as a job on @loop. */
-void work_start(struct work *work, struct io_loop *loop);
+/** Start the planned @work as a job of @shard. */
+void work_start(struct work *work, struct shard *shard);
+
+/** Start the waiting steps whose backlog has become full. */
+void shard_hurry_works(struct shard *shard);
 
 /** Run the planned @work on the calling thread, for recovery and shutdown. Blocks. */
 void work_run_now(struct work *work);

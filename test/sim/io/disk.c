@@ -574,6 +574,11 @@ void disk_close(struct sim_disk *disk, uint32_t number)
     disk->live[number].opens--;
 }
 
+bool disk_is_open_once(const struct sim_disk *disk, uint32_t number)
+{
+    return disk->live[number].opens == 1;
+}
+
 bool disk_lock(struct sim_disk *disk, uint32_t number)
 {
     bool was_free = !disk->live[number].is_locked;

@@ -129,6 +129,9 @@ const char *disk_name(const struct sim_disk *disk,
 void disk_open(struct sim_disk *disk, uint32_t number);
 void disk_close(struct sim_disk *disk, uint32_t number);
 
+/** Return whether the file is open exactly once. */
+bool disk_is_open_once(const struct sim_disk *disk, uint32_t number);
+
 /** Acquire or release the lock on file @number. disk_lock() returns false if it is held. */
 bool disk_lock(struct sim_disk *disk, uint32_t number);
 void disk_unlock(struct sim_disk *disk, uint32_t number);

@@ -370,6 +370,16 @@ int sim_file_bytes(struct io *io, struct io_file *file, int64_t *ret_bytes)
     return 0;
 }
 
+bool sim_file_is_last_reference(struct io *io, struct io_file *file)
+{
+    uint32_t number = sim_file_of(file)->number;
+    const struct mapping *mapping = sim_of(io)->mappings;
+    while (mapping && mapping->number != number) {
+        mapping = mapping->next;
+    }
+    return !mapping && disk_is_open_once(sim_of(io)->disk, number);
+}
+
 /* -- Mappings -- */
 
 int sim_file_map(struct io *io, struct io_file *base, size_t count, const uint8_t **ret_data)

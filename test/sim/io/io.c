@@ -286,6 +286,7 @@ static const struct io_ops sim_ops = {
     .bytes = sim_file_bytes,
     .map = sim_file_map,
     .unmap = sim_file_unmap,
+    .is_last_reference = sim_file_is_last_reference,
     .map_is_resident = sim_file_map_is_resident,
     .drop_cached = sim_drop_cached,
     .rename = sim_file_rename,

@@ -510,3 +510,23 @@ TEST(io_reserve, keeps_the_elements_and_doubles)
     io_free(io, rows);
     io_destroy(io);
 }
+
+TEST(io_file, is_last_reference_only_without_readers_and_mappings)
+{
+    struct io *io = backend_create(&(struct backend_options){0});
+    const char *path = backend_path(backend_dir(io), "a");
+    struct io_file *reader = open_new(io, path);
+    struct io_file *file = NULL;
+    const uint8_t *mapped = NULL;
+    CHECK_INT(io_write_whole(io, reader, text("kept"), 0, false), 0);
+    CHECK_INT(io_open(io, path, IO_OPEN_WRITE, &file), 0);
+    CHECK_INT(io_remove(io, path), 0);
+    CHECK(!io_is_last_reference(io, file));
+    CHECK_INT(io_map(io, reader, 4, &mapped), 0);
+    io_close(io, reader);
+    CHECK(!io_is_last_reference(io, file));
+    io_unmap(io, mapped, 4);
+    CHECK(io_is_last_reference(io, file));
+    io_close(io, file);
+    io_destroy(io);
+}

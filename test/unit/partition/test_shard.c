@@ -128,64 +128,6 @@ TEST(partition_flush, writes_within_the_buffer_time)
     shard_case_destroy(&life);
 }
 
-enum { BURST_BYTES = 900 << 10 };
-
-/* Return how long the flush of a burst is postponed in a cache of @cache_bytes, while small appends
- * continue for @going_ns. @offset_awaited is the catch-up target. */
-static uint64_t burst_wait_ns(uint64_t cache_bytes, uint64_t going_ns, int64_t offset_awaited)
-{
-    struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life;
-    shard_case_init(&life, disk, 5);
-    life.mask = 1U;
-    life.cache_bytes_max = cache_bytes;
-    life.wal_files_max = 128;
-    life.buffer_time_ns = UINT64_C(10000000000);
-    CHECK_INT(shard_case_open(&life), PYR_OK);
-    struct partition *log = life.logs[0];
-    while (log->cached.bytes_unwritten < BURST_BYTES) {
-        CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
-        shard_case_run(&life, 2);
-    }
-    int64_t written = log->offset_written;
-    log->offset_awaited = offset_awaited;
-    log->flush.is_large = true; /* Pretend that the flush threshold was just reached. */
-    log->flush.since_ns = io_now_mono_ns(life.io);
-
-    uint64_t begin_ns = io_now_mono_ns(life.io);
-    while (log->offset_written == written && !log->works[WORK_APPEND]) {
-        if (io_now_mono_ns(life.io) - begin_ns < going_ns) {
-            CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
-            sim_advance(life.sim, FLUSH_QUIET_NS / 3);
-        }
-        shard_case_tick(&life);
-    }
-    uint64_t waited_ns = io_now_mono_ns(life.io) - begin_ns;
-    shard_case_destroy(&life);
-    return waited_ns;
-}
-
-/* A size-triggered flush is postponed only until appends pause, slow to a trickle, or fill the
- * cache. */
-TEST(partition_flush, yields_during_a_burst)
-{
-    const uint64_t burst_ns = (uint64_t)BURST_BYTES / FLUSH_BURST_BYTES_PER_US * 1000;
-
-    uint64_t until_quiet_ns = burst_wait_ns(16 << 20, FLUSH_QUIET_NS, 0);
-    uint64_t until_slow_ns = burst_wait_ns(16 << 20, UINT64_MAX, 0);
-    uint64_t until_full_ns =
-        burst_wait_ns((uint64_t)(FLUSH_YIELD_SHARE - 1) * BURST_BYTES, UINT64_MAX, 0);
-
-    CHECK(until_quiet_ns > FLUSH_QUIET_NS && until_quiet_ns < burst_ns);
-    CHECK(until_slow_ns >= burst_ns && until_slow_ns < burst_ns + FLUSH_QUIET_NS);
-    CHECK(until_full_ns < FLUSH_QUIET_NS);
-}
-
-TEST(partition_flush, does_not_yield_during_catch_up)
-{
-    CHECK(burst_wait_ns(16 << 20, UINT64_MAX, INT64_MAX) < FLUSH_QUIET_NS);
-}
-
 /* The kernel may report a sync's writeback error to a concurrent write, so the sync counts only
  * after that write has finished. */
 TEST(partition_flush, defers_a_sync_result_during_a_write)
@@ -282,10 +224,12 @@ TEST(partition_flush, limits_writes_on_a_full_disk)
     CHECK_INT(shard_case_open(&life), PYR_OK);
     struct partition *log = life.logs[0];
     segment_log_configure(log->segments, 16 << 20, 0, false);
+    log->works[WORK_APPEND] = true; /* Keeps the shard from flushing. */
     while (log->cached.bytes_unwritten < 2 * FLUSH_BYTES_TARGET) {
         CHECK_INT(shard_case_append(&life, 0, 10), PYR_OK);
         shard_case_tick(&life);
     }
+    log->works[WORK_APPEND] = false;
     size_t unwritten = log->cached.bytes_unwritten;
     struct work *work = shard_work_free(life.shard);
     life.shard->is_disk_full = true;

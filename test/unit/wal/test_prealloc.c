@@ -20,7 +20,10 @@ static int64_t wait_for_prealloc(struct wal_case *c)
 /* Start a WAL with its reserved files complete and its spare partly filled. */
 static void begin(struct wal_case *c)
 {
+    static struct disk_scheduler busy_disk = {.idle_ns = IO_TIME_NEVER};
+    disk_scheduler_reset(&busy_disk);
     wal_case_init(c);
+    c->options.scheduler = &busy_disk;
     c->options.file_bytes = FILE_BYTES;
     c->options.file_bytes_initial = FILE_BYTES;
     wal_case_start(c);

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Spreads a disk's background I/O over time, so that a durable write waits behind at most one small
+ * step of it.
+ *
+ * Background work runs in steps. Before each step, it reserves the next free time slot, whose length
+ * is proportional to the step's cost, and waits for that slot with its own timer. All shards share
+ * one sequence of slots:
+ *
+ *      | flush | zero-fill | flush | fsync | compaction |      free
+ *      now                                              free_ns
+ *
+ * Each reservation states the backlog of its work, from 0 to BACKLOG_FULL. A larger backlog shortens
+ * both the slot and the wait for it, so the rate settles where the work keeps up, whatever the speed
+ * of the device. Nothing waits while no records are being appended.
+ *
+ * Invariants:
+ *   SCH-1  A step waits at most DISK_WAIT_NS_MAX, and not at all if its backlog is full.
+ *
+ * Threads: any thread. The scheduler only computes times. A zeroed struct is ready for use.
+ */
+#pragma once
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The rate of background I/O without a backlog. At half of the full backlog, it is four times as
+ * high. */
+#define DISK_BYTES_PER_S_MIN UINT64_C(32000000)
+#define DISK_WAIT_NS_MAX     UINT64_C(200000000)
+#define DISK_IDLE_NS         UINT64_C(50000000) /* The disk is idle this long after an append. */
+#define BACKLOG_FULL         1000U
+
+struct disk_scheduler {
+    _Atomic uint64_t free_ns; /* The end of the last reserved slot. */
+    _Atomic uint64_t idle_ns; /* When the disk counts as idle, unless another append arrives. */
+};
+
+/** Return the backlog of work that has accumulated @amount, and must not accumulate over @limit. */
+uint32_t backlog_of(uint64_t amount, uint64_t limit);
+
+/** Record that records were appended at @now_ns. */
+void disk_scheduler_on_append(struct disk_scheduler *scheduler, uint64_t now_ns);
+
+/** Return whether work with @backlog has to wait for slots at @now_ns. @scheduler may be NULL. */
+bool disk_scheduler_is_pacing(const struct disk_scheduler *scheduler,
+                              uint32_t backlog,
+                              uint64_t now_ns);
+
+/** Reserve a slot for a step that occupies the disk as long as a write of @cost_bytes. Return when
+ * the step may start. With a NULL @scheduler, that is @now_ns. */
+uint64_t disk_scheduler_reserve(struct disk_scheduler *scheduler,
+                                uint64_t cost_bytes,
+                                uint32_t backlog,
+                                uint64_t now_ns);
+
+/** Free the reserved slots, because their steps have started early. */
+void disk_scheduler_reset(struct disk_scheduler *scheduler);
