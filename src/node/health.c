@@ -140,7 +140,9 @@ void health_on_op(struct broker_shard *broker, const struct op *op)
 
     switch ((int)status_error(op->status)) {
     case PYR_OK:
-        record_success(broker, log_of(op), op_rules_of(op)->name);
+        if (!op_is_watch(op)) {
+            record_success(broker, log_of(op), op_rules_of(op)->name);
+        }
         return;
     case PYR_ERR_TIMEOUT:
         is_stall = broker->now_ns >= op->since_ns + PATIENCE_NS;

@@ -166,3 +166,9 @@ struct find_offset_op {
      * epoch query returns -1 if the requested epoch is newer than the current one. */
     struct record_offset offset;
 };
+
+/** Return whether @op watches a partition for a fetch session. No request waits for its end. */
+static inline bool op_is_watch(const struct op *op)
+{
+    return op->kind == OP_FETCH && ((const struct fetch_op *)op)->is_watch;
+}

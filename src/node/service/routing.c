@@ -77,7 +77,9 @@ static void op_begin(struct broker_shard *broker, struct op *op)
     op->since_ns = broker->now_ns;
     op->deadline_ns = UINT64_MAX;
     broker->service.running_count++;
-    list_push_back(&broker->service.running, &op->running_link);
+    if (!op_is_watch(op)) {
+        list_push_back(&broker->service.running, &op->running_link);
+    }
 }
 
 /* Note that @op, or the request to cancel it, has returned to the shard that serves the client's
@@ -94,7 +96,9 @@ static void op_come_back(struct broker_shard *broker, struct op *op)
 void routing_return(struct broker_shard *broker, struct op *op)
 {
     broker->service.running_count--;
-    list_remove(&op->running_link);
+    if (!op_is_watch(op)) {
+        list_remove(&op->running_link);
+    }
     if (op->origin == broker) {
         op_come_back(broker, op);
     } else {
