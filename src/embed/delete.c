@@ -17,6 +17,7 @@ static enum pyr_err delete_before_locked(struct pyr_log *log,
     log_flush_for_readers(log);
     TRY(partition_delete_before(log->partition, offset, reterr));
     while (log->partition->checkpoint.durable.start < offset) {
+        shard_hurry(log->partition->shard);
         shard_step(log->partition->shard);
         struct waiter waiter = {.kind = WAITER_PROGRESS, .log = log};
         enum pyr_err waited =

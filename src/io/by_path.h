@@ -48,6 +48,6 @@ MUST_CHECK enum pyr_err io_dir_sync_parent(struct io *io,
                                            const char *path,
                                            struct pyr_error *reterr);
 
-/** Return whether no path, descriptor or mapping in any process refers to the removed @file, so that
- * it can be truncated safely. Return false if the file system cannot tell. */
+/** Return whether no path, descriptor or mapping in any process refers to the removed @file, so
+ * that it can be truncated safely. Return false if the file system cannot tell. */
 bool io_is_last_reference(struct io *io, struct io_file *file);

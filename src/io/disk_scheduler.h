@@ -3,16 +3,16 @@
  * Spreads a disk's background I/O over time, so that a durable write waits behind at most one small
  * step of it.
  *
- * Background work runs in steps. Before each step, it reserves the next free time slot, whose length
- * is proportional to the step's cost, and waits for that slot with its own timer. All shards share
- * one sequence of slots:
+ * Background work runs in steps. Before each step, it reserves the next free time slot, whose
+ * length is proportional to the step's cost, and waits for that slot with its own timer. All shards
+ * share one sequence of slots:
  *
  *      | flush | zero-fill | flush | fsync | compaction |      free
  *      now                                              free_ns
  *
- * Each reservation states the backlog of its work, from 0 to BACKLOG_FULL. A larger backlog shortens
- * both the slot and the wait for it, so the rate settles where the work keeps up, whatever the speed
- * of the device. Nothing waits while no records are being appended.
+ * Each reservation states the backlog of its work, from 0 to BACKLOG_FULL. A larger backlog
+ * shortens both the slot and the wait for it, so the rate settles where the work keeps up, whatever
+ * the speed of the device. Nothing waits while no records are being appended.
  *
  * Invariants:
  *   SCH-1  A step waits at most DISK_WAIT_NS_MAX, and not at all if its backlog is full.

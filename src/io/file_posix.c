@@ -198,7 +198,7 @@ static bool file_posix_is_last_reference(struct io *io, struct io_file *file)
     int fd = file_posix_fd(file);
 
     /* The kernel grants a write lease only if nothing else has the file open or mapped. An open
-     * through /proc would break the lease with a signal, so choose one that is ignored by default. */
+     * through /proc would break the lease with a signal, so choose one that does no harm. */
     return fstat(fd, &info) == 0 && info.st_nlink == 0 && fcntl(fd, F_SETSIG, SIGURG) == 0 &&
            fcntl(fd, F_SETLEASE, F_WRLCK) == 0 && fcntl(fd, F_SETLEASE, F_UNLCK) == 0;
 }

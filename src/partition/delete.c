@@ -178,6 +178,7 @@ static enum pyr_err delete_quiesce(struct partition *partition, struct pyr_error
         shard_checkpoint_request(shard);
     }
     if (is_busy) {
+        shard_hurry(shard);
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' has I/O in progress; retry",
                        partition->name);
     }

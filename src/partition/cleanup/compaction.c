@@ -238,6 +238,7 @@ static void compaction_charge(struct partition *partition)
     uint64_t bytes = segment_compact_report(partition->compaction.job).work_bytes -
                      partition->compaction.charged_bytes;
     partition->compaction.charged_bytes += bytes;
+    partition->compaction.step_bytes = bytes;
     shard->counters.compaction_work_bytes += bytes;
     uint64_t rate = shard->options.compaction_bytes_per_s;
     if (rate > 0 && !MUTANT(compaction_unthrottled)) {

@@ -65,6 +65,7 @@ enum pyr_err partition_reset_check(struct partition *partition, struct pyr_error
         return err_set(reterr, PYR_ERR_BUSY, "log '%s': an append is under way", partition->name);
     }
     TRY(partition_require_dir(partition, reterr));
+    shard_hurry(partition->shard);
     return segment_log_reset_check(partition->segments, reterr);
 }
 

@@ -498,7 +498,7 @@ uint32_t flush_backlog(const struct shard *shard, uint64_t now_ns)
     }
     const struct partition *first = dirty_first(shard);
     uint64_t due_ns = first ? first->flush.since_ns + shard->options.buffer_time_ns : IO_TIME_NEVER;
-    /* A short buffer time leaves no room to spread the flush. */
+    /* With a short buffer time, a flush that is due must not wait. */
     uint64_t spread_ns = shard->options.buffer_time_ns < DISK_WAIT_NS_MAX ? 0 : FLUSH_SPREAD_NS;
     uint32_t by_age = now_ns < due_ns ? 0 : backlog_of(now_ns - due_ns, spread_ns);
     uint32_t by_bytes =

@@ -104,9 +104,11 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->kind == WORK_REMOVE) {
         return work->as.removal.shrinking ? PACED_STEP_BYTES / 2 : FSYNC_COST_BYTES;
     }
+    if (work->kind == WORK_COMPACT) { /* Only the size of the previous step is known. */
+        return MIN(work->partition->compaction.step_bytes, PACED_STEP_BYTES) / 2;
+    }
     static const uint64_t costs[WORK_KINDS] = {[WORK_APPEND] = FSYNC_COST_BYTES / 4,
                                                [WORK_PREPARE] = FSYNC_COST_BYTES / 4,
-                                               [WORK_COMPACT] = PACED_STEP_BYTES / 2,
                                                [WORK_SCRUB] = SCRUB_STEP_BYTES,
                                                [WORK_CLEAR] = FSYNC_COST_BYTES};
     return is_first ? costs[work->kind] : 0;
@@ -120,8 +122,9 @@ static uint32_t work_backlog(const struct work *work, uint64_t now_ns)
     const struct partition *log = work->partition;
     /* The leader already paces a follower that is catching up (throttle.h). */
     bool is_awaited = log && (!log->options.is_cached || log->is_deleting ||
-                              log->offset_end < log->offset_awaited);
-    if (is_awaited || shard->is_stopping || shard->is_disk_full || shard->is_space_low) {
+                              log->is_compaction_paused || log->offset_end < log->offset_awaited);
+    if (is_awaited || now_ns < shard->hurry_until_ns || shard->is_stopping || shard->is_disk_full ||
+        shard->is_space_low) {
         return BACKLOG_FULL;
     }
     uint32_t flush = flush_backlog(shard, now_ns);
@@ -176,6 +179,11 @@ static void step_schedule(struct work *work, enum segment_step step, bool is_fir
     } else {
         step_start(&work->timer);
     }
+}
+
+void shard_hurry(struct shard *shard)
+{
+    shard->hurry_until_ns = io_now_mono_ns(shard->io) + DISK_WAIT_NS_MAX;
 }
 
 void shard_hurry_works(struct shard *shard)

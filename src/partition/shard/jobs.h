@@ -120,6 +120,9 @@ void work_release(struct work *work);
 /** Start the planned @work as a job of @shard. */
 void work_start(struct work *work, struct shard *shard);
 
+/** Stop pacing the jobs of @shard for a moment, because a caller is polling for their end. */
+void shard_hurry(struct shard *shard);
+
 /** Start the waiting steps whose backlog has become full. */
 void shard_hurry_works(struct shard *shard);
 

@@ -153,6 +153,7 @@ struct partition_compaction {
     uint64_t due_ns;             /* When the log began to wait for a compaction, or 0. */
     uint64_t start_ns;           /* When the last compaction started. */
     uint64_t rest_ns;            /* A lack of space starts no compaction before this time. */
+    uint64_t step_bytes;         /* The bytes that the last step processed. */
     uint64_t charged_bytes;      /* The work of `job` that the rate limit has counted. */
     uint64_t records_dropped;
     int64_t tombstones_end; /* The offset after the last tombstone that compaction has kept. */
