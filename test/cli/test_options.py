@@ -182,7 +182,7 @@ class Compression(NodeCase):
             return self.cluster.nodes[1].status()["requests"]["produce"]
         harness.wait_for("the record count", lambda: counters()["records"] >= 4000)
         self.assertLess(counters()["bytes"], len(lines) // 2)
-        self.assertIn("none or lz4", self.refused("produce", "-z", "zstd", self.topic))
+        self.assertIn("none, lz4 or auto", self.refused("produce", "-z", "zstd", self.topic))
 
 
 class Completion(unittest.TestCase):
