@@ -100,7 +100,9 @@ class Soak(unittest.TestCase):
         """Wait for @run and check its exit @status. Return its text and its JSON report."""
         text = run.process.communicate(timeout=SECONDS_MAX)[0]
         self.assertEqual(run.process.returncode, status, text)
-        report = "" if status == 2 else (run.directory / "r.json").read_text()  # A refused run writes no report.
+        if status == 2:  # A refused run writes no report.
+            return text, {}
+        report = (run.directory / "r.json").read_text()
         self.assertIn(report.strip(), (run.directory / "r.html").read_text())
         return text, json.loads(report or "{}")
 

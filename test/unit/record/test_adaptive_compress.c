@@ -98,7 +98,7 @@ static enum batch_codec codec_after(struct adaptive *adaptive, unsigned alphabet
     uint32_t seed = 1;
     for (size_t at = 0; at < sizeof input; at++) {
         seed = seed * 1664525U + 1013904223U;
-        input[at] = at < period ? (uint8_t)((seed >> 24) % alphabet) : input[at - period];
+        input[at] = (uint8_t)(at < period ? (seed >> 24) % alphabet : input[at - period]);
     }
     enum batch_codec codec = BATCH_CODEC_NONE;
     for (int batch = 0; batch < 2 * ADAPTIVE_COMPARE_BATCHES; batch++) {
