@@ -226,17 +226,26 @@ void state_model_compare(struct world *world, struct world_replica *replica)
     for (uint32_t producer_index = 0; producer_index < WORLD_PRODUCERS_MAX; producer_index++) {
         count += log->state.producers[producer_index].epoch >= 0;
     }
-    bool is_alike = state->is_known && conditions->offset_end == log->committed_end &&
-                    conditions->last_data_offset == log->state.ends.last_data_offset &&
-                    conditions->token == log->state.ends.token &&
-                    conditions->start == log->state.start &&
-                    state->producers.clock.stamp_ms == log->state.clock_ms &&
-                    replica->partition->clock.newest_ms == log->state.clock_ms &&
-                    rows_alike(&state->producers, &log->state) == count;
-    if (!is_alike) {
-        world_violate(
-            world,
-            "node %d log %u: producer state, token, end offset or clock differs from the model",
-            replica->node + 1, replica->log);
+
+    const struct {
+        const char *name;
+        int64_t found, expected;
+    } values[] = {
+        {"the end offset", conditions->offset_end, log->committed_end},
+        {"the last data offset", conditions->last_data_offset, log->state.ends.last_data_offset},
+        {"the token", conditions->token, log->state.ends.token},
+        {"the start offset", conditions->start, log->state.start},
+        {"the producers' clock", state->producers.clock.stamp_ms, log->state.clock_ms},
+        {"the log's clock", replica->partition->clock.newest_ms, log->state.clock_ms},
+        {"the number of matching producers", rows_alike(&state->producers, &log->state), count},
+    };
+
+    for (size_t index = 0; index < COUNT_OF(values); index++) {
+        if (values[index].found != values[index].expected) {
+            world_violate(world, "node %d log %u: %s is %lld, but %lld in the model",
+                          replica->node + 1, replica->log, values[index].name,
+                          (long long)values[index].found, (long long)values[index].expected);
+            return;
+        }
     }
 }

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "partition/state/state.h"
 #include "sim/replica/check_kv.h"
 
 enum { SETTLE_TIMEOUTS = 400, SETTLE_POLL_EVENTS = 16, MORE_WANTED = 1, AROUND_TENTHS = 20 };
@@ -71,7 +72,8 @@ static bool is_in(const struct world *world, int32_t number)
     return (world->core >> number & 1) != 0;
 }
 
-/* Return whether every core node has committed the whole log, including a batch from this phase. */
+/* Return whether every core node has committed the whole log, including a batch from this phase,
+ * and has finished loading its producer state. */
 static bool is_converged(struct world *world, uint32_t index)
 {
     const struct world_log *log = &world->logs[index];
@@ -87,7 +89,8 @@ static bool is_converged(struct world *world, uint32_t index)
         }
         if (node->state != NODE_UP || replica->proposal_count > 0 ||
             replica->partition->offset_committed != log->committed_end ||
-            replica->partition->offset_end != log->committed_end) {
+            replica->partition->offset_end != log->committed_end ||
+            !replica_partition_state(replica->replica)->is_known) {
             return false;
         }
     }

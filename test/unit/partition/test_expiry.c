@@ -10,11 +10,9 @@
 
 #define DAY_MS INT64_C(86400000)
 
-static struct shard_fixture open_store(struct sim_disk *disk)
+static void open_store(struct shard_fixture *life, struct sim_disk *disk)
 {
-    struct shard_fixture life;
-    assert_int_equal(shard_case_begin(&life, disk, 5), PYR_OK);
-    return life;
+    assert_int_equal(shard_case_begin(life, disk, 5), PYR_OK);
 }
 
 /* Append @rounds batches to log 0 and wait until they are flushed. */
@@ -37,7 +35,8 @@ static void run_for(struct shard_fixture *life, int seconds)
 TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     fill(&life, 40);
     size_t segments = segment_log_segments(log->segments);
@@ -54,7 +53,8 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
     CHECK(segment_log_segments(log->segments) < segments);
     CHECK(shard_case_check(&life, 0, false));
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_NONE, 1);
-    struct shard_fixture after = open_store(image);
+    struct shard_fixture after;
+    open_store(&after, image);
     CHECK_INT(after.logs[0]->offset_start, 300);
     CHECK(shard_case_check(&after, 0, false));
     shard_case_end(&after);
@@ -66,7 +66,8 @@ TEST(partition_delete_before, removes_whole_segments_after_the_start_is_durable)
 TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     fill(&life, 1);
 
     CHECK_INT(partition_delete_before(life.logs[0], 11, NULL), PYR_ERR_OUT_OF_RANGE);
@@ -78,7 +79,8 @@ TEST(partition_delete_before, refuses_an_offset_past_the_committed_end)
 TEST(retention, by_bytes_removes_the_oldest)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     fill(&life, 40);
     uint64_t bytes = segment_log_bytes(log->segments);
@@ -98,7 +100,8 @@ TEST(retention, by_bytes_removes_the_oldest)
 TEST(retention, keeps_segment_age_across_a_restart)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     life.logs[0]->options.retention_ms = (uint64_t)DAY_MS;
     for (int round = 0; round < 3; round++) {
         CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
@@ -108,7 +111,7 @@ TEST(retention, keeps_segment_age_across_a_restart)
     CHECK_INT(clock_ms, life.logs[0]->clock.newest_ms);
     shard_case_end(&life);
 
-    life = open_store(disk);
+    open_store(&life, disk);
 
     CHECK_INT(segment_log_clock(life.logs[0]->segments), clock_ms);
     shard_case_destroy(&life);
@@ -119,7 +122,8 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
     const int64_t steps_ms[] = {3650 * DAY_MS, -3650 * DAY_MS};
     for (size_t index = 0; index < 2; index++) {
         struct sim_disk *disk = sim_disk_create();
-        struct shard_fixture life = open_store(disk);
+        struct shard_fixture life;
+        open_store(&life, disk);
         struct partition *log = life.logs[0];
         log->options.retention_ms = (uint64_t)DAY_MS;
         (void)partition_now_ms(log);
@@ -142,7 +146,8 @@ TEST(clock, that_jumps_by_years_deletes_nothing)
 TEST(clock, follows_small_steps_and_never_goes_back)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     int64_t first_ms = partition_now_ms(log);
 
@@ -162,7 +167,8 @@ TEST(clock, follows_small_steps_and_never_goes_back)
 TEST(clock, is_recorded_for_time_retention)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[2];
     log->options.retention_ms = (uint64_t)DAY_MS;
     struct bytes_mut space;
@@ -175,7 +181,7 @@ TEST(clock, is_recorded_for_time_retention)
     CHECK(stamp_ms > 0);
     run_for(&life, 1);
     shard_case_crash(&life);
-    life = open_store(disk);
+    open_store(&life, disk);
     CHECK_INT(life.logs[2]->clock.newest_ms, stamp_ms);
     shard_case_destroy(&life);
 }
@@ -184,7 +190,8 @@ TEST(clock, is_recorded_for_time_retention)
 TEST(retention, by_time_turned_on_later_deletes_nothing_at_once)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     fill(&life, 40);
     CHECK(segment_log_segments(log->segments) > 2);
@@ -204,7 +211,8 @@ static void check_after_power_failure(struct sim_disk *disk, uint64_t seed, int6
 {
     struct sim_disk *image = sim_disk_crash(disk, SIM_CRASH_RANDOM, seed);
     for (int64_t run = 0; run < 2; run++) {
-        struct shard_fixture after = open_store(image);
+        struct shard_fixture after;
+        open_store(&after, image);
         assert_int_equal(after.logs[0]->offset_end, end + run);
         assert_true(shard_case_check(&after, 0, false));
         assert_int_equal(shard_case_append(&after, 0, 1), PYR_OK);
@@ -217,7 +225,8 @@ static void check_after_power_failure(struct sim_disk *disk, uint64_t seed, int6
 TEST(retention, rolls_and_expires_an_idle_log_without_taking_an_offset)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     log->options.retention_ms = 4000;
     log->options.segment_age_ms = 2000;
@@ -241,7 +250,8 @@ TEST(retention, rolls_and_expires_an_idle_log_without_taking_an_offset)
 TEST(clock, is_recorded_for_rolling_by_age)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[2];
     log->options.segment_age_ms = (uint64_t)DAY_MS;
     struct bytes_mut space;
@@ -258,7 +268,8 @@ TEST(clock, is_recorded_for_rolling_by_age)
 TEST(clock, keeps_running_once_started)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[2];
     log->options.retention_ms = (uint64_t)DAY_MS;
     struct bytes_mut space;
@@ -278,7 +289,8 @@ TEST(clock, keeps_running_once_started)
 TEST(compaction, skips_logs_that_are_not_compacted)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     fill(&life, 40);
 
     run_for(&life, 3);

@@ -16,22 +16,21 @@
 #include "partition/shard/internal.h"
 #include "partition/shard/shard.h"
 
-static struct shard_fixture open_store(struct sim_disk *disk)
+static void open_store(struct shard_fixture *life, struct sim_disk *disk)
 {
-    struct shard_fixture life;
-    enum pyr_err err = shard_case_begin(&life, disk, 3);
+    enum pyr_err err = shard_case_begin(life, disk, 3);
     if (err != PYR_OK) {
-        (void)print_message("# %s\n", life.error.message);
+        (void)print_message("# %s\n", life->error.message);
     }
     assert_int_equal(err, PYR_OK);
-    return life;
 }
 
 /* PAR-2, PAR-4: data that is not durable is neither committed nor visible to readers. */
 TEST(partition_append, commits_only_durable_data)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     struct partition_view view;
 
@@ -54,7 +53,8 @@ TEST(partition_append, commits_only_durable_data)
 TEST(partition_append, commits_from_memory_under_the_policy_batch)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[1];
 
     enum pyr_err err = shard_case_append(&life, 1, 2);
@@ -74,7 +74,8 @@ TEST(partition_append, commits_from_memory_under_the_policy_batch)
 TEST(shard_count, works_while_writes_are_queued)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct wal_counters counters = {.bytes_written = 1};
 
     for (int tries = 0; tries < 100 && counters.bytes_entries <= counters.bytes_written; tries++) {
@@ -92,7 +93,8 @@ TEST(shard_count, works_while_writes_are_queued)
 TEST(partition_commit, never_moves_back)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     int64_t committed = 0;
 
     for (int round = 0; round < 100; round++) {
@@ -110,7 +112,8 @@ TEST(partition_commit, never_moves_back)
 TEST(partition_flush, writes_within_the_buffer_time)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     CHECK_INT(shard_case_append(&life, 0, 9), PYR_OK);
     CHECK_INT(log->offset_written, 0);
@@ -133,7 +136,8 @@ TEST(partition_flush, writes_within_the_buffer_time)
 TEST(partition_flush, defers_a_sync_result_during_a_write)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     struct work *sync = &life.shard->works[0];
     struct work *append = &life.shard->works[1];
@@ -253,7 +257,8 @@ TEST(partition_flush, limits_writes_on_a_full_disk)
 TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     struct bytes_mut space;
     struct pyr_error error;
@@ -275,7 +280,8 @@ TEST(partition_reserve, refuses_while_the_cache_is_full_of_unwritten_bytes)
 TEST(shard_checkpoint, recycles_wal_files)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
 
     for (int round = 0; round < 300; round++) {
         CHECK_INT(shard_case_append(&life, (size_t)round % SHARD_CASE_LOGS, 8), PYR_OK);
@@ -296,14 +302,15 @@ TEST(shard_checkpoint, recycles_wal_files)
 TEST(shard_open, after_a_clean_stop_replays_nothing)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     for (int round = 0; round < 50; round++) {
         CHECK_INT(shard_case_append(&life, 0, 3), PYR_OK);
     }
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
 
-    life = open_store(disk);
+    open_store(&life, disk);
 
     CHECK(life.report.was_clean);
     CHECK_INT(life.report.partitions, SHARD_CASE_LOGS);
@@ -317,13 +324,14 @@ TEST(shard_open, after_a_clean_stop_replays_nothing)
 TEST(shard_partition_open, raises_the_epoch)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     int32_t first = life.logs[0]->epoch;
     CHECK_INT(shard_case_append(&life, 0, 1), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
 
-    life = open_store(disk);
+    open_store(&life, disk);
 
     CHECK(life.logs[0]->epoch > first);
     CHECK_INT(life.logs[0]->epoch % EPOCH_NODES, EPOCH_NODE_EMBEDDED);
@@ -333,7 +341,8 @@ TEST(shard_partition_open, raises_the_epoch)
 TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     const struct partition_options options = {.is_cached = true, .segment_bytes = 65536};
     struct partition *log = NULL;
     static const char *const bad[] = {"",       "x",     "-1",   "a-",   "a-b",
@@ -353,7 +362,8 @@ TEST(shard_partition_open, refuses_bad_names_and_a_second_holder)
 TEST(shard_health, stays_failed_but_readable_after_a_write_error)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     CHECK_INT(shard_case_append(&life, 0, 4), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     sim_fault_add(life.sim, &(struct sim_fault){.kind = SIM_WRITE, .name = ".wal", .error = EIO});
@@ -367,7 +377,7 @@ TEST(shard_health, stays_failed_but_readable_after_a_write_error)
     CHECK(shard_case_check(&life, 0, false));
     CHECK_INT(shard_case_append(&life, 0, 1), PYR_ERR_FAILED);
     shard_case_end(&life);
-    life = open_store(disk);
+    open_store(&life, disk);
     CHECK(life.logs[0]->offset_end >= 4);
     CHECK(shard_case_check(&life, 0, false));
     shard_case_destroy(&life);
@@ -378,7 +388,7 @@ static enum pyr_err reopen_with_shifted_numbers(int step,
                                                 struct shard_fixture *life,
                                                 struct sim_disk *disk)
 {
-    *life = open_store(disk);
+    open_store(life, disk);
     for (int round = 0; round < 2; round++) {
         CHECK_INT(shard_case_append(life, 0, 2), PYR_OK);
         CHECK_INT(shard_case_settle(life), PYR_OK);
@@ -411,7 +421,8 @@ TEST(shard_open, refuses_a_log_whose_entry_is_missing_or_comes_twice)
 TEST(shard_open, accepts_a_gap_that_the_checkpoint_covers)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     struct partition *log = life.logs[0];
     CHECK_INT(shard_case_append(&life, 0, 2), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
@@ -429,7 +440,7 @@ TEST(shard_open, accepts_a_gap_that_the_checkpoint_covers)
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_crash(&life);
 
-    life = open_store(disk);
+    open_store(&life, disk);
 
     CHECK_INT(life.ends[0], 5);
     CHECK(life.logs[0]->entry_number >= 9);
@@ -442,7 +453,8 @@ TEST(shard_open, accepts_a_gap_that_the_checkpoint_covers)
 TEST(orphans, that_hold_batches_go_to_quarantine)
 {
     struct sim_disk *disk = sim_disk_create();
-    struct shard_fixture life = open_store(disk);
+    struct shard_fixture life;
+    open_store(&life, disk);
     CHECK_INT(shard_case_append(&life, 0, 4), PYR_OK);
     CHECK_INT(shard_case_settle(&life), PYR_OK);
     shard_case_end(&life);
@@ -457,7 +469,7 @@ TEST(orphans, that_hold_batches_go_to_quarantine)
     io_close(sim_io(sim), file);
     sim_destroy(sim);
 
-    life = open_store(disk);
+    open_store(&life, disk);
 
     CHECK_INT(life.report.quarantined, 1);
     struct io_stat stat;
