@@ -179,6 +179,7 @@ def check_clang_tidy(tap, nodes=TIDY_NODES):
         if ROOT in path.parents and (ROOT / "build") not in path.parents:
             # Omit the compiler, the files, and the directory for each target's generated files unless it has any.
             flags = shlex.split(re.search(r" (-.*?) -MD ", row["command"])[1])
+            flags = [flag for flag in flags if not flag.startswith("-mstringop-strategy")]  # Only gcc knows it.
             commands.setdefault(path, flags if any((RELEASE / flags[0][2:]).glob("*.h")) else flags[1:])
     settings = run([CLANG_TIDY, "--version"])[1] + (ROOT / ".clang-tidy").read_text()
     entries = {path: CACHE / tidy_key(path, f"{settings} {flags} {nodes}") for path, flags in sorted(commands.items())}
@@ -250,6 +251,7 @@ def mutable_symbols(object_path):
 # The exceptions to R39: {file: its variables}.
 STATE_ALLOWED = {
     "src/io/turn.c": {"current_turn"},  # A blocking call must know which thread makes it.
+    "src/io/affinity.c": {"cores_before_pin"},  # Belongs to a thread, like its affinity.
     "src/server/map_guard.c": {"this_thread"},  # A signal handler takes no context.
     "src/profile/sampler.c": {"samplers"},  # The same, for SIGPROF.
     "src/transport/nng_stream.c": {"nng_once"},  # nng is initialized once per process.

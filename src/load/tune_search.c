@@ -144,14 +144,14 @@ static struct tune_comparison compare(struct tune_search *search,
     while (result.pair_count < pairs && result.verdict == TUNE_BETTER) {
         struct tune_pair pair = {.gain = 0};
         double scores[2] = {1, 1};
-        for (int turn = 0; turn < 2; turn++) {
+        for (int turn = 0; turn < 2 && scores[0] > 0 && scores[1] > 0; turn++) {
             int side = (result.pair_count + turn) % 2;
             scores[side] = search->measure(search, &sides[side]->loaded.config, sides[side]->text);
             pair.runs[side] = search->run_count++;
-            if (scores[side] <= 0) {
-                result.verdict = search->elapsed_ns < search->limit_ns ? TUNE_FAILED : TUNE_NO_TIME;
-                return result;
-            }
+        }
+        if (scores[0] <= 0 || scores[1] <= 0) {
+            result.verdict = search->elapsed_ns < search->limit_ns ? TUNE_FAILED : TUNE_NO_TIME;
+            return result;
         }
         pair.gain = scores[1] / scores[0];
         int at = result.pair_count++;

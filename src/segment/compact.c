@@ -224,6 +224,19 @@ static enum pyr_err copy_history(struct segment_compact *compact, const struct s
     return history.err;
 }
 
+static enum pyr_err open_input(struct segment_compact *compact, struct segment_view *view)
+{
+    TRY(segment_view_open(view, &compact->error));
+    enum pyr_err err = PYR_OK;
+    if (view->info.is_cleaned) {
+        err = copy_history(compact, view);
+    } else {
+        err = collect_history(compact, view);
+    }
+    compact->report.is_index_damaged = err == PYR_ERR_CORRUPT;
+    return err;
+}
+
 /* Open the input segments, collect their running hashes, and initialize the output's metadata. */
 static enum pyr_err open_group(struct segment_compact *compact)
 {
@@ -231,15 +244,7 @@ static enum pyr_err open_group(struct segment_compact *compact)
     compact->history_count = 0;
     for (uint32_t index = 0; index < group->count; index++) {
         struct segment_view *view = &group->views[index];
-        enum pyr_err err = segment_view_open(view, &compact->error);
-        if (err == PYR_OK) {
-            if (view->info.is_cleaned) {
-                err = copy_history(compact, view);
-            } else {
-                err = collect_history(compact, view);
-            }
-            compact->report.is_index_damaged = err == PYR_ERR_CORRUPT;
-        }
+        enum pyr_err err = open_input(compact, view);
         if (segment_error_is_damage(err)) {
             compact->report.offset_damaged = view->info.end.offset - 1;
         }

@@ -147,6 +147,12 @@ static bool check_types(struct sql_vtab *vtab, struct sql_plan *plan)
     return is_exact;
 }
 
+static bool may_equal_text(const struct sql_plan *plan)
+{
+    return plan->terms[SQL_EQ] &&
+           (!plan->values[SQL_EQ] || sqlite3_value_type(plan->values[SQL_EQ]) == SQLITE_TEXT);
+}
+
 static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *info)
 {
     struct sql_plan best = {.cost = INFINITY};
@@ -155,8 +161,7 @@ static struct sql_plan table_plan(struct sql_vtab *vtab, sqlite3_index_info *inf
         const struct pyr_kv_index *index = vtab->columns[column].index;
         struct sql_plan plan = {.column = column, .method = "index scan"};
         bool is_bounded = (column == KEY || index) && sql_plan_add_column(&plan, info, column);
-        if (column == KEY && plan.terms[SQL_EQ] &&
-            (!plan.values[SQL_EQ] || sqlite3_value_type(plan.values[SQL_EQ]) == SQLITE_TEXT)) {
+        if (column == KEY && may_equal_text(&plan)) {
             plan.method = "key lookup";
             plan.rows = 1;
             plan.cost = SQL_REQUEST_COST;

@@ -417,13 +417,14 @@ static bool add_field(struct sql_vtab *vtab, const char *field, bool is_provisio
 {
     struct sql_column *column = vtab->columns;
     for (; column < vtab->columns + vtab->column_count; column++) {
-        if (sqlite3_stricmp(column->name, field) == 0) {
-            if (column->is_provisional && !is_provisional) {
-                memcpy(column->name, field, strlen(field) + 1);
-                column->is_provisional = false;
-            }
-            return column->is_field && strcmp(column->name, field) == 0;
+        if (sqlite3_stricmp(column->name, field) != 0) {
+            continue;
         }
+        if (column->is_provisional && !is_provisional) {
+            memcpy(column->name, field, strlen(field) + 1);
+            column->is_provisional = false;
+        }
+        return column->is_field && strcmp(column->name, field) == 0;
     }
     if (vtab->column_count == SQL_COLUMNS_MAX || !field[0]) {
         return false;

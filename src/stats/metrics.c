@@ -322,7 +322,8 @@ static void visit(struct metric_walk *walk,
 static void each_info(struct metric_walk *walk)
 {
     const struct stats_node *node = &walk->report->node;
-    visit(walk, &(bool){true}, number(node->node).text, node->version, node->cluster);
+    bool is_present = true;
+    visit(walk, &is_present, number(node->node).text, node->version, node->cluster);
 }
 
 static void each_node(struct metric_walk *walk)

@@ -155,21 +155,23 @@ static bool has_column(const struct pyr_sql_result *result, const char *name)
 /* Give each repeated name a suffix, as in key:1. Returns false if memory runs out. */
 static bool rename_repeats(const struct pyr_sql_result *result, struct layout *layouts)
 {
-    for (size_t first = 0; first < result->column_count; first++) {
-        const char *name = result->columns[first].data;
+    for (size_t column = 1; column < result->column_count; column++) {
+        const char *name = result->columns[column].data;
         size_t bytes = strlen(name) + sizeof ":4294967295";
-        unsigned suffix = 0;
-        for (size_t column = first + 1; column < result->column_count; column++) {
-            if (layouts[column].json_name || strcmp(result->columns[column].data, name) != 0) {
-                continue;
-            }
-            char *unique = layouts[column].json_name = malloc(bytes);
-            if (!unique) {
-                return false;
-            }
-            do {
-                (void)snprintf(unique, bytes, "%s:%u", name, ++suffix);
-            } while (has_column(result, unique));
+        unsigned repeats = 0;
+        for (size_t earlier = 0; earlier < column; earlier++) {
+            repeats += strcmp(result->columns[earlier].data, name) == 0;
+        }
+        if (repeats == 0) {
+            continue;
+        }
+        char *unique = layouts[column].json_name = malloc(bytes);
+        if (!unique) {
+            return false;
+        }
+        for (unsigned suffix = 1; repeats > 0; suffix++) {
+            (void)snprintf(unique, bytes, "%s:%u", name, suffix);
+            repeats -= !has_column(result, unique);
         }
     }
     return true;

@@ -33,6 +33,9 @@ static enum pyr_err key_note(struct kv_map *keys,
                              const struct record_view *record,
                              struct pyr_error *reterr)
 {
+    if (record_is_null(record->key)) {
+        return PYR_OK;
+    }
     const uint64_t hash = checksum_hash64(0, record->key);
     const struct bytes key = {(const uint8_t *)&hash, sizeof hash};
     struct newest both[2] = {{0}, {0}};
@@ -62,9 +65,7 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         int64_t offset_end = 0;
         kv_replay_begin(&replay, keys->io, batch.data, 0);
         while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-            if (!record_is_null(record.key)) {
-                err = key_note(keys, side, &record, reterr);
-            }
+            err = key_note(keys, side, &record, reterr);
         }
         enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
         TRY(err);

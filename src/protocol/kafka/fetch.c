@@ -491,6 +491,27 @@ static void start_incremental_reads(struct kafka_call *call, const struct fetch_
     }
 }
 
+static void start_topic_reads(struct kafka_call *call,
+                              const struct kafka_fetch_request_topic *topic,
+                              struct kafka_fetch_response_topic *response,
+                              struct kafka_partition_set seen)
+{
+    struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
+    bool may_repeat = call->request.fetch.topics_count > 1 || topic->partitions_count > 1;
+    const struct view_topic *known = may_repeat ? find_topic(call, key) : NULL;
+    struct kafka_fetch_response_partition *rows =
+        KAFKA_RESERVE(call, response, partitions, topic->partitions_count);
+
+    response->topic = topic->topic;
+    response->topic_id = topic->topic_id;
+    for (uint32_t p = 0; p < topic->partitions_count; p++) {
+        const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
+        if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
+            start_read(call, key, wanted, &rows[response->partitions_count++]);
+        }
+    }
+}
+
 /* Start a read of every partition. As in Kafka, one that is named twice is answered once. */
 static void start_reads(struct kafka_call *call)
 {
@@ -504,19 +525,7 @@ static void start_reads(struct kafka_call *call)
     }
     struct kafka_partition_set seen = kafka_partition_set_create(call, count);
     for (uint32_t t = 0; t < request->topics_count; t++) {
-        const struct kafka_fetch_request_topic *topic = &request->topics[t];
-        struct bytes key = fetch_topic_key(call, topic->topic, &topic->topic_id);
-        const struct view_topic *known = count > 1 ? find_topic(call, key) : NULL;
-        struct kafka_fetch_response_partition *rows =
-            KAFKA_RESERVE(call, &topics[t], partitions, topic->partitions_count);
-        topics[t].topic = topic->topic;
-        topics[t].topic_id = topic->topic_id;
-        for (uint32_t p = 0; p < topic->partitions_count; p++) {
-            const struct kafka_fetch_request_partition *wanted = &topic->partitions[p];
-            if (kafka_partition_set_add(seen, view_partition(known, wanted->partition))) {
-                start_read(call, key, wanted, &rows[topics[t].partitions_count++]);
-            }
-        }
+        start_topic_reads(call, &request->topics[t], &topics[t], seen);
     }
 }
 

@@ -168,14 +168,15 @@ bool kafka_walk_next(struct kafka_walk *walk)
     walk->tagged = NULL;
     while (level->field_next < level->layout->field_count) {
         const struct kafka_field *field = &level->layout->fields[level->field_next++];
-        if (walk->version >= field->version_first && walk->version <= field->version_last) {
-            walk->field = field;
-            walk->value = level->row + field->at;
-            if (!field->is_tagged) {
-                return true;
-            }
-            walk->tagged = field;
+        if (walk->version < field->version_first || walk->version > field->version_last) {
+            continue;
         }
+        walk->field = field;
+        walk->value = level->row + field->at;
+        if (!field->is_tagged) {
+            return true;
+        }
+        walk->tagged = field;
     }
     walk->field = NULL;
     level->field_next = 0;

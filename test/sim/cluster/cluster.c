@@ -553,14 +553,15 @@ struct cluster_sim_costs cluster_sim_costs(const struct cluster_sim *cluster)
     struct cluster_sim_costs costs = cluster->costs;
     for (int32_t number = 0; number < cluster->options.nodes; number++) {
         const struct cluster_sim_node *node = &cluster->nodes[number];
-        if (node->is_up) {
-            costs.writes += sim_count(node->sim, SIM_WRITE);
-            costs.write_bytes += sim_write_bytes(node->sim);
-            costs.syncs += sim_count(node->sim, SIM_SYNC);
-            costs.allocations += io_testing_allocations(sim_io(node->sim));
-            for (enum sim_kind kind = 0; kind < SIM_KIND_END; kind++) {
-                costs.file_ops += sim_count(node->sim, kind);
-            }
+        if (!node->is_up) {
+            continue;
+        }
+        costs.writes += sim_count(node->sim, SIM_WRITE);
+        costs.write_bytes += sim_write_bytes(node->sim);
+        costs.syncs += sim_count(node->sim, SIM_SYNC);
+        costs.allocations += io_testing_allocations(sim_io(node->sim));
+        for (enum sim_kind kind = 0; kind < SIM_KIND_END; kind++) {
+            costs.file_ops += sim_count(node->sim, kind);
         }
     }
     return costs;

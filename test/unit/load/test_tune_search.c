@@ -68,7 +68,7 @@ static enum tune_verdict tune(struct machine *machine, const char *text, uint64_
     search->ctx = machine;
     search->measure = measure;
     search->tried = tried;
-    memcpy(search->original.text, text, strlen(text));
+    memcpy(search->original.text, text, strlen(text) + 1);
     enum tune_verdict verdict = tune_search_run(search);
     memcpy(machine->text, search->best.text, sizeof machine->text - 1);
     free(search);

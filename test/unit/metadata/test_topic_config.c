@@ -522,19 +522,20 @@ static void put_table(struct strbuf *page, enum topic_config_group group)
     for (enum topic_config key = 0; key < TOPIC_CONFIG_COUNT; key++) {
         const struct topic_config_info *info = topic_config_info(key);
         const char *standard = info->standard ? info->standard : "a majority";
-        if (info->group == group) {
-            strbuf_format(page, "| `%s` | ", info->name);
-            put_allowed(page, info);
-            strbuf_format(page, " | %s | %s",
-                          strcmp(standard, "9223372036854775807") == 0 ? "no limit" : standard,
-                          info->help);
-            if (info->required_words) {
-                put_note(page, " Depends on `", topic_config_info(info->required_key)->name);
-            }
-            put_note(page, " Option: `--", info->flag);
-            put_note(page, " Configured default: `", info->node_key);
-            strbuf_put(page, " |\n");
+        if (info->group != group) {
+            continue;
         }
+        strbuf_format(page, "| `%s` | ", info->name);
+        put_allowed(page, info);
+        strbuf_format(page, " | %s | %s",
+                      strcmp(standard, "9223372036854775807") == 0 ? "no limit" : standard,
+                      info->help);
+        if (info->required_words) {
+            put_note(page, " Depends on `", topic_config_info(info->required_key)->name);
+        }
+        put_note(page, " Option: `--", info->flag);
+        put_note(page, " Configured default: `", info->node_key);
+        strbuf_put(page, " |\n");
     }
 }
 
