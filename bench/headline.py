@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The rows of `bench/run --headline`, and the pages that it writes from their results.
 
-The plan for three runs, in minutes: the native rows 4, starting and warming up three pairs of clusters 11, K1 to K4 14, K6 7,
+The plan for three runs, in minutes: the native rows 8, starting and warming up three pairs of clusters 11, K1 to K4 14, K6 7,
 K9 12 and K10 4.
 """
 import json
@@ -13,7 +13,7 @@ from peers import kafka
 from rows import ROWS, THOUSANDS
 
 MARK = "<!-- headline -->"
-RUNS, BULK_SECONDS = 3, 20
+RUNS, BULK_SECONDS, TAIL_SECONDS = 3, 20, 30
 # The README's first table: the title of each line, the field that it shows, and its case in each column.
 NATIVE = [
     ("One producer, p50 latency, us", "p50", "always, 1 appender, 100 B", "one node, 1 producer, p50", "three nodes, W = 2, 1 producer, p50"),
@@ -33,7 +33,9 @@ def entries(is_existing=False):
     if is_existing:
         return [entry for entry in ROWS if entry["row"] in COMPARED]
     native = {case for _, _, *cases in NATIVE for case in cases}
-    return [entry for entry in ROWS if entry["case"] in native or entry["row"] in COMPARED and re.match(COMPARED[entry["row"]], entry["case"])]
+    chosen = [entry for entry in ROWS if entry["case"] in native or entry["row"] in COMPARED and re.match(COMPARED[entry["row"]], entry["case"])]
+    # P16 goes first, because a virtual disk stalls for a while after the other rows have freed their memory and files.
+    return [entry | {"seconds": TAIL_SECONDS} for entry in ROWS if entry["row"] == "P16"] + chosen
 
 
 def is_lost(line):

@@ -66,13 +66,13 @@ def build(names):
 
 def run(name, case, options, environment=None, seconds=None, wrapper=()):
     """Run @case of the program @name, under the command @wrapper. Return its results, which each have a case, value and unit."""
-    seconds = seconds or options.seconds or SECONDS
+    seconds = seconds or options.seconds or (tail.SECONDS if name == TAIL else SECONDS)
     if name == LOAD:
         return run_load(case, options.dir, environment or {}, seconds, wrapper)
     if name == SQL:
         return list(sql.run(BUILD / "src" / "cli" / "pyralog", environment["PYRALOG_NODE"]))
     if name == TAIL:
-        return tail.run(options.dir, options.seconds or tail.SECONDS)
+        return tail.run(options.dir, seconds)
     if name == TCP:
         return run_tcp(seconds)
     words = [*wrapper, BUILD / "bench" / name, f"--case={case}", f"--dir={options.dir}", f"--seconds={seconds}"]
