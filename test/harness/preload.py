@@ -156,6 +156,40 @@ static int count(pthread_mutex_t *mutex, int error)
 WRAP(pthread_mutex_lock)
 WRAP(pthread_mutex_trylock)
 """
+# The file "calls" has two 64-bit numbers: the calls that send to a socket, and those that receive from one.
+SOCKET_CALLS = """#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/uio.h>
+#include <unistd.h>
+static _Atomic unsigned long *calls;
+__attribute__((constructor)) static void map_calls(void)
+{
+    int fd = open("calls", O_RDWR | O_CREAT | O_TRUNC, 0600);
+    calls = ftruncate(fd, 2 * sizeof *calls) ? NULL : mmap(NULL, 2 * sizeof *calls, PROT_WRITE, MAP_SHARED, fd, 0);
+}
+#define WRAP(index, name, parameters, ...) ssize_t name parameters \\
+{ \\
+    static ssize_t (*_Atomic real) parameters; \\
+    struct stat info; \\
+    real = real ? real : dlsym(RTLD_NEXT, #name); \\
+    if (calls && fstat(fd, &info) == 0 && S_ISSOCK(info.st_mode)) { \\
+        calls[index]++; \\
+    } \\
+    return real(fd, __VA_ARGS__); \\
+}
+WRAP(0, write, (int fd, const void *data, size_t bytes), data, bytes)
+WRAP(0, writev, (int fd, const struct iovec *parts, int count), parts, count)
+WRAP(0, send, (int fd, const void *data, size_t bytes, int flags), data, bytes, flags)
+WRAP(0, sendmsg, (int fd, const struct msghdr *message, int flags), message, flags)
+WRAP(1, read, (int fd, void *data, size_t bytes), data, bytes)
+WRAP(1, readv, (int fd, const struct iovec *parts, int count), parts, count)
+WRAP(1, recv, (int fd, void *data, size_t bytes, int flags), data, bytes, flags)
+WRAP(1, recvmsg, (int fd, struct msghdr *message, int flags), message, flags)
+"""
 
 
 def give(node, source):
