@@ -112,3 +112,24 @@ enum pyr_err io_dir_sync_parent(struct io *io, const char *path, struct pyr_erro
     }
     return io_dir_sync(io, parent, reterr);
 }
+
+struct io_file *io_open_to_shrink(struct io *io, const char *path, int64_t step_bytes)
+{
+    struct io_stat stat;
+    struct io_file *file = NULL;
+    if (step_bytes < INT64_MAX && io_stat(io, path, &stat) == 0 && stat.bytes > step_bytes) {
+        (void)!io_open(io, path, IO_OPEN_WRITE, &file);
+    }
+    return file;
+}
+
+void io_shrink(struct io *io, struct io_file **file, int64_t step_bytes)
+{
+    int64_t bytes = 0;
+    if (io_bytes(io, *file, &bytes) != 0 || bytes <= step_bytes ||
+        !io_is_last_reference(io, *file) ||
+        io_truncate(io, *file, (bytes - 1) / step_bytes * step_bytes) != 0) {
+        io_close(io, *file);
+        *file = NULL;
+    }
+}

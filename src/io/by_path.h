@@ -51,3 +51,12 @@ MUST_CHECK enum pyr_err io_dir_sync_parent(struct io *io,
 /** Return whether no path, descriptor or mapping in any process refers to the removed @file, so
  * that it can be truncated safely. Return false if the file system cannot tell. */
 bool io_is_last_reference(struct io *io, struct io_file *file);
+
+/** Open @path, which the caller is about to remove, for io_shrink(). Return NULL if the file has at
+ * most @step_bytes or cannot be opened; its removal then frees it at once. */
+struct io_file *io_open_to_shrink(struct io *io, const char *path, int64_t step_bytes);
+
+/** Free up to @step_bytes of the removed *@file, because discarding all blocks of a large file at
+ * once would stall the disk. Close the file and set *@file to NULL after the last step, after an
+ * error, or if anything else still refers to the file. */
+void io_shrink(struct io *io, struct io_file **file, int64_t step_bytes);

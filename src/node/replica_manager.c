@@ -63,6 +63,7 @@ static enum pyr_err clear_name_conflict(struct broker_shard *broker,
          * directory first: while that exists, crash recovery treats the log as deleted and would
          * ignore the new replica's data too. */
         shard_deleted_expire(broker->shard, &msg->log, UINT32_MAX);
+        shard_hurry(broker->shard);
         return err_set(reterr, PYR_ERR_BUSY, "log '%s' is being removed", msg->name);
     }
     return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;

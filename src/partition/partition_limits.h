@@ -71,7 +71,7 @@
 
 /* The backlogs at which background work runs at full speed (io/disk_scheduler.h): unflushed data in
  * 1/FLUSH_BACKLOG_SHARE of the cache, a flush that is overdue by FLUSH_SPREAD_NS, and a checkpoint,
- * a pass of segment removals or a compaction that has run for this long. */
+ * a pass of removals or a compaction that has run for this long. */
 #define FLUSH_BACKLOG_SHARE  3
 #define FLUSH_SPREAD_NS      UINT64_C(1000000000)
 #define CHECKPOINT_SPREAD_NS UINT64_C(3000000000)

@@ -7,6 +7,7 @@
  *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
  *   PHASE_OPEN       pins files, waits for readers   opens files, reads their stored hashes
  *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
+ *   PHASE_FREE       claims the next group           frees the removed files in steps
  */
 #include "segment/compact.h"
 
@@ -14,6 +15,7 @@
 
 #include "base/assert.h"
 #include "base/mutant.h"
+#include "io/by_path.h"
 #include "io/grow.h"
 #include "segment/compact_filter.h"
 #include "segment/digest_index.h"
@@ -26,6 +28,7 @@ enum phase {
     PHASE_BUILD_MAP,
     PHASE_OPEN,
     PHASE_WRITE,
+    PHASE_FREE,
     PHASE_DONE,
 };
 
@@ -65,6 +68,10 @@ struct segment_compact {
     uint64_t work_end;  /* The current step ends when rewrite.work_bytes reaches this. */
     int64_t group_next; /* Base offset of the next group of segments to merge. */
     struct group group;
+    int64_t step_bytes;
+    /* The removed .log files of the group whose blocks are not freed yet. */
+    struct io_file *shrinking[SEGMENT_COMPACT_INPUTS_MAX];
+    uint32_t shrinking_count;
     struct digest_entry *history;
     uint32_t history_count;
     size_t history_capacity;
@@ -326,6 +333,19 @@ static enum pyr_err seal_output(struct group *group,
     return segment_writer_sync(&group->writer, reterr);
 }
 
+/* Keep a .log file that is about to be removed open, so that PHASE_FREE can free it in steps. */
+static void keep_to_shrink(struct segment_compact *compact,
+                           int64_t offset_base,
+                           enum segment_suffix suffix)
+{
+    char path[PATH_BYTES_MAX];
+    segment_path(path, compact->dir, offset_base, SEGMENT_KIND_LOG, suffix);
+    struct io_file *file = io_open_to_shrink(compact->io, path, compact->step_bytes);
+    if (file) {
+        compact->shrinking[compact->shrinking_count++] = file;
+    }
+}
+
 /* Seal and sync the output and swap it in, or discard it if nothing changed. */
 static enum pyr_err finish_output(struct segment_compact *compact)
 {
@@ -340,12 +360,16 @@ static enum pyr_err finish_output(struct segment_compact *compact)
     group->is_unchanged = group->count == 1 && dropped_count(compact) == group->dropped_before;
     if (group->is_unchanged) {
         segment_writer_close(&group->writer);
+        keep_to_shrink(compact, offset_base, SEGMENT_SUFFIX_CLEANED);
         return segment_files_remove(compact->io, compact->dir, offset_base, SEGMENT_SUFFIX_CLEANED,
                                     &compact->error);
     }
     enum pyr_err err = seal_output(group, last, &compact->error);
     segment_writer_close(&group->writer);
     TRY(err);
+    for (uint32_t index = 0; index < group->count; index++) {
+        keep_to_shrink(compact, group->views[index].info.identity.offset_base, SEGMENT_SUFFIX_NONE);
+    }
     group->is_swapping = true;
     TRY(segment_swap(compact->io, compact->dir, offset_base, last->end.offset, &compact->error));
     group->is_swapping = false;
@@ -407,10 +431,15 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
         return;
     }
     compact->work_end = rewrite->work_bytes + bytes;
+    compact->step_bytes = (int64_t)bytes;
     if (compact->phase == PHASE_BUILD_MAP) {
         compact->err = build_map(compact);
     } else if (compact->phase == PHASE_OPEN) {
         compact->err = open_group(compact);
+    } else if (compact->phase == PHASE_FREE) {
+        struct io_file **file = &compact->shrinking[compact->shrinking_count - 1];
+        io_shrink(compact->io, file, compact->step_bytes);
+        compact->shrinking_count -= *file ? 0 : 1;
     } else {
         ASSERT(compact->phase == PHASE_WRITE);
         compact->err = write_group(compact);
@@ -604,13 +633,24 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
             return SEGMENT_COMPACT_RUN;
         }
         install_output(compact);
+        compact->phase = PHASE_FREE;
+        break;
+    case PHASE_FREE:
         break;
     case PHASE_DONE:
         return SEGMENT_COMPACT_DONE;
     }
+    if (compact->shrinking_count > 0) {
+        return SEGMENT_COMPACT_RUN;
+    }
     bool has_group = claim_group(compact);
     compact->phase = has_group ? PHASE_OPEN : PHASE_DONE;
     return has_group ? SEGMENT_COMPACT_RUN : SEGMENT_COMPACT_DONE;
+}
+
+bool segment_compact_is_freeing(const struct segment_compact *compact)
+{
+    return compact->phase == PHASE_FREE;
 }
 
 struct segment_dirty segment_compact_dirty(const struct segment_log *log,
@@ -698,6 +738,9 @@ void segment_compact_destroy(struct segment_compact *compact)
     ASSERT(log->is_compacting);
     drop_view(compact);
     release_group(compact);
+    while (compact->shrinking_count > 0) {
+        io_close(compact->io, compact->shrinking[--compact->shrinking_count]);
+    }
     segment_destroy(compact->io, compact->group.output);
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);

@@ -88,8 +88,11 @@ MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
 /** Apply the result of the last step and prepare the next one. */
 enum segment_compact_step segment_compact_next(struct segment_compact *compact);
 
-/** Run one compaction step, which reads and decompresses about @bytes bytes. Blocks; may run on any
- * thread. */
+/** Return whether the next step frees the disk space of replaced segments. */
+bool segment_compact_is_freeing(const struct segment_compact *compact);
+
+/** Run one compaction step, which reads and decompresses, or frees, about @bytes bytes. Blocks; may
+ * run on any thread. */
 void segment_compact_run(struct segment_compact *compact, uint64_t bytes);
 
 /** Return the statistics so far. */

@@ -160,34 +160,15 @@ static void remove_files(struct segment_removal *job, int64_t offset_base)
     }
 }
 
-/* Unlink the next segment. If nothing else uses its .log, keep that open so that it can shrink. */
+/* Unlink the next segment, and keep its .log open so that it can shrink. */
 static void unlink_next(struct segment_removal *job, int64_t step_bytes)
 {
     char path[PATH_BYTES_MAX];
-    struct io_stat stat;
-    struct io_file *file = NULL;
     int64_t base = job->bases[job->unlinked_count++];
 
     segment_path(path, job->dir, base, SEGMENT_KIND_LOG, SEGMENT_SUFFIX_DELETED);
-    if (step_bytes < INT64_MAX && io_stat(job->io, path, &stat) == 0 && stat.bytes > step_bytes) {
-        (void)!io_open(job->io, path, IO_OPEN_WRITE, &file);
-    }
+    job->shrinking = io_open_to_shrink(job->io, path, step_bytes);
     remove_files(job, base);
-    if (file && io_is_last_reference(job->io, file)) {
-        job->shrinking = file;
-    } else {
-        io_close(job->io, file);
-    }
-}
-
-static void shrink(struct segment_removal *job, int64_t step_bytes)
-{
-    int64_t bytes = 0;
-    if (io_bytes(job->io, job->shrinking, &bytes) != 0 || bytes <= step_bytes ||
-        io_truncate(job->io, job->shrinking, (bytes - 1) / step_bytes * step_bytes) != 0) {
-        io_close(job->io, job->shrinking);
-        job->shrinking = NULL;
-    }
 }
 
 bool segment_removal_step(struct segment_removal *job, int64_t step_bytes)
@@ -200,7 +181,7 @@ bool segment_removal_step(struct segment_removal *job, int64_t step_bytes)
         return job->err == PYR_OK;
     }
     if (job->shrinking) {
-        shrink(job, step_bytes);
+        io_shrink(job->io, &job->shrinking, step_bytes);
     } else if (job->unlinked_count < job->count) {
         unlink_next(job, step_bytes);
     }

@@ -12,6 +12,9 @@
  * The job makes the new length durable and records it in both copies of the file's header before
  * any write may use the new space. WAL positions do not depend on how far a file has grown.
  *
+ * The jobs are small and wait for the disk scheduler, until appends have used up half of the zeroed
+ * space or an entry might not fit in the rest.
+ *
  * On a disk with little free space, files stay short, and the WAL moves to the next one earlier.
  *
  * A job that fails for lack of space or memory is retried; any other error fails the WAL.
@@ -24,6 +27,8 @@
 /* Maximum bytes by which one job extends a WAL file. This limits how long the job competes with
  * appends for the device. */
 #define STEP_BYTES_MAX (8 * MIB)
+/* The same, while the disk scheduler paces the jobs. */
+#define STEP_BYTES_PACED (4 * WAL_GROWTH_UNIT_BYTES)
 
 void wal_limit_files(struct wal *wal, uint64_t bytes)
 {
@@ -57,8 +62,10 @@ uint64_t wal_growth_bytes_max(const struct wal *wal)
     return MIN(MAX(limit, needed), wal->identity.file_bytes);
 }
 
-/* Return the file to extend now and set the length that it needs, or return NULL. */
-static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
+/* Return the file to extend and set the length that it needs and the backlog, or return NULL. */
+static struct wal_file *choose_file(const struct wal *wal,
+                                    uint64_t *ret_bytes,
+                                    uint32_t *ret_backlog)
 {
     uint64_t most = wal_growth_bytes_max(wal);
     /* WAL positions start at one file's size, so the difference is the total written so far. */
@@ -72,8 +79,36 @@ static struct wal_file *choose_file(const struct wal *wal, uint64_t *ret_bytes)
         end -= file->bytes;
         file = wal_files_after(&wal->files, file->generation);
     }
+    if (!file || file->bytes >= MIN(end, most)) {
+        return NULL;
+    }
     *ret_bytes = MIN(end, most);
-    return file && file->bytes < *ret_bytes ? file : NULL;
+    *ret_backlog = backlog_of(end - file->bytes, MAX(ahead, needed) - MAX(ahead / 2, needed));
+    return file;
+}
+
+/* Return by how much to extend a file that lacks @missing_bytes, or 0 to wait for slot_timer. */
+static uint64_t schedule_step(struct wal *wal, uint64_t missing_bytes, uint32_t backlog)
+{
+    struct wal_growth *growth = &wal->growth;
+    struct disk_scheduler *scheduler = wal->options.scheduler;
+    uint64_t now_ns = io_now_mono_ns(wal->io);
+    uint64_t unit = wal->options.file_bytes_initial;
+    uint64_t bytes = (MIN(missing_bytes, STEP_BYTES_MAX) + unit - 1) / unit * unit;
+
+    io_timer_stop(wal->loop, &growth->slot_timer);
+    if (!growth->is_disk_full && disk_scheduler_is_pacing(scheduler, backlog, now_ns)) {
+        bytes = MIN(bytes, STEP_BYTES_PACED);
+        if (growth->slot_ns == 0) {
+            growth->slot_ns = disk_scheduler_reserve(scheduler, bytes, backlog, now_ns);
+        }
+        if (growth->slot_ns > now_ns) {
+            io_timer_start(wal->loop, &growth->slot_timer, growth->slot_ns);
+            return 0;
+        }
+    }
+    growth->slot_ns = 0;
+    return bytes;
 }
 
 static void step_run(struct io_job *job)
@@ -111,13 +146,16 @@ void wal_growth_start(struct wal *wal)
         return;
     }
     uint64_t bytes = 0;
-    struct wal_file *file = choose_file(wal, &bytes);
+    uint32_t backlog = 0;
+    struct wal_file *file = choose_file(wal, &bytes, &backlog);
     if (!file) {
         growth->is_disk_full = false;
         return;
     }
-    uint64_t unit = wal->options.file_bytes_initial;
-    uint64_t step = (MIN(bytes - file->bytes, STEP_BYTES_MAX) + unit - 1) / unit * unit;
+    uint64_t step = schedule_step(wal, bytes - file->bytes, backlog);
+    if (step == 0) {
+        return;
+    }
     growth->file = file;
     growth->step = (struct wal_prepare){
         .io = wal->io,

@@ -95,6 +95,8 @@ struct wal_growth {
     uint64_t limit_bytes;        /* See wal_limit_files(); 0 if files may reach their full size. */
     bool is_disk_full;           /* The last attempt to extend a file failed for lack of space. */
     struct io_timer retry_timer; /* Delays the next attempt to extend a WAL file after a failure. */
+    uint64_t slot_ns;            /* The reserved slot of the disk scheduler, or 0. */
+    struct io_timer slot_timer;
 };
 
 enum wal_checkpoint_state {
@@ -327,5 +329,5 @@ uint64_t wal_new_file_bytes(const struct wal *wal);
  * file job is running. */
 void wal_growth_start(struct wal *wal);
 
-/** Callback of growth.retry_timer. */
+/** Callback of growth.retry_timer and growth.slot_timer. */
 void wal_growth_retry(struct io_timer *timer);

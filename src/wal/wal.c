@@ -31,6 +31,7 @@ static void timers_stop(struct wal *wal)
     io_timer_stop(wal->loop, &wal->idle_timer);
     io_timer_stop(wal->loop, &wal->retry_timer);
     io_timer_stop(wal->loop, &wal->growth.retry_timer);
+    io_timer_stop(wal->loop, &wal->growth.slot_timer);
     wal->gather_timer_ns = IO_TIME_NEVER;
     wal->is_idle_timed = false;
 }
@@ -395,5 +396,6 @@ void wal_timers_init(struct wal *wal)
     wal->idle_timer = (struct io_timer){.fire = idle_fire, .ctx = wal};
     wal->retry_timer = (struct io_timer){.fire = wal_prealloc_on_timer, .ctx = wal};
     wal->growth.retry_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
+    wal->growth.slot_timer = (struct io_timer){.fire = wal_growth_retry, .ctx = wal};
     wal->gather_timer_ns = IO_TIME_NEVER;
 }

@@ -330,9 +330,8 @@ enum pyr_err deleted_find(struct shard *shard,
 
 /* -- Removal -- */
 
-/* Remove the regular files in @path. Keep partition.metadata, unless @path is a subdirectory of the
- * log (@is_inner). */
-static int remove_files(struct io *io, const char *path, bool is_inner)
+/* Remove the regular files in @path. */
+static int remove_files(struct io *io, const char *path)
 {
     struct io_entries entries;
     TRY_ERRNO(io_list(io, path, &entries));
@@ -340,8 +339,7 @@ static int remove_files(struct io *io, const char *path, bool is_inner)
     for (size_t index = 0; index < entries.count && error == 0; index++) {
         const struct io_entry *entry = &entries.rows[index];
         char file[PATH_BYTES_MAX];
-        bool is_kept = !is_inner && strcmp(entry->name, SEGMENT_METADATA_FILE_NAME) == 0;
-        if (is_kept || entry->kind != IO_KIND_FILE) {
+        if (entry->kind != IO_KIND_FILE) {
             continue;
         }
         error = segment_path_try_join(file, path, entry->name) ? io_remove(io, file) : ENAMETOOLONG;
@@ -362,31 +360,82 @@ static enum pyr_err remove_entry(struct io *io,
     return err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot remove '%s'", path);
 }
 
-/* Remove the directory @path of a deleted log, in an order that a crash can interrupt. */
-static enum pyr_err remove_log_dir(struct io *io,
-                                   const char *path,
-                                   const char *parent,
-                                   struct pyr_error *reterr)
+/* Make the log impossible to restore, remove its quarantine, and list its other files. */
+static enum pyr_err clear_begin(struct deleted_clear *clear, struct pyr_error *reterr)
 {
     char inner[PATH_BYTES_MAX];
 
-    TRY(remove_entry(io, path, DELETED_STATE_FILE_NAME, reterr));
-    TRY(io_dir_sync(io, path, reterr));
-    segment_path_join(inner, path, SEGMENT_QUARANTINE_NAME);
-    int error = remove_files(io, inner, true);
+    TRY(remove_entry(clear->io, clear->path, DELETED_STATE_FILE_NAME, reterr));
+    TRY(io_dir_sync(clear->io, clear->path, reterr));
+    segment_path_join(inner, clear->path, SEGMENT_QUARANTINE_NAME);
+    int error = remove_files(clear->io, inner);
     TRY(err_check_errno(reterr, error == ENOENT ? 0 : error, "cannot empty '%s'", inner));
-    TRY(remove_entry(io, path, SEGMENT_QUARANTINE_NAME, reterr));
-    TRY(err_check_errno(reterr, remove_files(io, path, false), "cannot remove '%s'", path));
-    TRY(io_dir_sync(io, path, reterr));
-    TRY(remove_entry(io, path, SEGMENT_METADATA_FILE_NAME, reterr));
-    TRY(err_check_errno(reterr, io_remove(io, path), "cannot remove '%s'", path));
-    return io_dir_sync(io, parent, reterr);
+    TRY(remove_entry(clear->io, clear->path, SEGMENT_QUARANTINE_NAME, reterr));
+    return io_dir_list(clear->io, clear->path, &clear->entries, reterr);
+}
+
+/* Free about @step_bytes of the listed files, except partition.metadata. Return 0 or an errno
+ * value. */
+static int clear_files(struct deleted_clear *clear, int64_t step_bytes)
+{
+    if (clear->shrinking) {
+        io_shrink(clear->io, &clear->shrinking, step_bytes);
+        return 0;
+    }
+    for (int64_t left = step_bytes;
+         left > 0 && !clear->shrinking && clear->entry_next < clear->entries.count;) {
+        const struct io_entry *entry = &clear->entries.rows[clear->entry_next++];
+        char path[PATH_BYTES_MAX];
+        struct io_stat stat;
+        if (entry->kind != IO_KIND_FILE || strcmp(entry->name, SEGMENT_METADATA_FILE_NAME) == 0) {
+            continue;
+        }
+        if (!segment_path_try_join(path, clear->path, entry->name)) {
+            return ENAMETOOLONG;
+        }
+        left -= io_stat(clear->io, path, &stat) == 0 ? stat.bytes : 0;
+        clear->shrinking = left < 0 ? io_open_to_shrink(clear->io, path, step_bytes) : NULL;
+        TRY_ERRNO(io_remove(clear->io, path));
+    }
+    return 0;
+}
+
+static bool clear_has_files(const struct deleted_clear *clear)
+{
+    return clear->shrinking || clear->entry_next < clear->entries.count;
+}
+
+/* Remove more of the directory of a deleted log, in an order that a crash can interrupt. */
+static enum pyr_err clear_step(struct deleted_clear *clear,
+                               int64_t step_bytes,
+                               struct pyr_error *reterr)
+{
+    const char *path = clear->path;
+
+    if (!clear->is_listed) {
+        TRY(clear_begin(clear, reterr));
+        clear->is_listed = true;
+    }
+    TRY(err_check_errno(reterr, clear_files(clear, step_bytes), "cannot remove '%s'", path));
+    if (clear_has_files(clear)) {
+        return PYR_OK;
+    }
+    TRY(io_dir_sync(clear->io, path, reterr));
+    TRY(remove_entry(clear->io, path, SEGMENT_METADATA_FILE_NAME, reterr));
+    TRY(err_check_errno(reterr, io_remove(clear->io, path), "cannot remove '%s'", path));
+    return io_dir_sync(clear->io, clear->parent, reterr);
 }
 
 static void trash_remove_run(struct work *work)
 {
     struct deleted_clear *clear = &work->as.clear;
-    clear->error.code = remove_log_dir(clear->io, clear->path, clear->parent, &clear->error);
+    clear->error.code = clear_step(clear, work->removal_bytes, &clear->error);
+    if (clear->error.code == PYR_OK && clear_has_files(clear)) {
+        work->step = SEGMENT_STEP_BLOCK;
+        return;
+    }
+    io_close(clear->io, clear->shrinking);
+    io_entries_free(clear->io, &clear->entries);
 }
 
 static void trash_remove_apply(struct shard *shard, struct work *work)
@@ -446,6 +495,9 @@ static void trash_remove_start(struct shard *shard, struct deleted *deleted, str
     work->as.clear =
         (struct deleted_clear){.io = shard->io, .parent = shard->dir->path, .deleted = deleted};
     dir_path(shard->dir, name, work->as.clear.path);
+    if (shard->deleted_pass_ns == 0) {
+        shard->deleted_pass_ns = io_now_mono_ns(shard->io);
+    }
     deleted->is_removing = true;
     work_start(work, shard);
 }
@@ -453,6 +505,7 @@ static void trash_remove_start(struct shard *shard, struct deleted *deleted, str
 void shard_deleted_step(struct shard *shard)
 {
     if (!shard->deleted || shard->is_stopping || shard->failure.code != PYR_OK) {
+        shard->deleted_pass_ns = 0;
         return;
     }
     uint64_t now_ns = io_now_mono_ns(shard->io);
@@ -472,6 +525,8 @@ void shard_deleted_step(struct shard *shard)
             shard_checkpoint_request(shard);
         }
         due_ns = now_ns + TRASH_POLL_NS;
+    } else {
+        shard->deleted_pass_ns = 0;
     }
     shard_wake_by(shard, &shard->deleted_timer, due_ns);
 }

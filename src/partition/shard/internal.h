@@ -186,6 +186,7 @@ struct shard {
 
     /* Owner: cleanup/trash.c. Deleted logs in their grace period. */
     struct deleted *deleted;
+    uint64_t deleted_pass_ns; /* When the removal of the logs that are due began, or 0. */
     uint32_t deleted_count;
     struct io_timer deleted_timer;
 

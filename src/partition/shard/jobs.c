@@ -48,11 +48,15 @@ static enum segment_step work_step(struct work *work, bool may_block)
     return step;
 }
 
+static uint64_t work_step_bytes(const struct work *work)
+{
+    return work->is_paced ? PACED_STEP_BYTES : HURRIED_STEP_BYTES;
+}
+
 /* Run a background job, or its next step, on the thread pool. It touches only its own work. */
 static void work_run(struct io_job *job)
 {
     struct work *work = job->ctx;
-    uint64_t step_bytes = work->is_paced ? PACED_STEP_BYTES : HURRIED_STEP_BYTES;
     work->step = SEGMENT_STEP_DONE;
     switch (work->kind) {
     case WORK_APPEND:
@@ -63,12 +67,12 @@ static void work_run(struct io_job *job)
         segment_prepare_run(&work->as.prepare);
         return;
     case WORK_REMOVE:
-        if (segment_removal_step(&work->as.removal, (int64_t)step_bytes)) {
+        if (segment_removal_step(&work->as.removal, work->removal_bytes)) {
             work->step = SEGMENT_STEP_BLOCK;
         }
         return;
     case WORK_COMPACT:
-        segment_compact_run(work->as.compact, step_bytes);
+        segment_compact_run(work->as.compact, work_step_bytes(work));
         return;
     case WORK_SCRUB:
         segment_scrub_run(work->as.scrub);
@@ -104,6 +108,10 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
     if (work->kind == WORK_REMOVE) {
         return work->as.removal.shrinking ? PACED_STEP_BYTES / 2 : FSYNC_COST_BYTES;
     }
+    if ((work->kind == WORK_CLEAR && !is_first) ||
+        (work->kind == WORK_COMPACT && segment_compact_is_freeing(work->as.compact))) {
+        return PACED_STEP_BYTES / 2;
+    }
     if (work->kind == WORK_COMPACT) { /* Only the size of the previous step is known. */
         return MIN(work->partition->compaction.step_bytes, PACED_STEP_BYTES) / 2;
     }
@@ -112,6 +120,12 @@ static uint64_t step_cost_bytes(const struct work *work, bool is_first)
                                                [WORK_SCRUB] = SCRUB_STEP_BYTES,
                                                [WORK_CLEAR] = FSYNC_COST_BYTES};
     return is_first ? costs[work->kind] : 0;
+}
+
+/* Return whether the latency of appends matters less than finishing the background work. */
+static bool is_urgent(const struct shard *shard)
+{
+    return shard->is_stopping || shard->is_disk_full || shard->is_space_low;
 }
 
 /* Return how far behind the background work of the shard is. A job holds a slot while it waits, so
@@ -123,8 +137,7 @@ static uint32_t work_backlog(const struct work *work, uint64_t now_ns)
     /* The leader already paces a follower that is catching up (throttle.h). */
     bool is_awaited = log && (!log->options.is_cached || log->is_deleting ||
                               log->is_compaction_paused || log->offset_end < log->offset_awaited);
-    if (is_awaited || now_ns < shard->hurry_until_ns || shard->is_stopping || shard->is_disk_full ||
-        shard->is_space_low) {
+    if (is_awaited || now_ns < shard->hurry_until_ns || is_urgent(shard)) {
         return BACKLOG_FULL;
     }
     uint32_t flush = flush_backlog(shard, now_ns);
@@ -134,6 +147,8 @@ static uint32_t work_backlog(const struct work *work, uint64_t now_ns)
         own = backlog_of(now_ns - log->compaction.start_ns, COMPACT_SPREAD_NS);
     } else if (work->kind == WORK_REMOVE) {
         own = backlog_of(now_ns - shard->retention.removal_start_ns, REMOVAL_SPREAD_NS);
+    } else if (work->kind == WORK_CLEAR) {
+        own = backlog_of(now_ns - shard->deleted_pass_ns, REMOVAL_SPREAD_NS);
     }
     if (shard->cleaner.running > 0 || shard->checkpoint.state != SHARD_CHECKPOINT_IDLE) {
         own =
@@ -152,6 +167,7 @@ static void step_start(struct io_timer *timer)
         work->transfer.ctx = work;
         io_transfer_start(work->shard->loop, &work->transfer);
     } else {
+        work->removal_bytes = is_urgent(work->shard) ? INT64_MAX : (int64_t)work_step_bytes(work);
         io_job_start(work->shard->loop, &work->job);
     }
 }
@@ -254,6 +270,7 @@ void work_run_now(struct work *work)
     work->job = (struct io_job){.run = work_run, .done = work_done, .ctx = work};
     work->transfer.error = 0;
     work->is_paced = false;
+    work->removal_bytes = INT64_MAX;
     do {
         work_run(&work->job);
         if (work->step == SEGMENT_STEP_IO) {

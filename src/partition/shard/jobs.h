@@ -64,6 +64,10 @@ struct deleted_clear {
     const char *parent; /* The data directory. */
     char path[PATH_BYTES_MAX];
     struct deleted *deleted;
+    bool is_listed;
+    struct io_entries entries; /* The contents of `path`. */
+    size_t entry_next;
+    struct io_file *shrinking; /* An unlinked file whose blocks are being freed, or NULL. */
     struct pyr_error error;
 };
 
@@ -83,6 +87,7 @@ struct work {
     enum segment_step step;      /* The result of the last step on the thread pool. */
     struct io_transfer transfer; /* The operation that an append or a sync has asked for. */
     bool is_paced;               /* The next step should be small. */
+    int64_t removal_bytes;       /* How much the next step of a removal may free. */
     enum work_state state;
     enum work_kind kind;
     struct partition *partition;
@@ -94,7 +99,7 @@ struct work {
     int tail_error; /* The errno from reading the segment's last partial block into `tail`, or 0. */
 
     /* `run` is for the jobs that jobs.c does not run itself. `apply`, which may be NULL, handles
-     * the result on the shard's thread. */
+     * the result on the shard's thread. `run` sets `step` if it needs another step. */
     void (*run)(struct work *work);
     void (*apply)(struct shard *shard, struct work *work);
 

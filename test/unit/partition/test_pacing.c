@@ -11,7 +11,7 @@
 
 #define MS ((uint64_t)NS_PER_MS)
 
-enum { BURST_BYTES = 2 << 20, BYTES_PER_MS = DISK_BYTES_PER_S_MIN / 1000 };
+enum { KEYED_LOG = 3, BURST_BYTES = 2 << 20, BYTES_PER_MS = DISK_BYTES_PER_S_MIN / 1000 };
 
 TEST(disk_scheduler, spaces_steps_by_cost_and_backlog)
 {
@@ -33,7 +33,7 @@ TEST(disk_scheduler, spaces_steps_by_cost_and_backlog)
 static struct partition *open_log(struct shard_fixture *fixture, uint64_t cache_bytes)
 {
     shard_case_init(fixture, sim_disk_create(), 5);
-    fixture->mask = 1U;
+    fixture->mask = 1U | 1U << KEYED_LOG;
     fixture->cache_bytes_max = cache_bytes;
     fixture->wal_files_max = 128;
     fixture->buffer_time_ns = 100000 * MS;
@@ -79,17 +79,25 @@ TEST(pacing, a_flush_speeds_up_with_its_backlog)
     CHECK(flush_ns(256 << 20, INT64_MAX) < 2 * MS); /* A follower that is catching up. */
 }
 
+/* Append to log @index until it has a sealed segment of about BURST_BYTES. */
+static void fill_segment(struct shard_fixture *fixture, size_t index)
+{
+    segment_log_configure(fixture->logs[index]->segments, BURST_BYTES, 0, false);
+    while (segment_log_end(fixture->logs[index]->segments).segment == 0) {
+        CHECK_INT(shard_case_append(fixture, index, 50), PYR_OK);
+        CHECK_INT(shard_case_settle(fixture), PYR_OK);
+        sim_advance(fixture->sim, MS);
+    }
+    CHECK_INT(shard_save(fixture->shard, NULL), PYR_OK);
+    shard_case_run(fixture, 200);
+}
+
 TEST(pacing, retention_frees_a_segment_in_steps)
 {
     static struct shard_fixture fixture;
     struct partition *log = open_log(&fixture, 256 << 20);
 
-    while (segment_log_end(log->segments).segment == 0) {
-        append(&fixture, 50);
-        sim_advance(fixture.sim, MS);
-    }
-    CHECK_INT(shard_save(fixture.shard, NULL), PYR_OK);
-    shard_case_run(&fixture, 200);
+    fill_segment(&fixture, 0);
     CHECK_INT(partition_delete_before(log, log->offset_committed, NULL), PYR_OK);
     while (!log->works[WORK_REMOVE]) {
         append(&fixture, 1);
@@ -104,4 +112,89 @@ TEST(pacing, retention_frees_a_segment_in_steps)
     CHECK(sim_count(fixture.sim, SIM_TRUNCATE) - truncations >= BURST_BYTES / PACED_STEP_BYTES - 1);
     CHECK(io_now_mono_ns(fixture.io) - start_ns > 20 * MS);
     shard_case_destroy(&fixture);
+}
+
+/* Delete a log with one large segment, and run until its removal has started on a busy disk. */
+static void start_removing_log(struct shard_fixture *fixture)
+{
+    struct log_id id = open_log(fixture, 256 << 20)->id;
+    fill_segment(fixture, 0);
+    shard_partition_release(fixture->logs[0]);
+    CHECK_INT(shard_case_delete(fixture, shard_case_name(0)), PYR_OK);
+    shard_case_run(fixture, 500);
+    fixture->dir.scheduler.idle_ns = IO_TIME_NEVER;
+    shard_deleted_expire(fixture->shard, &id, UINT32_MAX);
+    uint64_t truncations = sim_count(fixture->sim, SIM_TRUNCATE);
+    while (fixture->shard->deleted && sim_count(fixture->sim, SIM_TRUNCATE) == truncations) {
+        shard_case_tick(fixture);
+    }
+    CHECK(fixture->shard->deleted);
+}
+
+TEST(pacing, a_deleted_log_is_freed_in_steps_unless_space_is_low)
+{
+    static struct shard_fixture fixture;
+
+    for (int is_low = 0; is_low < 2; is_low++) {
+        start_removing_log(&fixture);
+        fixture.shard->is_space_low = is_low;
+        uint64_t truncations = sim_count(fixture.sim, SIM_TRUNCATE);
+        uint64_t start_ns = io_now_mono_ns(fixture.io);
+        while (fixture.shard->deleted) {
+            shard_case_tick(&fixture);
+        }
+        uint64_t spent_ns = io_now_mono_ns(fixture.io) - start_ns;
+        truncations = sim_count(fixture.sim, SIM_TRUNCATE) - truncations;
+        CHECK(is_low ? truncations == 0 : truncations >= BURST_BYTES / PACED_STEP_BYTES - 2);
+        CHECK(is_low ? spent_ns < 2 * MS : spent_ns > 20 * MS);
+        shard_case_destroy(&fixture);
+    }
+}
+
+TEST(pacing, shutdown_frees_a_deleted_log_at_once)
+{
+    static struct shard_fixture fixture;
+
+    start_removing_log(&fixture);
+    uint64_t start_ns = io_now_mono_ns(fixture.io);
+    shard_close(fixture.shard);
+    fixture.shards[0] = NULL;
+    CHECK(io_now_mono_ns(fixture.io) - start_ns < 2 * MS);
+    shard_case_destroy(&fixture);
+    CHECK_INT(fixture.allocations_live, 0);
+}
+
+/* Compact one large segment on a busy disk, and run until the output has replaced it. */
+static struct partition *start_freeing_input(struct shard_fixture *fixture)
+{
+    (void)open_log(fixture, 256 << 20);
+    struct partition *log = fixture->logs[KEYED_LOG];
+    log->options.is_compacted = false;
+    fill_segment(fixture, KEYED_LOG);
+    log->options.is_compacted = true;
+    fixture->dir.scheduler.idle_ns = IO_TIME_NEVER;
+    while (log->cleaned.end == 0 &&
+           !(log->compaction.job && segment_compact_is_freeing(log->compaction.job))) {
+        shard_case_tick(fixture);
+    }
+    return log;
+}
+
+TEST(pacing, compaction_frees_its_input_in_steps)
+{
+    static struct shard_fixture fixture;
+    struct partition *log = start_freeing_input(&fixture);
+
+    uint64_t truncations = sim_count(fixture.sim, SIM_TRUNCATE);
+    uint64_t start_ns = io_now_mono_ns(fixture.io);
+    while (log->compaction.job) {
+        shard_case_tick(&fixture);
+    }
+    CHECK(sim_count(fixture.sim, SIM_TRUNCATE) - truncations >= BURST_BYTES / PACED_STEP_BYTES - 1);
+    CHECK(io_now_mono_ns(fixture.io) - start_ns > 20 * MS);
+    CHECK(shard_case_check(&fixture, KEYED_LOG, false));
+    shard_case_destroy(&fixture);
+
+    (void)start_freeing_input(&fixture);
+    shard_case_destroy(&fixture); /* The simulator asserts that no file stays open. */
 }

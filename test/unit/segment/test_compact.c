@@ -740,14 +740,14 @@ TEST(segment_compact, lets_readers_finish)
 
     enum segment_compact_step step = segment_compact_next(compaction);
     while (step == SEGMENT_COMPACT_RUN) {
-        segment_compact_run(compaction, 1000000);
+        segment_compact_run(compaction, 1000);
         step = segment_compact_next(compaction);
     }
     CHECK_INT(step, SEGMENT_COMPACT_WAIT); /* SEG-3 */
     segment_log_view_release(fixture.log.log, &unopened);
     step = segment_compact_next(compaction);
     while (step == SEGMENT_COMPACT_RUN) {
-        segment_compact_run(compaction, 1000000);
+        segment_compact_run(compaction, 1000);
         step = segment_compact_next(compaction);
     }
     CHECK_INT(step, SEGMENT_COMPACT_DONE);

@@ -123,3 +123,34 @@ TEST(growth, loses_nothing_if_the_header_update_is_lost)
     CHECK_INT(wal_case_replay(&c), PYR_ERR_CORRUPT);
     wal_case_deinit(&c);
 }
+
+TEST(growth, waits_for_the_disk_scheduler_until_space_runs_short)
+{
+    struct disk_scheduler busy_disk = {.idle_ns = IO_TIME_NEVER};
+    struct wal_case c;
+    wal_case_init(&c);
+    c.options.scheduler = &busy_disk;
+    c.options.file_bytes = 4 * MIB;
+    c.options.file_bytes_initial = MIB;
+    wal_case_start(&c);
+    wal_case_wait_for_spares(&c);
+
+    busy_disk.free_ns = IO_TIME_NEVER;
+    while (c.wal->growth.slot_ns == 0 && c.wal->active->bytes == MIB) {
+        wal_case_wait(&c, wal_case_append(&c, "load", 16 * KIB));
+    }
+    uint64_t slot_ns = c.wal->growth.slot_ns;
+    while (c.wal->active->bytes == MIB) {
+        wal_case_poll(&c, DISK_WAIT_NS_MAX);
+    }
+    CHECK(slot_ns > 0 && io_now_mono_ns(c.io) >= slot_ns);
+    CHECK_INT(c.wal->active->bytes, MIB + 256 * KIB);
+
+    /* The file grows in time even if the next slot never comes. */
+    c.wal->growth.slot_ns = IO_TIME_NEVER - 1;
+    for (int count = 0; count < 24; count++) {
+        wal_case_wait(&c, wal_case_append(&c, "load", 16 * KIB));
+    }
+    CHECK(c.wal->is_preparing || c.wal->active->bytes > 2 * MIB);
+    wal_case_deinit(&c);
+}
