@@ -135,8 +135,8 @@ class TestBench(unittest.TestCase):
         targets = {}
         for text in (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8").splitlines():
             cells = [cell.strip() for cell in text.strip("|").split("|")]
-            if re.fullmatch(r"[A-Z]\d+", cells[0]):
-                targets[cells[0]] = f"{targets.get(cells[0], '')} {cells[2]}"
+            if match := re.fullmatch(r"([A-Z]\d+)(: .*)?", cells[0]):  # A headline row has a description, and ends with its target.
+                targets[match[1]] = f"{targets.get(match[1], '')} {cells[-1 if match[2] else 2]}"
         measured = {entry["row"] for entry in bench.ROWS}
         self.assertEqual(measured - set(targets), {"machine", "peers", "validate"})
         wanted = {row for row, text in targets.items() if FIGURE.search(text)}
