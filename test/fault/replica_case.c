@@ -71,6 +71,7 @@ void trio_start(int number)
     struct test_replica *node = &trio.nodes[number];
     shard_case_init(&node->fixture, node->disk, (uint64_t)number + 1 + 7 * node->starts);
     node->fixture.mask = 0;
+    node->fixture.inline_from = trio.inline_mask >> number & 1;
     node->fixture.cache_bytes_max = trio.cache_bytes;
     const struct partition_options options = {.policy = PARTITION_POLICY_ALWAYS,
                                               .is_cached = true,

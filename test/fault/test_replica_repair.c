@@ -103,6 +103,27 @@ TEST(replica_repair, restores_corrupt_bytes)
     trio_deinit();
 }
 
+TEST(replica_repair, gets_data_from_inline_logs)
+{
+    trio.inline_mask = 1U << 1 | 1U << 2;
+    trio_init(2, 0);
+    trio.inline_mask = 0;
+    (void)trio_await_leader();
+    trio_await_sync();
+    trio_stop(0, false);
+    trio_start(0);
+    trio_await_sync();
+    CHECK(trio.nodes[1].log->is_inline && trio.nodes[2].log->is_inline);
+    corrupt_segment(0, BATCH_HEADER_BYTES, false);
+
+    partition_report_damage(trio.nodes[0].log, damage_find(0));
+
+    await_repair(0);
+    CHECK_INT(damage_find(0), -1);
+    trio_check_equal();
+    trio_deinit();
+}
+
 TEST(replica_repair, source_reports_its_own_damage)
 {
     (void)begin();

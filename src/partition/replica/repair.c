@@ -612,6 +612,7 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     if (!is_valid) {
         return;
     }
+    inline_request_dir(replica->partition); /* Repairs are served from segments only. */
     struct peer_read *read = repair_source_add(replica, &msg->envelope.from, &msg->message,
                                                wanted->offset, wanted->offset_end);
     if (!read) {
