@@ -19,7 +19,7 @@ A row is a group of related entries; an entry is one result, with these fields:
     directory     where the nodes keep their data, overriding the command line
     is_warmed_up     warm the nodes up until all WAL files exist, and reuse them for all runs
     seconds       the measurement time, overriding the command line
-    experiment    for rows K1 to K10: a method of Experiments in peers/kafka.py, and its arguments
+    experiment    for rows K1 to K11: a method of Experiments in peers/kafka.py, and its arguments
     apart_ms      the round-trip time that a relay adds between the experiment's nodes
     writes        (count, case of bench_device): the target allows Kafka's latency plus that many bare durable writes
     aim           the target; empty for informational results
@@ -321,3 +321,6 @@ for count, apart_ms in ((1, 0), (3, 0), (3, 2)):
 ROWS += [kafka("K10", count, f"one of 1,000 partitions active, {figure}", ("pipeline", "one active partition"), figure, aim, against)
          for count in (1, 3)
          for figure, aim, against in (("p50", "<=1", "Kafka"), ("server CPU", "<=1", "Kafka"), ("server CPU", "<=1.5", "10 partitions"))]
+ROWS += [kafka("K11", 3, f"{workload}, {figure}", ("pipeline", workload), figure, aim)
+         for workload in ("1 transactional producer", "16 transactional producers")
+         for figure, aim in (("commits", ">=1.5"), ("p50", "<=1"), ("p99", ""))]

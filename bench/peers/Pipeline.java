@@ -6,9 +6,13 @@
  * settings, except that a group starts at the earliest record. A record counts when every group has read it. With a rate,
  * latency is measured from the time at which a record was due.
  *
+ * If TRANSACTIONAL is not 0, that many producers commit transactions at full speed instead. Each has ten records over all
+ * partitions, and an offset commit. Consumers then use read_committed, and latency is measured from the start of the transaction.
+ *
  * One process serves all runs against both systems, so that its code stays compiled. kafka.py sends three lines for each run:
  *
- *   BOOTSTRAP TOPIC RATE KEYS GROUPS    Start the load; a RATE of 0 is full speed. Prints {} when every group is reading.
+ *   BOOTSTRAP TOPIC RATE KEYS GROUPS TRANSACTIONAL
+ *                                       Start the load; a RATE of 0 is full speed. Prints {} when every group is reading.
  *   begin                               Start counting. Prints {}.
  *   end                                 Prints the results, and then {} when the clients are closed and the groups deleted.
  */
@@ -20,18 +24,19 @@ import java.util.concurrent.atomic.*;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.StreamSupport;
 import org.apache.kafka.clients.admin.Admin;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
 public class Pipeline {
-    static final int VALUE_BYTES = 1000, JOIN_SECONDS_MAX = 120;
+    static final int VALUE_BYTES = 1000, JOIN_SECONDS_MAX = 120, TRANSACTION_RECORDS = 10;
     // Each bucket of the histogram is 1% wider than the one before. The last one starts at more than an hour.
     static final int BUCKETS = 3000;
     static final double BUCKET_WIDTH = Math.log(1.01);
 
     final String bootstrap, topic;
-    final int rate, keys;
+    final int rate, keys, transactionalCount;
     final AtomicLongArray histogram = new AtomicLongArray(BUCKETS);
     final Map<String, AtomicLong> countsByGroup = new HashMap<>();
     final CountDownLatch joined, reading;
@@ -42,6 +47,7 @@ public class Pipeline {
         topic = words[1];
         rate = Integer.parseInt(words[2]);
         keys = Integer.parseInt(words[3]);
+        transactionalCount = Integer.parseInt(words[5]);
         joined = new CountDownLatch(Integer.parseInt(words[4]));
         reading = new CountDownLatch(Integer.parseInt(words[4]));
         for (int group = 0; group < joined.getCount(); group++) {
@@ -71,8 +77,29 @@ public class Pipeline {
         }
     }
 
+    @SuppressWarnings("removal") // The constructor of ConsumerGroupMetadata, which saves a consumer for each producer.
+    void transact(String id) {
+        var value = ByteBuffer.allocate(VALUE_BYTES);
+        new Random(1).nextBytes(value.array());
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", id);
+        try (var producer = new KafkaProducer<>(settings, new LongSerializer(), new ByteArraySerializer())) {
+            int partitionCount = producer.partitionsFor(topic).size();
+            producer.initTransactions();
+            for (long count = 0; !isStopping; count++) {
+                value.putLong(0, System.nanoTime());
+                producer.beginTransaction();
+                for (int index = 0; index < TRANSACTION_RECORDS; index++) {
+                    producer.send(new ProducerRecord<>(topic, index % partitionCount, count % keys, value.array()));
+                }
+                producer.sendOffsetsToTransaction(Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(count)), new ConsumerGroupMetadata(id));
+                producer.commitTransaction();
+            }
+        }
+    }
+
     void consume(String group, AtomicLong count) {
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest");
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest",
+                                              "isolation.level", transactionalCount > 0 ? "read_committed" : "read_uncommitted");
         try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             consumer.subscribe(List.of(topic));
             while (consumer.assignment().isEmpty()) {
@@ -116,8 +143,11 @@ public class Pipeline {
         countsByGroup.forEach((group, count) -> threads.add(new Thread(() -> consume(group, count))));
         threads.forEach(Thread::start);
         await(joined, "partitions");
-        threads.add(new Thread(this::produce));
-        threads.getLast().start();
+        for (int number = 0; number < Math.max(transactionalCount, 1); number++) {
+            String id = topic + "-producer-" + number;
+            threads.add(new Thread(transactionalCount > 0 ? () -> transact(id) : this::produce));
+            threads.getLast().start();
+        }
         await(reading, "records");
         System.out.println("{}");
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The experiments behind rows K1 to K10, which compare Pyralog with Apache Kafka. bench/run calls measure().
+"""The experiments behind rows K1 to K11, which compare Pyralog with Apache Kafka. bench/run calls measure().
 
 An experiment runs once against one side, and returns its figures by name. The sides alternate. Both clusters stay up for
 all experiments that need warm servers, and one of them is idle at any time. "Synced Kafka" is the same Kafka cluster with
@@ -31,6 +31,9 @@ LOADS = {"1 producer": 1, "32 producers": 1, "bulk, 100 B": 1, "bulk, 1 KB": 16,
 RETENTION = {"segment.ms": "5000", "retention.ms": "5000"}  # Short enough that segments are deleted within a run.
 PIPELINES = {"full speed": (100, 0, 1 << 20, RETENTION), "5,000 records/s": (100, 5000, 1 << 20, RETENTION),
              "one active partition": (1000, 500, 1, None), "rolling restart": (12, 500, 1 << 20, None)}
+# The loads of Pipeline.java that use transactions, and their numbers of producers. They have one group.
+TRANSACTIONAL, TRANSACTION_RECORDS = {"1 transactional producer": 1, "16 transactional producers": 16}, 10
+PIPELINES |= dict.fromkeys(TRANSACTIONAL, (3, 0, 1 << 20, None))
 GROUPS, LEAD_IN_SECONDS = 2, 4
 # The loads that measure latency. On one node, the server and the client get different cores, because a waiting librdkafka spins.
 PINNED = ("one batch", "20,000 records/s", "5,000 records/s", "one active partition")
@@ -307,7 +310,7 @@ class Experiments:
             self.java = self.closing.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
         with servers.topic(10 if side == FEW else partition_count, configs) as topic, self.pinned(servers, case), contextlib.ExitStack() as on_error:
             on_error.callback(self.java.kill)  # Otherwise its producer could create the deleted topic again.
-            self.ask_java(servers.bootstrap, topic, rate, keys, GROUPS)
+            self.ask_java(servers.bootstrap, topic, rate, keys, 1 if case in TRANSACTIONAL else GROUPS, TRANSACTIONAL.get(case, 0))
             time.sleep(min(seconds, LEAD_IN_SECONDS))
             self.ask_java("begin")
             before_ns, client_before_ns = servers.cpu_ns(), cpu_ns_of(self.java.pid)
@@ -322,6 +325,7 @@ class Experiments:
         if not line["records"]:
             raise harness.ClusterError(f"{side}: a group read no record within {seconds} s")
         return latency_figures(line) | {"rate": line | figure(line["records"] * 1e9 / line["ns"], "records/s"),
+                                        "commits": line | figure(line["records"] / TRANSACTION_RECORDS * 1e9 / line["ns"], "commits/s"),
                                         "server CPU": figure(cpu_ns / line["records"], "ns/record")}
 
     def rolling_restart(self, side):

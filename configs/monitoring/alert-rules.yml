@@ -123,6 +123,14 @@ groups:
           summary: "Group {{ $labels.group }} is {{ $value | humanize }} records behind on topic {{ $labels.topic }}"
           description: "Run `pyralog group describe {{ $labels.group }}`. Start or add consumers before retention deletes unread records."
 
+      - alert: PyralogLongTransaction
+        expr: max by (job, instance) (pyralog_transaction_oldest_seconds) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction has held consumers back for {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          description: "`pyralog why` names the transaction and its client. Restart the client, or run `pyralog txn abort`."
+
       - alert: PyralogDiskSpaceLow
         expr: pyralog_disk_free_bytes / pyralog_disk_total_bytes < 0.1
         for: 5m

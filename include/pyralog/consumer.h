@@ -67,6 +67,9 @@ struct pyr_consumer_options {
     enum pyr_level level;
     uint32_t fetch_bytes; /* Bytes per fetch. Each partition buffers up to two responses. */
     uint32_t records_max; /* Maximum records per poll. */
+    /* Also return the records of open and aborted Kafka transactions. Without this, a partition
+     * ends at its last stable offset, where its oldest open transaction begins. */
+    bool reads_uncommitted;
 };
 
 /* The result of a poll, from one partition. Valid until the next call on the consumer. */
@@ -77,7 +80,7 @@ struct pyr_batch {
     size_t record_count;
     /* Next offset to read. Pass it to pyr_consumer_assign to resume after a restart. */
     int64_t offset_next;
-    int64_t offset_committed; /* Last known high watermark of the partition. */
+    int64_t offset_committed; /* Last known end of the records that this consumer may read. */
     /* The consumer has reached the end of all its partitions, not counting paused ones. The batch
      * may still hold records. Later polls return new records as they arrive. */
     bool is_end;

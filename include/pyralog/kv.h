@@ -171,7 +171,9 @@ struct pyr_kv_stat {
     uint64_t bytes_max;
     uint64_t
         allocations_retired; /* Allocations that will be freed once no reader references them. */
-    int64_t version_end;     /* All versions below this one are visible to readers. */
+    /* All versions below this one are visible to readers. It does not pass the first record of an
+     * open Kafka transaction, so a watch can start here. */
+    int64_t version_end;
     /* Version of the latest snapshot, from which pyr_kv_open replays the log; 0 if there is no
      * snapshot. */
     int64_t snapshot_version;

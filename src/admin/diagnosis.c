@@ -32,6 +32,7 @@ static const struct {
     {"cache_full", true},
     {"disk_slow", true},
     {"link_slow", true},
+    {"transaction_open", true},
     {"appends_stalled", false},
     {"disk_hangs", false},
     {"no_appends", false},
@@ -608,6 +609,7 @@ enum pyr_err diagnose(struct client *client,
         collect_findings(diagnosis, findings);
         if (findings->problem_count == 0 || findings->is_certain ||
             diagnosis->now->time_ns - diagnosis->before->time_ns >= CONFIRM_MS * NS_PER_MS) {
+            diagnose_transactions(client, diagnosis);
             return PYR_OK;
         }
         TRY(poll_again(client, CONFIRM_PAUSE_MS, diagnosis, reterr));

@@ -116,7 +116,7 @@ bool replica_is_in_sync(const struct diagnosis *diagnosis, const struct view_rep
 /** Return whether any other node receives heartbeats from @node. */
 bool node_is_seen_by_peers(const struct view *view, struct node_id node);
 
-/* -- For diagnosis_nodes.c -- */
+/* -- For diagnosis_nodes.c and diagnosis_transactions.c -- */
 
 /** Return @partition as it was in the earlier snapshot, or NULL if it was created since. */
 const struct snapshot_partition *partition_before(const struct diagnosis *diagnosis,
@@ -131,3 +131,6 @@ void finding_say(char *text, const char *format, ...) __attribute__((format(prin
 
 /** Find the problems of the nodes that host the selected partitions. */
 void diagnose_nodes(const struct diagnosis *diagnosis, struct findings *findings);
+
+/** Add the oldest transactions that hold back the selected partitions to @diagnosis->findings. */
+void diagnose_transactions(struct client *client, const struct diagnosis *diagnosis);

@@ -23,6 +23,7 @@ static const struct {
 } nouns[] = {
     {"topic", "create, inspect and delete topics"},
     {"group", "manage consumer groups and their offsets"},
+    {"txn", "inspect and abort Kafka transactions"},
     {"kv", "read and write tables by key"},
     {"cluster", "inspect and administer a cluster"},
     {"backup", "back up topics to a directory, and restore them"},

@@ -15,6 +15,7 @@ import { slow } from "./slow.js";
 import { sql } from "./sql.js";
 import { tables } from "./tables.js";
 import { topics } from "./topics.js";
+import { transactions } from "./transactions.js";
 import { users } from "./users.js";
 
 // `open` receives the Page and the remaining path segments. "g" and then `key` goes to the page.
@@ -26,6 +27,7 @@ const SECTIONS = [
   { name: "tables", title: "Tables", key: "b", open: tables },
   { name: "sql", title: "SQL", key: "q", open: sql },
   { name: "groups", title: "Consumer groups", key: "g", open: groups },
+  { name: "transactions", title: "Transactions", key: "x", open: transactions },
   { name: "health", title: "Health", key: "h", open: health, isRestricted: true },
   { name: "profiler", title: "Profiler", key: "p", open: profiler, isRestricted: true },
   { name: "slow", title: "Slow log", key: "s", open: slow, isRestricted: true },

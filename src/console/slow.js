@@ -9,7 +9,7 @@ const VIEWS = { latest: "Latest", top: "Top by total time" };
 const STAGE_COLORS = {
   decode: "#94a3b8", queue: "#eab308", checksum: "#84cc16", append: "#10b981", wal_write: "#f9a86b",
   fsync: "#f26b1d", replication: "#3b82f6", commit: "#a855f7", read: "#06b6d4", execute: "#ec4899",
-  response: "#64748b",
+  prepare: "#6366f1", markers: "#14b8a6", response: "#64748b",
 };
 
 const stageName = (stage) => label(stage).replace("Wal", "WAL");

@@ -502,6 +502,12 @@ bool coordinator_validate_commit(struct coordinator *coordinator,
         return false;
     }
     *wait = (struct group_wait){.result = GROUP_OK};
+    if (caller->is_transactional) {
+        bool claims_membership =
+            caller->generation >= 0 || caller->member.count > 0 || caller->instance.count > 0;
+        wait->result = claims_membership ? caller_find(group, caller, &member) : GROUP_OK;
+        return true;
+    }
     bool is_anonymous = caller->member.count == 0 && caller->generation <= 0;
     if ((!group || group->member_count == 0) && (is_anonymous || caller->generation < 0)) {
         return true;

@@ -82,6 +82,7 @@ struct group_caller {
     struct bytes type;
     struct bytes protocol;
     uint64_t now_ns;
+    bool is_transactional; /* The sender is a producer that commits offsets in a transaction. */
 };
 
 /* A request to join a group. */
@@ -160,7 +161,7 @@ bool coordinator_leave(struct coordinator *coordinator,
 
 /** Check whether @caller may commit offsets. It must be a member of the current generation or, if
  * the group has no members, claim no membership: it has a negative generation, or neither a
- * generation nor a member id. */
+ * generation nor a member id. A transaction that claims no membership may commit in any group. */
 bool coordinator_validate_commit(struct coordinator *coordinator,
                                  const struct group_caller *caller,
                                  struct group_wait *wait);

@@ -9,6 +9,10 @@
 /* Memory for committed offsets per `__offsets` partition, at about 200 bytes each. */
 #define OFFSETS_BYTES_MAX ((uint64_t)(64 * MIB))
 
+/* A transaction that has more pending offsets than this in one `__offsets` partition can add no
+ * more, because its marker applies them all in one step. */
+#define OFFSETS_TXN_ROWS_MAX OFFSETS_GROUP_ROWS_MAX
+
 /* An empty consumer group waits GROUP_DELAY_NS before its first rebalance, so that members that
  * start together rebalance only once. Timeouts are checked every GROUP_POLL_NS. */
 #define GROUP_DELAY_NS UINT64_C(200000000)

@@ -18,10 +18,13 @@
 
 #include "base/assert.h"
 #include "base/endian.h"
+#include "base/mutant.h"
 #include "group/group_record.h"
+#include "group/pending.h"
 #include "group/share.h"
 #include "kv/local_table.h"
 #include "kv/replay.h"
+#include "record/marker.h"
 #include "record/partitioner.h"
 
 enum {
@@ -39,6 +42,8 @@ enum {
     IDLE_TIME_BYTES = 8,
 };
 
+ASSERT_STATIC((int)ROW_KEY_BYTES_MAX <= PENDING_KEY_BYTES_MAX, "any offset can be pending");
+
 /* Hard limit on the memory of the offsets table. It is far above OFFSETS_BYTES_MAX, where new
  * commits are rejected, because running out of space while applying the log is fatal. The margin
  * covers commits in flight and membership records. */
@@ -52,6 +57,7 @@ struct offsets {
     struct kv_local_table rows;
     struct kv_map groups;
     struct kv_map idle;
+    struct pending_offsets pending;
     struct group_shares shares;
     int64_t offset_end;
     bool has_failed;
@@ -66,7 +72,7 @@ struct row_key {
 
 /* A group's entry in `groups`. */
 struct group_summary {
-    uint32_t rows;
+    uint32_t rows; /* This and `bytes` include the pending offsets. */
     uint32_t owner;
     uint64_t bytes;
     int64_t time_ms; /* The time of the group's last write. */
@@ -186,6 +192,8 @@ enum pyr_err offsets_create(struct io *io,
     kv_local_table_init(&offsets->rows, io, seed, MAP_BYTES_MAX);
     kv_map_init(&offsets->groups, io, seed, MAP_BYTES_MAX);
     kv_map_init(&offsets->idle, io, seed, MAP_BYTES_MAX);
+    kv_map_init(&offsets->pending.by_key, io, seed, MAP_BYTES_MAX);
+    kv_map_init(&offsets->pending.by_producer, io, seed, MAP_BYTES_MAX);
     *ret_offsets = offsets;
     return PYR_OK;
 }
@@ -246,21 +254,27 @@ static enum pyr_err set_group(struct offsets *offsets,
                       (struct bytes){(const uint8_t *)&after, sizeof after}, 0, reterr);
 }
 
-/* Apply an offset record or a membership record. */
-static enum pyr_err apply(struct offsets *offsets,
+/* Return @summary after the write @record, which is not a deletion. */
+static struct group_summary count_write(struct group_summary summary,
+                                        const struct record_view *record)
+{
+    struct record_header owner;
+    if (record->header_count > 0 &&
+        record_header_find(record, bytes_of_text(OWNER_HEADER), &owner) &&
+        owner.value.count == sizeof summary.owner) {
+        summary.owner = get_le32(owner.value.data);
+    }
+    summary.rows++;
+    summary.bytes += counted_bytes(record->key, record->value.count);
+    summary.time_ms = MAX(record->timestamp, summary.time_ms);
+    return summary;
+}
+
+/* Make the valid @record take effect. */
+static enum pyr_err store(struct offsets *offsets,
                           const struct record_view *record,
                           struct pyr_error *reterr)
 {
-    uint8_t kind = record->key.count > 0 ? record->key.data[0] : 0;
-    ASSERT(!offsets->has_failed);
-
-    if (kind == ROW_KIND) {
-        TRY(check_row(record, reterr));
-    } else if (kind == MEMBERS_KIND) {
-        TRY(check_members(record, reterr));
-    } else {
-        return PYR_OK; /* Skip record kinds that a newer version added. */
-    }
     struct bytes group = group_of(record->key);
     struct group_summary before = find_group(offsets, group);
     struct group_summary after = before;
@@ -268,27 +282,133 @@ static enum pyr_err apply(struct offsets *offsets,
                                      .value = record->value,
                                      .is_deletion = record_is_null(record->value)};
     const struct kv_entry *older = kv_local_table_get(&offsets->rows, record->key);
-    bool is_found = older != NULL;
-    after.bytes -= is_found ? counted_bytes(record->key, older->value_bytes) : 0;
-    TRY(kv_local_table_apply(&offsets->rows, &change, record->offset, reterr));
-    if (change.is_deletion && !is_found) {
+    if (older) {
+        after.rows--;
+        after.bytes -= counted_bytes(record->key, older->value_bytes);
+    } else if (change.is_deletion) {
         return PYR_OK;
     }
-    if (change.is_deletion) {
-        after.rows--;
-        return set_group(offsets, group, before, after, reterr);
-    }
-    struct record_header owner;
-    if (record_header_find(record, bytes_of_text(OWNER_HEADER), &owner) &&
-        owner.value.count == sizeof after.owner) {
-        after.owner = get_le32(owner.value.data);
-    }
-    if (!is_found) {
-        after.rows++;
-    }
-    after.bytes += counted_bytes(record->key, record->value.count);
-    after.time_ms = MAX(record->timestamp, before.time_ms);
+    TRY(kv_local_table_apply(&offsets->rows, &change, record->offset, reterr));
+    after = change.is_deletion ? after : count_write(after, record);
     return set_group(offsets, group, before, after, reterr);
+}
+
+static enum pyr_err drop_pending(struct offsets *offsets,
+                                 const struct pending_offset *pending,
+                                 struct pyr_error *reterr)
+{
+    struct group_summary before = find_group(offsets, group_of(pending->key));
+    struct group_summary after = before;
+
+    after.rows--;
+    after.bytes -= counted_bytes(pending->key, pending->value.count);
+    TRY(set_group(offsets, group_of(pending->key), before, after, reterr));
+    pending_offsets_remove(&offsets->pending, pending);
+    return PYR_OK;
+}
+
+/* Drop the pending offsets for @key that precede the record at @position (GRP-8). */
+static enum pyr_err drop_superseded(struct offsets *offsets,
+                                    struct bytes key,
+                                    int64_t position,
+                                    struct pyr_error *reterr)
+{
+    struct pending_offset pending = {.producer_id = -1, .key = key};
+
+    while (pending_offsets_next(&offsets->pending, key, &pending)) {
+        pending.key = key; /* The map's copy may be freed. */
+        if (pending.position < position && !MUTANT(txn_offset_overrides_later)) {
+            TRY(drop_pending(offsets, &pending, reterr));
+        }
+    }
+    return PYR_OK;
+}
+
+static enum pyr_err add_pending(struct offsets *offsets,
+                                const struct record_view *record,
+                                int64_t producer_id,
+                                struct pyr_error *reterr)
+{
+    const struct pending_offset pending = {producer_id, record->offset, record->key, record->value};
+    struct pending_offset older = pending;
+
+    if (producer_id < 0 || record_is_null(record->value)) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "the offset record of a transaction has no producer id or no value");
+    }
+    if (pending_offsets_find(&offsets->pending, &older)) {
+        TRY(drop_pending(offsets, &older, reterr));
+    }
+    TRY(pending_offsets_put(&offsets->pending, &pending, reterr));
+    struct group_summary before = find_group(offsets, group_of(record->key));
+    struct group_summary after = count_write(before, record);
+    return set_group(offsets, group_of(record->key), before, after, reterr);
+}
+
+static enum pyr_err apply_marker(struct offsets *offsets,
+                                 const struct marker *marker,
+                                 int64_t position,
+                                 struct pyr_error *reterr)
+{
+    struct pending_offset pending;
+
+    while (pending_offsets_first(&offsets->pending, marker->producer_id, &pending)) {
+        const struct record_view record = {.offset = position,
+                                           .key = pending.key,
+                                           .value = pending.value};
+        if (marker->is_commit || MUTANT(txn_aborted_offset_kept)) {
+            TRY(store(offsets, &record, reterr));
+            TRY(drop_superseded(offsets, pending.key, pending.position, reterr));
+        }
+        TRY(drop_pending(offsets, &pending, reterr));
+    }
+    return PYR_OK;
+}
+
+/* Apply an offset record or a membership record from the batch with @header. */
+static enum pyr_err apply(struct offsets *offsets,
+                          const struct batch_header *header,
+                          const struct record_view *record,
+                          struct pyr_error *reterr)
+{
+    uint8_t kind = record->key.count > 0 ? record->key.data[0] : 0;
+
+    if (kind == MEMBERS_KIND) {
+        TRY(check_members(record, reterr));
+        return store(offsets, record, reterr);
+    }
+    if (kind != ROW_KIND) {
+        return PYR_OK; /* Skip record kinds that a newer version added. */
+    }
+    TRY(check_row(record, reterr));
+    if (header->attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) {
+        return add_pending(offsets, record, header->producer_id, reterr);
+    }
+    TRY(store(offsets, record, reterr));
+    return drop_superseded(offsets, record->key, record->offset, reterr);
+}
+
+static enum pyr_err apply_batch(struct offsets *offsets,
+                                struct bytes batch,
+                                const struct batch_header *header,
+                                struct pyr_error *reterr)
+{
+    struct kv_replay replay;
+    kv_replay_begin(&replay, offsets->io, batch, offsets->offset_end);
+    bool is_new = header->base_offset >= offsets->offset_end;
+    enum pyr_err err = PYR_OK;
+    struct record_view record;
+    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
+        err = apply(offsets, header, &record, reterr);
+    }
+    enum pyr_err end_err =
+        kv_replay_end(&replay, &offsets->offset_end, err == PYR_OK ? reterr : NULL);
+    struct marker marker;
+    if (end_err == PYR_OK && is_new && marker_read(batch, header, &marker)) {
+        err = apply_marker(offsets, &marker, header->base_offset, reterr);
+    }
+    offsets->has_failed = err != PYR_OK;
+    return err == PYR_OK ? end_err : err;
 }
 
 enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct pyr_error *reterr)
@@ -297,17 +417,14 @@ enum pyr_err offsets_apply(struct offsets *offsets, struct bytes batches, struct
         return err_set(reterr, PYR_ERR_FAILED,
                        "the consumer offsets table is unusable after an earlier error");
     }
-    struct kv_replay replay;
-    kv_replay_begin(&replay, offsets->io, batches, offsets->offset_end);
-    enum pyr_err err = PYR_OK;
-    struct record_view record;
-    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-        err = apply(offsets, &record, reterr);
+    while (batches.count > 0) {
+        struct batch_header header;
+        TRY(batch_header_read(batches, &header, reterr));
+        struct bytes batch = {batches.data, MIN((size_t)header.bytes, batches.count)};
+        TRY(apply_batch(offsets, batch, &header, reterr));
+        batches = bytes_after(batches, batch.count);
     }
-    offsets->has_failed = err != PYR_OK;
-    enum pyr_err end_err =
-        kv_replay_end(&replay, &offsets->offset_end, err == PYR_OK ? reterr : NULL);
-    return err == PYR_OK ? end_err : err;
+    return PYR_OK;
 }
 
 void offsets_reset(struct offsets *offsets, int64_t offset)
@@ -315,6 +432,8 @@ void offsets_reset(struct offsets *offsets, int64_t offset)
     kv_local_table_clear(&offsets->rows);
     kv_map_clear(&offsets->groups);
     kv_map_clear(&offsets->idle);
+    kv_map_clear(&offsets->pending.by_key);
+    kv_map_clear(&offsets->pending.by_producer);
     offsets->shares = (struct group_shares){0};
     offsets->offset_end = offset;
     offsets->has_failed = false;
@@ -370,6 +489,18 @@ bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire
     }
     read_row(entry, row);
     return true;
+}
+
+bool offsets_is_pending(const struct offsets *offsets,
+                        struct bytes group,
+                        const struct wire_group_offset *row)
+{
+    if (!is_group_name(group) || MUTANT(txn_pending_offset_hidden)) {
+        return false;
+    }
+    struct row_key key = make_key(group, row);
+    struct pending_offset pending = {.producer_id = -1, .key = key_bytes(&key)};
+    return pending_offsets_next(&offsets->pending, key_bytes(&key), &pending);
 }
 
 enum pyr_err offsets_check_space(const struct offsets *offsets,
@@ -428,19 +559,26 @@ static enum pyr_err check_commit(const struct offsets *offsets,
         }
         bool is_found = offsets_find(offsets, commit->group, &row);
         size_t metadata_bytes = commit->rows[index].metadata.count;
-        if (!is_found) {
-            new_rows++;
+        new_rows += !is_found && !offsets_is_pending(offsets, commit->group, &row);
+        if (!is_found || commit->is_transactional) {
             struct row_key key = make_key(commit->group, &row);
             added_bytes += counted_bytes(key_bytes(&key), ROW_VALUE_BYTES_MIN + metadata_bytes);
         } else if (metadata_bytes > row.metadata.count) {
             added_bytes += metadata_bytes - row.metadata.count;
         }
     }
+    const struct group_summary summary = find_group(offsets, commit->group);
     if (commit->row_count > OFFSETS_GROUP_ROWS_MAX ||
-        find_group(offsets, commit->group).rows + new_rows > OFFSETS_GROUP_ROWS_MAX) {
+        (new_rows > 0 && summary.rows + new_rows > OFFSETS_GROUP_ROWS_MAX)) {
         return err_set(reterr, PYR_ERR_TOO_LARGE,
                        "a group can commit offsets for at most %d partitions",
                        OFFSETS_GROUP_ROWS_MAX);
+    }
+    if (commit->is_transactional &&
+        pending_offsets_count(&offsets->pending, commit->producer_id) > OFFSETS_TXN_ROWS_MAX) {
+        return err_set(reterr, PYR_ERR_TOO_LARGE,
+                       "a transaction can commit offsets for at most %d partitions",
+                       OFFSETS_TXN_ROWS_MAX);
     }
     *ret_added_bytes = added_bytes;
     if (added_bytes > 0) {
@@ -492,7 +630,8 @@ enum pyr_err offsets_delete(const struct offsets *offsets,
     builder_init(&builder, memory);
     for (size_t index = 0; index < commit->row_count; index++) {
         struct wire_group_offset row = commit->rows[index];
-        if (!offsets_find(offsets, commit->group, &row)) {
+        if (!offsets_find(offsets, commit->group, &row) &&
+            !offsets_is_pending(offsets, commit->group, &row)) {
             continue;
         }
         struct row_key key = make_key(commit->group, &row);
@@ -584,6 +723,13 @@ enum pyr_err offsets_delete_group(const struct offsets *offsets,
     while (err == PYR_OK && offsets_next(offsets, group, &row)) { /* GRP-2 */
         struct row_key key = make_key(group, &row);
         struct record record = {.timestamp = now_ms, .key = key_bytes(&key)};
+        err = builder_add(&builder, &record, reterr);
+    }
+    struct row_key prefix = is_group_name(group) ? make_key(group, NULL) : (struct row_key){0};
+    struct pending_offset pending = {.producer_id = -1, .key = key_bytes(&prefix)};
+    while (err == PYR_OK && prefix.count > 0 &&
+           pending_offsets_next(&offsets->pending, key_bytes(&prefix), &pending)) {
+        struct record record = {.timestamp = now_ms, .key = pending.key};
         err = builder_add(&builder, &record, reterr);
     }
     struct bytes members;

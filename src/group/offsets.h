@@ -14,11 +14,16 @@
  * the group's tombstones only if the log has not grown since it found the group idle, so a group
  * that commits at that moment keeps its offsets.
  *
+ * The offsets in a transactional batch are pending until the producer's marker commits or aborts
+ * them. They count as activity of their group, and toward its share of the space.
+ *
  * Invariants:
  *   GRP-1  Applying the same log records always produces the same committed group offsets, whether
  *          they are applied in one call or in several.
  *   GRP-2  A group is deleted as a whole, and only on request or when it has no members and has
  *          committed nothing within the retention time.
+ *   GRP-8  Of the committed records for a partition's offset, the last one in the log takes effect,
+ *          in whatever order their transactions commit. Compaction keeps that same record.
  *
  * Threads: only the partition's thread. Reads no clock.   Memory: groups share OFFSETS_BYTES_MAX
  * (share.h). Membership records and writes in flight may take it to four times that.
@@ -95,6 +100,12 @@ bool offsets_find(const struct offsets *offsets, struct bytes group, struct wire
  * zeroed row whose partition is -1. Otherwise like offsets_find. */
 bool offsets_next(const struct offsets *offsets, struct bytes group, struct wire_group_offset *row);
 
+/** Return whether an open transaction may yet change the offset of @group for the topic and
+ * partition in @row. */
+bool offsets_is_pending(const struct offsets *offsets,
+                        struct bytes group,
+                        const struct wire_group_offset *row);
+
 /* A request to commit offsets. */
 struct group_commit {
     struct bytes group;
@@ -104,6 +115,8 @@ struct group_commit {
     int64_t now_ms;
     uint32_t owner;         /* The group's owner from now on; see share.h. */
     uint32_t pending_bytes; /* Space that the owner may need for groups that are not stored yet. */
+    bool is_transactional;  /* The caller will add the batch to the transaction of `producer_id`. */
+    int64_t producer_id;
 };
 
 /**

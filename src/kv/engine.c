@@ -5,6 +5,7 @@
 #include "kv/engine.h"
 
 #include "kv/internal.h"
+#include "kv/pending.h"
 
 /* -- Lifecycle -- */
 
@@ -101,6 +102,7 @@ void kv_engine_deinit(struct kv_engine *engine)
     for (uint32_t index = engine->index_count; index > 0; index--) {
         kv_secondary_deinit(&engine->indexes[index - 1], engine->io);
     }
+    kv_pending_free(engine);
     kv_table_destroy(engine->table);
     io_free(engine->io, engine->strings);
     io_free(engine->io, engine->write.records);
@@ -127,6 +129,13 @@ void kv_engine_publish(struct kv_engine *engine, int64_t version_end)
     kv_table_publish(engine->table, version_end);
 }
 
+static void free_pending_if_empty(struct kv_engine *engine)
+{
+    if (engine->pending->index.count == 0) {
+        kv_pending_free(engine);
+    }
+}
+
 void kv_engine_prune(struct kv_engine *engine)
 {
     kv_engine_prune_some(engine, &(int64_t){INT64_MAX});
@@ -136,6 +145,10 @@ void kv_engine_prune_some(struct kv_engine *engine, int64_t *work_left)
 {
     for (uint32_t index = 0; index < engine->index_count; index++) {
         kv_table_prune_some(engine->indexes[index].table, work_left);
+    }
+    if (engine->pending) {
+        kv_table_prune_some(engine->pending, work_left);
+        free_pending_if_empty(engine);
     }
     kv_table_prune_some(engine->table, work_left);
 }
@@ -148,6 +161,10 @@ enum pyr_err kv_engine_discard(struct kv_engine *engine,
     bool is_done = kv_table_discard(engine->table, version, work_left);
     for (uint32_t index = 0; index < engine->index_count && is_done; index++) {
         is_done = kv_table_discard(engine->indexes[index].table, version, work_left);
+    }
+    if (engine->pending && is_done) {
+        is_done = kv_table_discard(engine->pending, version, work_left);
+        free_pending_if_empty(engine);
     }
     return is_done ? PYR_OK
                    : err_set(reterr, PYR_ERR_NO_MEMORY,

@@ -57,6 +57,8 @@ struct kv_engine {
     uint32_t index_count;
     char *strings; /* Storage for the names and fields of `definitions`. */
     struct kv_engine_write write;
+    struct kv_table *pending; /* The writes of open Kafka transactions, or NULL (kv/pending.h). */
+    uint8_t *pending_key;     /* Space for one key of `pending`. */
 };
 
 /* A range of keys that a transaction has read. */
@@ -187,9 +189,18 @@ MUST_CHECK enum pyr_err kv_engine_discard(struct kv_engine *engine,
 
 /* -- Applying records of the log -- */
 
-/** Apply @record at @version without publishing it. Versions must increase, and no write may be in
- * progress. A record is ignored if it has no key, or a key that is too large for a table. Can fail
- * with PYR_ERR_NO_MEMORY, which changes nothing. */
+/** Convert @record to @ret_change, which points into it. Returns false if tables ignore the record,
+ * because it has no key or a key that is too large. */
+bool kv_change_of_record(const struct record_view *record, struct kv_change *ret_change);
+
+/** Apply @change at @version without publishing it. Versions must not decrease, and no write may be
+ * in progress. Can fail with PYR_ERR_NO_MEMORY, which leaves the table unchanged. */
+MUST_CHECK enum pyr_err kv_engine_apply_change(struct kv_engine *engine,
+                                               const struct kv_change *change,
+                                               int64_t version,
+                                               struct pyr_error *reterr);
+
+/** Like kv_engine_apply_change, for a @record that is not part of an open Kafka transaction. */
 MUST_CHECK enum pyr_err kv_engine_apply(struct kv_engine *engine,
                                         const struct record_view *record,
                                         int64_t version,

@@ -12,6 +12,7 @@
 #include "base/mutant.h"
 #include "kv/engine.h"
 #include "kv/internal.h"
+#include "kv/pending.h"
 #include "kv/replay.h"
 
 enum {
@@ -172,7 +173,7 @@ static enum pyr_err fail_conflict(struct bytes key,
 {
     char state[sizeof "is now at version " + TTL_TEXT_BYTES] = "no longer exists";
     if (live) {
-        (void)snprintf(state, sizeof state, "is now at version %" PRId64, kv_entry_version(live));
+        (void)snprintf(state, sizeof state, "is now at version %" PRId64, kv_entry_offset(live));
     }
     return err_set(reterr, PYR_ERR_CONDITION,
                    "transaction conflict: key '%.*s' was changed after the transaction read it; "
@@ -187,7 +188,7 @@ enum pyr_err kv_engine_check_key(struct kv_engine *engine,
 {
     ASSERT(engine->write.record_count == 0);
     const struct kv_entry *live = observe(engine, kv_table_newest(engine->table, key));
-    bool is_same = version == (live ? kv_entry_version(live) : -1); /* KV-18 */
+    bool is_same = version == (live ? kv_entry_offset(live) : -1); /* KV-18 */
     return is_same || MUTANT(kv_commits_unchecked_keys) ? PYR_OK : fail_conflict(key, live, reterr);
 }
 
@@ -269,7 +270,7 @@ static bool condition_holds(const struct pyr_kv_write *change, const struct kv_e
     case PYR_KV_IF_PRESENT:
         return entry;
     case PYR_KV_IF_VERSION:
-        return entry && kv_entry_version(entry) == change->version;
+        return entry && kv_entry_offset(entry) == change->version;
     }
     return false;
 }
@@ -295,10 +296,10 @@ static enum pyr_err check_condition(struct kv_engine *engine,
         return PYR_OK;
     }
     const char *text = change->key ? change->key : "";
-    if (live && kv_entry_version(live) != KV_VERSION_NONE) {
+    if (live && kv_entry_offset(live) != KV_VERSION_NONE) {
         return err_set(reterr, PYR_ERR_CONDITION,
                        "condition failed: key '%.*s' exists with version %" PRId64,
-                       print_bytes(key), text, kv_entry_version(live));
+                       print_bytes(key), text, kv_entry_offset(live));
     }
     return err_set(reterr, PYR_ERR_CONDITION, "condition failed: key '%.*s' %s", print_bytes(key),
                    text,
@@ -413,7 +414,9 @@ bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void 
     for (size_t index = 0; index < count && err == PYR_OK; index++) {
         const struct kv_entry *entry = entries[index];
         const struct pyr_kv_write deletion = {.key = entry->data, .key_bytes = entry->key_bytes};
-        if (expired == 0 || kv_entry_expiry_ms(entry) <= engine->write.now_ms) {
+        bool is_due = expired == 0 || kv_entry_expiry_ms(entry) <= engine->write.now_ms;
+        /* A tombstone would also delete the value that an open transaction has written. */
+        if (is_due && !kv_pending_has_key(engine, kv_entry_key(entry))) {
             err = stage_record(engine, &deletion, NULL);
         }
     }
@@ -422,28 +425,52 @@ bool kv_engine_begin_sweep(struct kv_engine *engine, int64_t (*log_now_ms)(void 
 
 /* -- Applying records of the log -- */
 
+bool kv_change_of_record(const struct record_view *record, struct kv_change *ret_change)
+{
+    if (record_is_null(record->key) || record->key.count > KV_KEY_BYTES_MAX) {
+        return false;
+    }
+    int64_t ttl_ms = 0;
+    int64_t expiry_ms = 0;
+    if (record_ttl_ms(record, &ttl_ms) &&
+        __builtin_add_overflow(record->timestamp, ttl_ms, &expiry_ms)) {
+        expiry_ms = 0; /* On overflow, never expire. */
+    }
+    *ret_change = (struct kv_change){.key = record->key,
+                                     .value = record->value,
+                                     .is_deletion = record_is_null(record->value),
+                                     .expiry_ms = expiry_ms};
+    return true;
+}
+
+enum pyr_err kv_engine_apply_change(struct kv_engine *engine,
+                                    const struct kv_change *change,
+                                    int64_t version,
+                                    struct pyr_error *reterr)
+{
+    if (change->is_deletion && !kv_table_newest(engine->table, change->key)) {
+        return PYR_OK;
+    }
+    kv_values_make_space(engine->table, 0);
+    struct kv_staged staged;
+    TRY(stage_change(engine, change, &staged, reterr));
+    confirm_change(engine, &staged, version);
+    return PYR_OK;
+}
+
 enum pyr_err kv_engine_apply(struct kv_engine *engine,
                              const struct record_view *record,
                              int64_t version,
                              struct pyr_error *reterr)
 {
-    struct kv_change change = {.key = record->key,
-                               .value = record->value,
-                               .is_deletion = record_is_null(record->value)};
-    if (record_is_null(record->key) || record->key.count > KV_KEY_BYTES_MAX ||
-        (change.is_deletion && !kv_table_newest(engine->table, change.key))) {
+    struct kv_change change;
+    if (!kv_change_of_record(record, &change)) {
         return PYR_OK;
     }
-    int64_t ttl_ms = 0;
-    if (record_ttl_ms(record, &ttl_ms)) {
-        bool has_overflowed = __builtin_add_overflow(record->timestamp, ttl_ms, &change.expiry_ms);
-        change.expiry_ms = has_overflowed ? 0 : change.expiry_ms; /* On overflow, never expire. */
+    if (engine->pending) {
+        TRY(kv_pending_supersede(engine, change.key, version, reterr));
     }
-    kv_values_make_space(engine->table, 0);
-    struct kv_staged staged;
-    TRY(stage_change(engine, &change, &staged, reterr));
-    confirm_change(engine, &staged, version);
-    return PYR_OK;
+    return kv_engine_apply_change(engine, &change, version, reterr);
 }
 
 static void publish_and_prune(struct kv_engine *engine, int64_t version_end)

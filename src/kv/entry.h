@@ -2,10 +2,10 @@
 /*
  * In-memory layout of one version of one key.
  *
- *     | version | value_bytes | key_bytes, flags | key | value | uses | pad | older | expiry |
- *       8         4             4                                1            8       8
+ *   | version | value_bytes | key_bytes, flags | key | value | uses | pad | older | expiry | offset
+ *     8         4             4                                1            8       8        8
  *
- * `uses`, `older` and `expiry` are present only if their flag is set.
+ * `uses`, `older`, `expiry` and `offset` are present only if their flag is set.
  *
  * An entry is immutable except for two fields, each written once: the version is set when the log
  * assigns an offset, and the link to the older version is cleared when no reader can need it. A
@@ -31,7 +31,7 @@
 #define KV_KEY_BYTES_MASK UINT32_C(0xffffff)
 
 struct kv_entry {
-    _Atomic int64_t version; /* Offset of the record that wrote this entry. */
+    _Atomic int64_t version; /* Offset of the record or commit marker that wrote this entry. */
     uint32_t value_bytes;
 
     union {
@@ -44,6 +44,7 @@ struct kv_entry {
             uint32_t has_expiry : 1; /* Has an expiry time. */
             uint32_t has_uses   : 1; /* Has an access counter for eviction (see kv/cache.c). */
             uint32_t is_on_disk : 1; /* Holds a summary in place of the value; see kv/values.h. */
+            uint32_t has_offset : 1; /* Was written by a commit marker; see kv/pending.h. */
         };
     };
 
@@ -82,7 +83,7 @@ static inline size_t kv_entry_tail(const struct kv_entry *entry)
 static inline size_t kv_entry_bytes(const struct kv_entry *entry)
 {
     return sizeof *entry + kv_entry_tail(entry) + (entry->has_older ? sizeof(void *) : 0) +
-           (entry->has_expiry ? sizeof(int64_t) : 0);
+           (entry->has_expiry ? sizeof(int64_t) : 0) + (entry->has_offset ? sizeof(int64_t) : 0);
 }
 
 /** Return the address of the use count of @entry, which guides eviction. Its table must be in cache
@@ -132,6 +133,16 @@ static inline uint64_t kv_load64(const uint8_t *data)
     uint64_t word = 0;
     memcpy(&word, data, sizeof word);
     return word;
+}
+
+/** Return the offset of the record that holds the value of @entry, which clients know as the key's
+ * version. It is below kv_entry_version if the record is part of a Kafka transaction. */
+static inline int64_t kv_entry_offset(const struct kv_entry *entry)
+{
+    if (!entry->has_offset) {
+        return kv_entry_version(entry);
+    }
+    return (int64_t)kv_load64((const uint8_t *)entry + kv_entry_bytes(entry) - sizeof(int64_t));
 }
 
 /** Return whether @key is short: 8 to 16 bytes. A short key can be read with two 64-bit loads,

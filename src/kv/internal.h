@@ -62,6 +62,7 @@ struct kv_table {
     struct kv_pages pages;
     /* Entries whose older versions have yet to be freed, in version order. */
     struct kv_queue prune_queue;
+    bool is_version_half_pruned; /* Pruning has stopped between two entries of one version. */
     bool can_discard; /* `prune_queue` also holds all other entries that are not visible yet. */
     uint32_t staged;  /* Number of writes that are in the table but not yet accepted by the log. */
     uint32_t pinned;  /* Number of pinned readers. */

@@ -69,12 +69,16 @@ static void account(struct kv_pool *pool, int64_t bytes)
 
 static void count_used(struct kv_pool *pool, int64_t bytes)
 {
-    (pool->parent ? pool->parent : pool)->bytes_used += (uint64_t)bytes;
+    pool->bytes_used += (uint64_t)bytes;
+    if (pool->parent) {
+        pool->parent->bytes_used += (uint64_t)bytes;
+    }
 }
 
 void kv_pool_deinit(struct kv_pool *pool)
 {
     account(pool, -(int64_t)pool->bytes);
+    count_used(pool, -(int64_t)pool->bytes_used);
     LIST_FOREACH (node, &pool->large) {
         io_free(pool->io, container_of(node, struct kv_slab, link));
     }

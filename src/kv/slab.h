@@ -43,7 +43,7 @@ struct kv_pool {
     /* The part of `bytes` that the page allocator (kv/cache_pages.h) holds. */
     uint64_t bytes_external;
     /* The size of the objects in use, here and in child pools. Unlike `bytes`, it shrinks when
-     * objects are freed. It is 0 in a child pool. */
+     * objects are freed. */
     uint64_t bytes_used;
     uint64_t bytes_children; /* Allocated by child pools, which share this pool's limit. */
     struct kv_pool *parent;  /* The parent pool whose limit this one shares, or NULL. */

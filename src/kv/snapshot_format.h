@@ -87,8 +87,10 @@ struct kv_snapshot_writer {
     uint32_t block_entries;
     int64_t bytes_synced;
     struct kv_snapshot_header header;
-    int64_t offset; /* Log offset up to which writes were visible when the snapshot began. */
-    int64_t bytes;  /* Bytes written so far. */
+    /* Log offset up to which writes were visible when the snapshot began. The caller may lower it
+     * before the first block. */
+    int64_t offset;
+    int64_t bytes; /* Bytes written so far. */
 };
 
 /* Loads a snapshot. All fields except `header` are private. */

@@ -117,7 +117,7 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
                               const struct kv_entry *entry,
                               struct pyr_error *reterr)
 {
-    while (entry && kv_entry_version(entry) >= writer->offset && !MUTANT(kv_saves_what_is_new)) {
+    while (entry && kv_entry_offset(entry) >= writer->offset && !MUTANT(kv_saves_what_is_new)) {
         entry = kv_entry_previous(entry);
     }
     if (!entry || entry->is_deleted) {
@@ -127,7 +127,7 @@ static enum pyr_err entry_put(struct kv_snapshot_writer *writer,
     size_t end_bytes = entry->has_expiry ? sizeof(uint64_t) : 0;
     TRY(block_reserve(writer, KV_SNAPSHOT_ENTRY_BYTES + end_bytes + both, reterr));
     uint8_t *data = writer->block.data + writer->block_used;
-    put_le64(data, (uint64_t)kv_entry_version(entry));
+    put_le64(data, (uint64_t)kv_entry_offset(entry));
     put_le32(data + 8, entry->value_bytes);
     uint32_t flags = (entry->has_expiry ? KV_SNAPSHOT_HAS_EXPIRY : 0) |
                      (entry->is_on_disk ? KV_SNAPSHOT_IS_ON_DISK : 0);

@@ -113,8 +113,9 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     bool has_uses = is_evictable(table, change);
     size_t bytes = align_up(change->key.count + value_bytes + has_uses, sizeof(uint64_t));
     size_t expiry_at = bytes + (older ? sizeof(void *) : 0);
-    size_t total_bytes =
-        sizeof(struct kv_entry) + expiry_at + (change->expiry_ms != 0 ? sizeof(int64_t) : 0);
+    size_t total_bytes = sizeof(struct kv_entry) + expiry_at +
+                         (change->expiry_ms != 0 ? sizeof(int64_t) : 0) +
+                         (change->has_offset ? sizeof(int64_t) : 0);
     /* A served table must still accept overwrites when it is full. An overwrite adds a link, so
      * allocate space for one now, which keeps both entries in the same size class. */
     size_t spare_bytes = table->can_discard && !older ? sizeof(void *) : 0;
@@ -133,6 +134,10 @@ struct kv_entry *kv_table_make_entry(struct kv_table *table,
     entry->has_expiry = change->expiry_ms != 0;
     entry->has_uses = has_uses;
     entry->is_on_disk = change->is_on_disk;
+    entry->has_offset = change->has_offset;
+    if (change->has_offset) {
+        memcpy((uint8_t *)entry + total_bytes - sizeof(int64_t), &change->offset, sizeof(int64_t));
+    }
     if (has_uses) {
         atomic_init(kv_entry_uses(entry), 0);
         kv_values_set_frequency(table, entry, change->frequency);
@@ -358,6 +363,13 @@ bool kv_table_discard(struct kv_table *table, int64_t version, int64_t *work_lef
     ASSERT(version >= kv_table_visible_end(table));
     ASSERT(table->staged == 0);
     ASSERT((table->primary ? table->primary : table)->can_discard);
+    /* The loop below tells by an entry's version whether it has been pruned. */
+    if (table->is_version_half_pruned) {
+        kv_table_prune_some(table, work_left);
+    }
+    if (table->is_version_half_pruned) {
+        return *work_left <= 0;
+    }
     const struct kv_queue_item *item = kv_queue_last(&table->prune_queue);
     while (item && item->number >= version && *work_left > 0) {
         (*work_left)--;
@@ -443,18 +455,17 @@ void kv_table_prune_some(struct kv_table *table, int64_t *work_left)
     /* Readers of a secondary index also hold a snapshot of its primary table. */
     int64_t offset = kv_table_horizon(table->primary ? table->primary : table);
     const struct kv_queue_item *item = kv_queue_first(&table->prune_queue);
-    /* Stop only between versions, by which kv_table_discard tells what has been pruned. */
-    int64_t version = -1;
-    while (item && item->number < offset && (*work_left > 0 || item->number == version) &&
+    while (item && *work_left > 0 && item->number < offset &&
            kv_epochs_reserve(&table->epochs, 1 + KV_RETIRED_PER_CHANGE)) {
         struct kv_entry *entry = item->pointer;
-        version = item->number;
+        int64_t version = item->number;
         kv_queue_pop(&table->prune_queue);
         prune_entry(table, entry);
         if (--*work_left == 0) { /* Otherwise the next write would free all entries at once. */
             kv_epochs_collect(&table->epochs, false);
         }
         item = kv_queue_first(&table->prune_queue);
+        table->is_version_half_pruned = item && item->number == version;
     }
     if (table->values) {
         kv_values_make_space(table, 0);

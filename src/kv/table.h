@@ -64,6 +64,8 @@ struct kv_change {
     int64_t expiry_ms; /* Wall-clock expiry time; 0 for never. */
     bool is_on_disk;   /* Internal: `value` is a summary (kv/values.h). */
     uint8_t frequency; /* Internal: how often the key is read. */
+    bool has_offset;   /* Internal: the record is at `offset`, below the version (kv/pending.h). */
+    int64_t offset;
 };
 
 struct kv_table_stat {

@@ -243,7 +243,9 @@ static bool replace_entry(struct kv_table *table,
     struct kv_change change = {.key = kv_entry_key(entry),
                                .value = value,
                                .expiry_ms = entry->has_expiry ? kv_entry_expiry_ms(entry) : 0,
-                               .frequency = kv_values_frequency(table, entry)};
+                               .frequency = kv_values_frequency(table, entry),
+                               .has_offset = entry->has_offset,
+                               .offset = kv_entry_offset(entry)};
     change = is_on_disk ? summarize(table->values, change) : change;
     /* The copy keeps an empty link, which tells a slow reader that there were older versions. */
     struct kv_entry *copy =
@@ -275,7 +277,7 @@ void kv_values_admit(struct kv_table *table, struct bytes key, int64_t version, 
         atomic_fetch_add_explicit(&table->period, 1, memory_order_relaxed);
     }
     struct kv_entry *entry = bytes_unconst(kv_table_newest(table, key));
-    if (entry && entry->is_on_disk && kv_entry_version(entry) == version &&
+    if (entry && entry->is_on_disk && kv_entry_offset(entry) == version &&
         is_replaceable(table, entry) &&
         should_admit(table, key.count + value.count, kv_values_frequency(table, entry))) {
         values->admitted += replace_entry(table, NULL, entry, value, false);

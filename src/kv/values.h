@@ -3,7 +3,7 @@
  * The value cache of a table that is larger than memory.
  *
  * Such a table keeps every key in memory, and as many values as fit. Evicting a value replaces its
- * entry with a smaller one that has is_on_disk set. That entry's version is the offset of the
+ * entry with a smaller one that has is_on_disk set. kv_entry_offset gives the offset of the
  * record that holds the value, so the host can read the value from the log and offer it back with
  * kv_values_admit. A cached value is part of its entry, and is therefore never invalidated.
  *

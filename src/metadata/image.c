@@ -102,9 +102,11 @@ static void count(struct metadata_image *meta, const struct metadata_record *rec
     case METADATA_RECORD_PRODUCER_BLOCK: /* These records are never deleted. */
         meta->producer_ids_end = MAX(meta->producer_ids_end, record->as.block.end);
         break;
+    case METADATA_RECORD_CLUSTER:
+        meta->counts.feature_level = record->as.self.feature_level;
+        break;
     case METADATA_RECORD_SETTING:
     case METADATA_RECORD_UNKNOWN:
-    case METADATA_RECORD_CLUSTER:
         break;
     }
 }

@@ -222,6 +222,7 @@ struct cluster_change metadata_image_change(const struct metadata_image *meta, u
 
 struct cluster_counts {
     uint32_t nodes;
+    enum feature_level feature_level;
     uint32_t peer_versions; /* The sum of the versions of all struct cluster_peer records. */
     uint32_t topics;        /* Topics in any state, including deleted and purged ones. */
     uint32_t topics_active;

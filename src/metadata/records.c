@@ -265,6 +265,7 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
     case METADATA_RECORD_CLUSTER:
         code_bytes(codec, record->as.self.id.value, CLUSTER_ID_BYTES);
         code_text(codec, record->as.self.name, CLUSTER_NAME_BYTES_MAX);
+        record->as.self.feature_level = (enum feature_level)(version - RECORD_VERSION);
         break;
     case METADATA_RECORD_NODE:
         code_node(codec, version, &record->as.node);
@@ -300,6 +301,9 @@ static void code_value(struct codec *codec, uint8_t version, struct metadata_rec
 /* Return the lowest version that can represent @record. */
 static uint8_t version_of(const struct metadata_record *record)
 {
+    if (record->kind == METADATA_RECORD_CLUSTER) {
+        return (uint8_t)(RECORD_VERSION + record->as.self.feature_level);
+    }
     if (record->kind == METADATA_RECORD_PARTITION && record->as.partition.reassignments > 0) {
         return RECORD_VERSION_REASSIGNMENT;
     }
@@ -316,6 +320,17 @@ static uint8_t version_of(const struct metadata_record *record)
         (record->kind == METADATA_RECORD_PARTITION && record->as.partition.initial_count > 0) ||
         (record->kind == METADATA_RECORD_TOPIC && record->as.topic.initial_rules.voter_count > 0);
     return is_moved ? RECORD_VERSION_INITIAL_CONFIG : RECORD_VERSION;
+}
+
+static uint8_t newest_version(enum metadata_record_kind kind)
+{
+    static const uint8_t versions[] = {
+        [METADATA_RECORD_CLUSTER] = RECORD_VERSION + FEATURE_LEVEL_MAX,
+        [METADATA_RECORD_NODE] = RECORD_VERSION_KAFKA_ADDRESS,
+        [METADATA_RECORD_TOPIC] = RECORD_VERSION_OVERRIDES,
+        [METADATA_RECORD_PARTITION] = RECORD_VERSION_REASSIGNMENT,
+    };
+    return kind < COUNT_OF(versions) ? versions[kind] : RECORD_VERSION;
 }
 
 /* -- Keys -- */
@@ -487,10 +502,7 @@ enum pyr_err metadata_record_decode(struct bytes key,
     if (record.kind != METADATA_RECORD_UNKNOWN && !record.is_tombstone) {
         codec.rest = value;
         uint8_t version = (uint8_t)code_number(&codec, 0, 1);
-        uint8_t newest = record.kind == METADATA_RECORD_PARTITION ? RECORD_VERSION_REASSIGNMENT
-                         : record.kind == METADATA_RECORD_TOPIC   ? RECORD_VERSION_OVERRIDES
-                         : record.kind == METADATA_RECORD_NODE    ? RECORD_VERSION_KAFKA_ADDRESS
-                                                                  : RECORD_VERSION;
+        uint8_t newest = newest_version(record.kind);
         if (version > newest) {
             return err_set(reterr, PYR_ERR_VERSION,
                            "metadata record of kind %d has version %d, but this build supports "

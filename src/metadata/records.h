@@ -7,7 +7,7 @@
  * partitions of a topic form a contiguous range.
  *
  *     kind  rest of the key (bytes)        value
- *     1     -                              cluster: id, name
+ *     1     -                              cluster: id, name, feature level
  *     2     node id (2)                    node: id of its disk, addresses, rack, shard count
  *     3     topic id (16)                  topic: name, quorums, settings, overrides, state
  *     4     topic id (16), partition (4)   partition: replicas, preferred leader first
@@ -75,10 +75,18 @@ enum metadata_record_kind {
     METADATA_RECORD_SETTING = 10,
 };
 
+/* The formats that the nodes of a cluster may write; see node/feature_level.h. */
+enum feature_level {
+    FEATURE_LEVEL_BASE, /* Those of version 0.1.0. */
+    FEATURE_LEVEL_TRANSACTIONS,
+    FEATURE_LEVEL_MAX = FEATURE_LEVEL_TRANSACTIONS
+};
+
 /* The cluster's identity. */
 struct cluster_identity {
     struct cluster_id id;
     char name[CLUSTER_NAME_BYTES_MAX + 1];
+    enum feature_level feature_level; /* Stored as the record's version, which is one higher. */
 };
 
 /* A node, as of its last registration. */

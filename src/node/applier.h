@@ -3,7 +3,7 @@
  * Passes the committed batches of a log, in order, to a state machine.
  *
  * Batches come from the cache, or from a segment read on the thread pool. Used for the metadata log
- * and for the partitions of `__offsets` and of served tables.
+ * and for the partitions of coordinators and of served tables.
  *
  * Threads: the shard's thread only.
  */

@@ -14,6 +14,7 @@
 
 #include "io/grow.h"
 #include "node/controller/metadata_manager.h"
+#include "node/feature_level.h"
 #include "node/leadership.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/heartbeat.h"
@@ -23,7 +24,7 @@
 #include "node/reassignment.h"
 #include "node/replica_manager.h"
 #include "node/service/backlog.h"
-#include "node/service/group_host.h"
+#include "node/service/coordinator_host.h"
 #include "node/service/validator.h"
 #include "node/service/view_publisher.h"
 #include "segment/file_write.h"
@@ -94,6 +95,10 @@ void broker_send(struct broker_shard *broker,
     struct send_buffer space;
     ASSERT(wire_is_peer(message->kind));
 
+    if (peer && peer->version < WIRE_VERSION &&
+        !feature_level_admits(broker->node, peer->version)) {
+        return; /* FLV-2 */
+    }
     broker_set_sender(broker, peer, message);
     size_t head = wire_head_bytes(message);
     if (!broker->env.buffer_acquire(broker->env.ctx, head + message->payload.count, &space)) {
@@ -217,10 +222,6 @@ static void on_manager_message(struct metadata_manager *manager, const struct wi
     case WIRE_ADDED_NODES_RESPONSE:
         node_list_on_message(manager, message);
         break;
-    case WIRE_ADMIN:
-    case WIRE_ADMIN_RESPONSE:
-        forwarder_on_message(manager->broker, message);
-        break;
     case WIRE_REASSIGNMENT_DONE:
         manager_on_reassigned(manager, &message->as.reassignment_done.log,
                               message->as.reassignment_done.move);
@@ -254,6 +255,12 @@ void broker_on_peer_frame(struct broker_shard *broker, const struct broker_frame
         break;
     case WIRE_LEADERS:
         leaders_on_message(broker, &message);
+        break;
+    case WIRE_ADMIN:
+    case WIRE_ADMIN_RESPONSE:
+    case WIRE_LEADER_CALL:
+    case WIRE_LEADER_CALL_RESPONSE:
+        leader_calls_on_message(broker, &message);
         break;
     case WIRE_TRANSFER_LEADERSHIP:
         leadership_on_request(broker, &message.as.leader_move);
@@ -301,7 +308,8 @@ void broker_step(struct broker_shard *broker)
     io_turn_end_phase("starting and stopping replicas");
     shard_replicas_step(broker->shard);
     io_turn_end_phase("running replicas");
-    groups_wake(broker);
+    leader_calls_step(broker);
+    coordinator_hosts_fire_timers(broker);
     hosted_fire_timers(broker);
     backlog_step(broker);
     in_sync_step(broker);
@@ -337,7 +345,8 @@ uint64_t broker_deadline_ns(const struct broker_shard *broker)
     bool has_waiting = broker->active || broker->needs_poll || broker->replica_ops;
     uint64_t poll_ns = has_waiting ? broker->now_ns + BROKER_POLL_NS : UINT64_MAX;
     poll_ns = MIN(poll_ns, routing_ns);
-    poll_ns = MIN(poll_ns, broker->groups_ns);
+    poll_ns = MIN(poll_ns, broker->calls.sweep_ns);
+    poll_ns = MIN(poll_ns, broker->coordinators_ns);
     poll_ns = MIN(poll_ns, broker->next_timer_ns);
     poll_ns = MIN(poll_ns, broker->outbox_ns);
     return MIN(poll_ns, broker->heartbeat_ns);
@@ -413,6 +422,7 @@ enum pyr_err broker_open(struct io_loop *loop,
     broker->fetch_memory.bytes_max =
         options->fetch_bytes_max > 0 ? options->fetch_bytes_max : FETCH_MEMORY_BYTES_DEFAULT;
     view_release(broker);
+    leader_calls_open(broker);
     bool has_memory = routing_open(broker) && leadership_init(broker) && broker->scratch &&
                       broker->rows && (broker->index > 0 || leaders_open(broker));
     if (!has_memory) {
@@ -464,6 +474,7 @@ void broker_halt(struct broker_shard *broker)
         file_write_free(&broker->manager->node_list.write);
         file_write_free(&broker->manager->bootstrap.write);
     }
+    leader_calls_step(broker);
 }
 
 void broker_close(struct broker_shard *broker)

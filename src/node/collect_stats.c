@@ -15,7 +15,9 @@
 #include "node/peer/heartbeat.h"
 #include "node/service/group_host.h"
 #include "node/service/table_host.h"
+#include "node/service/txn_host.h"
 #include "partition/cleanup/cleanup.h"
+#include "partition/replica/transactions.h"
 #include "stats/metrics.h"
 
 /* One call measures the lag of about this many committed offsets. The next call continues. */
@@ -48,6 +50,7 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
                   "both enums list the same roles");
     const struct replica_status status = replica_status(hosted->replica);
     const struct replica_elections elections = replica_elections(hosted->replica);
+    const struct open_transactions open = replica_open_transactions(hosted->replica);
     struct reported_replica replica = {
         .role = (enum reported_role)status.role,
         .role_name = role_of(&status),
@@ -56,6 +59,9 @@ struct reported_replica hosted_collect_replica(const struct hosted_partition *ho
         .epoch = MAX(status.epoch, 0),
         .leader = hosted_leader(hosted),
         .since_ms = (hosted->broker->now_ns - hosted->leader_ns) / NS_PER_MS,
+        .txn_age_ms = (uint64_t)MAX(open.age_ms, 0),
+        .txn_producer = open.producer_id,
+        .txn_offset = open.first.record.value,
         .failed_elections = elections.failures,
         .is_written = status.end > 0,
         .is_learner = !status.is_voter,
@@ -142,6 +148,14 @@ static void collect_partition(const struct hosted_partition *hosted, struct stat
             report->is_leading ? report->in_sync_count : (uint32_t)hosted_live_voter_count(hosted);
         row->replicas = (uint32_t)replica_status(hosted->replica).voters->member_count;
         collect_followers(hosted, row, &rows->summary);
+        rows->summary.txn_oldest_ns =
+            MAX(row->replica.txn_age_ms * NS_PER_MS, rows->summary.txn_oldest_ns);
+    }
+    if (hosted->coordinator && hosted->coordinator->kind == &txn_coordinator &&
+        hosted->coordinator->is_loaded) {
+        const struct txn_table *table = &((const struct txn_host *)hosted->coordinator)->table;
+        rows->summary.txn_ids += table->rows.count;
+        rows->summary.txn_open += table->open_count;
     }
     if (hosted->table) {
         collect_table(hosted->table, row->replica.committed, &rows->summary);
@@ -207,10 +221,14 @@ static uint32_t collect_group(const struct groups *groups,
 static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
 {
     uint32_t count = 0;
-    for (struct groups *groups = broker->groups; groups; groups = groups->next) {
+    LIST_FOREACH (link, &broker->coordinators) {
+        struct groups *groups = container_of(link, struct coordinator_host, link)->hosted->groups;
+        if (!groups) {
+            continue;
+        }
         struct bytes name = {groups->lag_cursor, groups->lag_cursor_bytes};
-        while (count < LAG_OFFSETS_PER_CALL && !groups->is_lag_measured && groups->epoch != 0 &&
-               offsets_group_next(groups->offsets, &name)) {
+        while (count < LAG_OFFSETS_PER_CALL && !groups->is_lag_measured &&
+               groups->host.epoch != 0 && offsets_group_next(groups->offsets, &name)) {
             count += 1 + collect_group(groups, name, rows);
         }
         if (count >= LAG_OFFSETS_PER_CALL) {
@@ -220,7 +238,11 @@ static bool collect_groups(struct broker_shard *broker, struct stats_rows *rows)
         }
         groups->is_lag_measured = true;
     }
-    for (struct groups *groups = broker->groups; groups; groups = groups->next) {
+    LIST_FOREACH (link, &broker->coordinators) {
+        struct groups *groups = container_of(link, struct coordinator_host, link)->hosted->groups;
+        if (!groups) {
+            continue;
+        }
         groups->is_lag_measured = false;
         groups->lag_cursor_bytes = 0;
     }

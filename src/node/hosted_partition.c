@@ -9,8 +9,8 @@
 #include "node/peer/leaders.h"
 #include "node/peer/rpc.h"
 #include "node/reassignment.h"
+#include "node/service/coordinator_host.h"
 #include "node/service/fetch.h"
-#include "node/service/group_host.h"
 #include "node/service/produce.h"
 #include "node/service/table_host.h"
 #include "node/service/validator.h"
@@ -363,7 +363,7 @@ enum pyr_err hosted_open(struct broker_shard *broker,
     enum pyr_err err = replica_open_finish(hosted->opening, reterr);
     if (err == PYR_OK) {
         hosted->replica = hosted->opening;
-        err = groups_open(hosted, reterr);
+        err = coordinator_host_open(hosted, reterr);
     }
     if (err != PYR_OK) {
         hosted_cancel_open(hosted);
@@ -400,13 +400,13 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
                    (struct node_id){0});
     produce_abandon(hosted);
     fetch_drop(hosted, &error);
-    table_reads_drop(hosted, &error);
-    groups_drop(hosted->groups, STATUS_NOT_LEADER, error.message);
+    table_drop_waiting(hosted, &error);
+    coordinator_host_drop(hosted->coordinator, STATUS_NOT_LEADER, error.message);
     replica_stop(hosted->replica);
     if (hosted->pending_reads > 0 || !replica_is_idle(hosted->replica)) {
         return PYR_ERR_BUSY;
     }
-    groups_close(hosted->groups);
+    coordinator_host_close(hosted->coordinator);
     table_close(hosted);
     validator_release(hosted);
     reassignment_cancel(hosted);
@@ -435,11 +435,11 @@ enum pyr_err hosted_close(struct hosted_partition *hosted)
     return PYR_OK;
 }
 
-enum pyr_err hosted_append(struct hosted_partition *hosted,
-                           struct bytes_mut batch,
-                           int64_t expected_end,
-                           struct replica_response *ret_response,
-                           struct pyr_error *reterr)
+enum pyr_err hosted_append_if(struct hosted_partition *hosted,
+                              struct bytes_mut batch,
+                              const struct replica_request *request,
+                              struct replica_response *ret_response,
+                              struct pyr_error *reterr)
 {
     struct replica *replica = hosted->replica;
     struct bytes_mut space;
@@ -447,13 +447,21 @@ enum pyr_err hosted_append(struct hosted_partition *hosted,
 
     TRY(replica_reserve(replica, batch.count, &space, reterr));
     memcpy(space.data, batch.data, batch.count);
-    const struct replica_request wanted = {.token = CONDITION_NONE, .expected_end = expected_end};
-    enum pyr_err err = replica_append_if(replica, (struct bytes){space.data, batch.count}, &wanted,
+    enum pyr_err err = replica_append_if(replica, (struct bytes){space.data, batch.count}, request,
                                          ret_response, reterr);
-    if (err != PYR_OK) {
-        replica_unreserve(replica);
-        return err;
-    }
+    replica_unreserve(replica);
+    return err;
+}
+
+enum pyr_err hosted_append(struct hosted_partition *hosted,
+                           struct bytes_mut batch,
+                           int64_t expected_end,
+                           struct replica_response *ret_response,
+                           struct pyr_error *reterr)
+{
+    const struct replica_request wanted = {.token = CONDITION_NONE, .expected_end = expected_end};
+
+    TRY(hosted_append_if(hosted, batch, &wanted, ret_response, reterr));
     return ret_response->result == REPLICA_APPENDED
                ? PYR_OK
                : err_set(reterr, PYR_ERR_BUSY, "append conflicted with a concurrent write; retry");
@@ -493,7 +501,7 @@ bool hosted_poll(struct hosted_partition *hosted)
     rpc_retry_deferred(hosted);
     bool has_appends = produce_poll(hosted);
     bool has_fetches = fetch_poll(hosted);
-    bool has_groups = hosted->groups && groups_poll(hosted->groups);
+    bool is_coordinating = hosted->coordinator && coordinator_host_poll(hosted->coordinator);
     bool has_reads = hosted->table && table_poll(hosted);
     int32_t leader = hosted_leader(hosted).value;
     if (leader != hosted->last_leader) {
@@ -501,7 +509,7 @@ bool hosted_poll(struct hosted_partition *hosted)
         hosted->leader_ns = hosted->broker->now_ns;
     }
     bool has_reported = in_sync_report(hosted);
-    return has_appends || has_fetches || has_groups || has_reads || hosted->deferred_first ||
+    return has_appends || has_fetches || is_coordinating || has_reads || hosted->deferred_first ||
            !has_reported;
 }
 

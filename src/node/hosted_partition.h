@@ -71,11 +71,13 @@ struct hosted_partition {
     uint64_t traced_sync_ns;         /* The end of the last fsync that their traces include. */
     /* Committed deletions of records, waiting for the log start offset to advance. */
     struct op_queue awaiting_trim;
-    struct op_queue fetching;            /* Fetches waiting for records. */
-    uint32_t pending_reads;              /* Reads, searches and validation jobs in progress. */
-    struct groups *groups;               /* NULL unless this is a partition of `__offsets`. */
-    struct table_host *table;            /* NULL unless this is a partition of a served table. */
-    struct time_minimums *time_minimums; /* NULL until the first OFFSET_TIME_END. */
+    struct op_queue fetching;             /* Fetches waiting for records. */
+    uint32_t pending_reads;               /* Reads, searches and validation jobs in progress. */
+    struct coordinator_host *coordinator; /* NULL unless the topic has coordinators. */
+    struct groups *groups;                /* NULL unless this is a partition of `__offsets`. */
+    struct table_host *table;             /* NULL unless this is a partition of a served table. */
+    struct time_minimums *time_minimums;  /* NULL until the first OFFSET_TIME_END. */
+    struct txn_partition *txn_partition;  /* NULL until the replica leads a transaction. */
 
     /* The epoch in which the replica led or followed (or EPOCH_NONE), and the version of its
      * configuration, when the heartbeats to all peers were last updated. */
@@ -161,6 +163,13 @@ void hosted_wake_at(struct hosted_partition *hosted, uint64_t due_ns);
 
 /** Wake the partitions whose timers have expired. */
 void hosted_fire_timers(struct broker_shard *broker);
+
+/** Reserve space, copy @batch there, and call replica_append_if(). */
+MUST_CHECK enum pyr_err hosted_append_if(struct hosted_partition *hosted,
+                                         struct bytes_mut batch,
+                                         const struct replica_request *request,
+                                         struct replica_response *ret_response,
+                                         struct pyr_error *reterr);
 
 /** Append @batch if the log ends at @expected_end (-1 for any offset). PYR_ERR_BUSY means
  * backpressure or a conflicting append: rebuild the batch and retry. */

@@ -46,11 +46,13 @@ static bool identity_decode(struct bytes file, struct identity *ret_identity)
     uint32_t voters = get_le32(file.data + COUNT_POSITION);
     bool is_valid = state <= IDENTITY_FORMED && has_peers <= 1 && voters <= CLUSTER_FOUNDERS_MAX &&
                     file.count == HEAD_BYTES + ((size_t)voters * VOTER_BYTES) + CRC_BYTES;
-    if (!is_valid) {
+    int level = get_le16(file.data + 4) - IDENTITY_VERSION;
+    if (!is_valid || level < 0) {
         return false;
     }
     struct identity identity = {.state = (enum identity_state)state,
                                 .incarnation = get_le64(file.data + INCARNATION_POSITION),
+                                .feature_level = (enum feature_level)level,
                                 .has_peers = has_peers == 1 || voters > 1,
                                 .node = {(int32_t)get_le32(file.data + NODE_POSITION)},
                                 .initial_voter_count = voters};
@@ -71,7 +73,7 @@ static size_t identity_encode(const struct identity *identity, uint8_t *ret_file
     ASSERT(identity->state <= IDENTITY_FORMED);
 
     memcpy(ret_file, magic, sizeof magic);
-    put_le16(ret_file + 4, IDENTITY_VERSION);
+    put_le16(ret_file + 4, (uint16_t)(IDENTITY_VERSION + identity->feature_level));
     ret_file[STATE_POSITION] = (uint8_t)identity->state;
     ret_file[HAS_PEERS_POSITION] = identity->has_peers && identity->initial_voter_count <= 1;
     put_le64(ret_file + INCARNATION_POSITION, identity->incarnation);
@@ -125,7 +127,7 @@ enum pyr_err identity_load(const struct dir *dir,
     bool is_intact = count >= HEAD_BYTES + CRC_BYTES && memcmp(data, magic, sizeof magic) == 0 &&
                      get_le32(data + count - CRC_BYTES) ==
                          checksum_crc32c(0, (struct bytes){data, count - CRC_BYTES});
-    if (is_intact && get_le16(data + 4) > IDENTITY_VERSION) {
+    if (is_intact && get_le16(data + 4) > IDENTITY_VERSION + FEATURE_LEVEL_MAX) {
         return err_set(reterr, PYR_ERR_VERSION, "'%s' was written by a newer version of pyralog",
                        path);
     }

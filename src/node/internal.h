@@ -14,6 +14,7 @@
 #include "node/health.h"
 #include "node/leader_changes.h"
 #include "node/peer/cluster_clock.h"
+#include "node/peer/leader_call.h"
 #include "node/service/admin_ops.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
@@ -103,8 +104,8 @@ struct broker_shard {
     struct balance *balance;
     struct query_log *query_log; /* NULL until shard 0 gets a report of a slow SQL statement. */
     struct leader_changes leader_changes;
-    struct groups *groups; /* Consumer group state of each local `__offsets` partition. */
-    uint64_t groups_ns;    /* Earliest consumer group deadline on this shard. */
+    struct list coordinators;         /* See service/coordinator_host.h. */
+    uint64_t coordinators_ns;         /* Their earliest timer. */
     struct metadata_manager *manager; /* Manages the cluster metadata; NULL except on shard 0. */
     /* The shard must poll, because it has pending work for which no event will wake it. */
     bool needs_poll;
@@ -118,6 +119,7 @@ struct broker_shard {
 
     uint8_t *rows;    /* Holds the array fields of an outgoing message (BROKER_ROWS_BYTES). */
     uint8_t *scratch; /* Holds the array fields of a decoded message (BROKER_SCRATCH_BYTES). */
+    struct leader_calls calls;
     struct health health;
 };
 

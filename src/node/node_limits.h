@@ -29,10 +29,11 @@
  * writes in flight. */
 #define GROUP_DRAIN_NS UINT64_C(1000000000)
 
-/* GROUP_SAVES_MAX limits the uncommitted group membership records per `__offsets` partition.
- * GROUP_RESPONSE_NS is how long a request may wait for the group coordinator to process it. */
-#define GROUP_SAVES_MAX   64
-#define GROUP_RESPONSE_NS UINT64_C(5000000000)
+/* The uncommitted group membership records per `__offsets` partition. */
+#define GROUP_SAVES_MAX 64
+
+/* How long a request may wait for a group's or a transaction's coordinator to process it. */
+#define COORDINATOR_RESPONSE_NS UINT64_C(5000000000)
 
 /* The nodes with the lowest ids form a new cluster, at most this many. The others join it. */
 #define CLUSTER_FOUNDERS_MAX 16
@@ -41,6 +42,9 @@
  * group sync) count against LONG_POLLS_MAX instead; any beyond that are answered at once. */
 #define REQUESTS_MAX   32768
 #define LONG_POLLS_MAX 131072
+
+/* Maximum calls that a shard makes, and that it serves, at a time (node/peer/leader_call.h). */
+#define LEADER_CALLS_MAX 8192
 
 /* Maximum size of the results of one operation, apart from the batches of a fetch. */
 #define OP_RESULTS_BYTES_MAX ((size_t)(32 * MIB))

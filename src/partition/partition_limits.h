@@ -14,10 +14,13 @@
  * the times that the leader records in the log. */
 #define PRODUCER_EXPIRY_MS INT64_C(86400000)
 
-/* Initial and maximum number of producers tracked per log, at 512 bytes each. When the table is
+/* Initial and maximum number of producers tracked per log, at 720 bytes each. When the table is
  * full, the longest-idle producer is evicted. */
 #define STATE_PRODUCERS_FIRST 4
 #define STATE_PRODUCERS_MAX   4096
+
+/* Open transactions per log. Their producers cannot be evicted, so this leaves space for others. */
+#define STATE_TRANSACTIONS_MAX (STATE_PRODUCERS_MAX / 2)
 
 /* A truncation rolls back producer state with an undo log, which has one entry per uncommitted
  * batch. The undo log starts with space for STATE_UNDOS_FIRST entries. If it needs more than

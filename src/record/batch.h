@@ -129,6 +129,21 @@ static inline bool batch_is_transactional(const struct batch_header *header)
     return (header->attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) != 0;
 }
 
+enum batch_kind {
+    BATCH_DATA,
+    BATCH_MARKER,   /* Ends a transaction, and takes one record offset (record/marker.h). */
+    BATCH_INTERNAL, /* Takes no record offset, and is hidden from consumers (record/control.h). */
+};
+
+/** Return the kind of the batch with @header. Markers and internal batches are control batches. */
+static inline enum batch_kind batch_kind(const struct batch_header *header)
+{
+    if (!batch_is_control(header)) {
+        return BATCH_DATA;
+    }
+    return batch_is_transactional(header) ? BATCH_MARKER : BATCH_INTERNAL;
+}
+
 /** Return whether the batch's timestamps were assigned by the log (LogAppendTime) rather than by
  * the producer. */
 static inline bool batch_has_append_time(const struct batch_header *header)

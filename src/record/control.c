@@ -146,7 +146,7 @@ bool control_read(struct bytes batch,
     ASSERT(batch.count >= BATCH_HEADER_BYTES);
     ASSERT(header->bytes <= batch.count);
 
-    if (!batch_is_control(header) || batch_codec(header) != BATCH_CODEC_NONE) {
+    if (batch_kind(header) != BATCH_INTERNAL || batch_codec(header) != BATCH_CODEC_NONE) {
         return false;
     }
     struct record_iter iter;

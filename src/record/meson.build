@@ -11,6 +11,7 @@ record_sources = files(
   'partitioner.c',
   'consumer_protocol.c',
   'iterator.c',
+  'marker.c',
   'table_indexes.c',
   'validate.c')
 record_dependencies = [base_dep, dep_lz4, dep_zlib]

@@ -48,9 +48,8 @@ static enum pyr_err read_header(struct bytes batch,
 static enum pyr_err check_produced(const struct batch_header *header, struct pyr_error *reterr)
 {
     TRY(batch_check_produced(header, reterr));
-    if (batch_is_transactional(header)) {
-        return err_set(reterr, PYR_ERR_UNSUPPORTED,
-                       "the batch has the transactional flag, but transactions are not supported");
+    if (batch_is_transactional(header) && header->producer_id < 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "a transactional batch must have a producer ID");
     }
     if (batch_has_append_time(header)) {
         return err_set(reterr, PYR_ERR_INVALID, "a producer must not set the LogAppendTime flag");

@@ -61,7 +61,7 @@ struct batch_validation {
  *   PYR_ERR_CORRUPT      The batch is truncated, or its checksum does not match.
  *   PYR_ERR_INVALID      The producer built a malformed batch.
  *   PYR_ERR_TOO_LARGE    The batch or its declared decompressed size exceeds the limit.
- *   PYR_ERR_UNSUPPORTED  The batch is transactional, or this build cannot decompress it.
+ *   PYR_ERR_UNSUPPORTED  This build cannot decompress the batch.
  */
 MUST_CHECK enum pyr_err batch_validate_header(struct bytes batch,
                                               struct batch_validation *ret_validation,

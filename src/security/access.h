@@ -26,7 +26,7 @@ enum credential_type { CREDENTIAL_SHA_256 = 1, CREDENTIAL_SHA_512 = 2, CREDENTIA
 /* The `type` of a quota. */
 enum quota_type { QUOTA_PRODUCE_BYTES, QUOTA_FETCH_BYTES, QUOTA_REQUESTS, QUOTA_TYPE_COUNT };
 
-/* The `type` of an ACL. A table is a topic. ACLs for transactional ids are stored but unused. */
+/* The `type` of an ACL. A table is a topic. */
 enum acl_resource {
     ACL_TOPIC = 2,
     ACL_GROUP = 3,

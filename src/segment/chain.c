@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/endian.h"
 #include "record/batch.h"
+#include "segment/aborted.h"
 
 /* Parse a batch from its header alone; batch_header_read() would need the whole batch. */
 const char *segment_batch_peek(const uint8_t *header,
@@ -175,6 +176,7 @@ enum pyr_err segment_info_add_batch(struct segment_info *info,
     info->is_stride_due =
         next.offset / SEGMENT_STRIDE_OFFSETS > info->end.offset / SEGMENT_STRIDE_OFFSETS;
     next.clock_ms = clock_ms;
+    next.abort_count += aborted_offset_first(data) >= 0;
     info->end = next;
     if (!info->is_cleaned) {
         info->history_digest = next.digest;

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The compaction state machine. Each phase has a part in segment_compact_next() and a part in
- * segment_compact_run(). The phases after the first repeat for each group of segments to merge.
+ * segment_compact_run(). The last three phases repeat for each group of segments to merge.
  *
  *   phase            next(), on the log's thread     run(), on any thread
+ *   PHASE_ABORTS     references the next segment     lists its aborted transactions
  *   PHASE_BUILD_MAP  references the next segment     adds its keys to the key-to-offset map
  *   PHASE_OPEN       pins files, waits for readers   opens files, reads their stored hashes
  *   PHASE_WRITE      installs the new segment        filters, writes, syncs, swaps
@@ -25,6 +26,7 @@
 #include "segment/writer.h"
 
 enum phase {
+    PHASE_ABORTS,
     PHASE_BUILD_MAP,
     PHASE_OPEN,
     PHASE_WRITE,
@@ -64,7 +66,7 @@ struct segment_compact {
     struct segment_cursor cursor;
     /* The key-to-offset map holds all keys from offset_clean up to this offset. */
     int64_t mapped_end;
-    bool is_full;       /* The offset map is full. */
+    bool is_full;       /* The offset map, or the list of aborts, is full. */
     uint64_t work_end;  /* The current step ends when rewrite.work_bytes reaches this. */
     int64_t group_next; /* Base offset of the next group of segments to merge. */
     struct group group;
@@ -82,7 +84,8 @@ struct segment_compact {
 
 static uint64_t dropped_count(const struct segment_compact *compact)
 {
-    return compact->rewrite.records_dropped + compact->rewrite.tombstones_dropped;
+    return compact->rewrite.records_dropped + compact->rewrite.tombstones_dropped +
+           compact->rewrite.batches_settled;
 }
 
 /* -- Reading, any thread -- */
@@ -131,6 +134,10 @@ static enum pyr_err map_run(struct segment_compact *compact, struct segment_run 
     while (run->data.count > 0 && !compact->is_full && has_budget(compact)) {
         struct segment_batch batch = {0};
         struct bytes one = next_batch(&run->data, &batch);
+        if (batch.offset_base >= compact->rewrite.aborts.range_end) {
+            compact->is_full = true;
+            break;
+        }
         enum pyr_err err = segment_rewrite_map_keys(&compact->rewrite, one, &compact->mapped_end);
         if (err != PYR_OK) {
             return err_set(&compact->error, err, "out of memory compacting '%s'", compact->dir);
@@ -432,7 +439,9 @@ void segment_compact_run(struct segment_compact *compact, uint64_t bytes)
     }
     compact->work_end = rewrite->work_bytes + bytes;
     compact->step_bytes = (int64_t)bytes;
-    if (compact->phase == PHASE_BUILD_MAP) {
+    if (compact->phase == PHASE_ABORTS) {
+        abort_search_run(&rewrite->aborts);
+    } else if (compact->phase == PHASE_BUILD_MAP) {
         compact->err = build_map(compact);
     } else if (compact->phase == PHASE_OPEN) {
         compact->err = open_group(compact);
@@ -468,6 +477,23 @@ static void drop_view(struct segment_compact *compact)
     if (compact->view.segment) {
         segment_log_view_release(compact->log, &compact->view);
     }
+}
+
+/* Prepare the next step of the search for aborted transactions. Returns false if it has ended. */
+static bool next_aborts(struct segment_compact *compact)
+{
+    struct abort_search *aborts = &compact->rewrite.aborts;
+
+    if (abort_search_next(aborts, compact->log)) {
+        return true;
+    }
+    compact->phase = PHASE_BUILD_MAP;
+    compact->error = aborts->error;
+    compact->err = aborts->error.code;
+    if (segment_error_is_damage(compact->err) || compact->err == PYR_ERR_IO) {
+        compact->report.offset_damaged = aborts->offset;
+    }
+    return false;
 }
 
 /* Reference the segment whose keys are mapped next. Returns false if the map is complete. */
@@ -617,10 +643,14 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
 {
     ASSERT(compact->log->is_compacting);
 
+    if (compact->err == PYR_OK && compact->phase == PHASE_ABORTS && next_aborts(compact)) {
+        return SEGMENT_COMPACT_RUN;
+    }
     if (compact->err != PYR_OK) {
         return SEGMENT_COMPACT_FAILED;
     }
     switch (compact->phase) {
+    case PHASE_ABORTS:
     case PHASE_BUILD_MAP:
         if (next_build_map(compact)) {
             return SEGMENT_COMPACT_RUN;
@@ -646,6 +676,11 @@ enum segment_compact_step segment_compact_next(struct segment_compact *compact)
     bool has_group = claim_group(compact);
     compact->phase = has_group ? PHASE_OPEN : PHASE_DONE;
     return has_group ? SEGMENT_COMPACT_RUN : SEGMENT_COMPACT_DONE;
+}
+
+struct abort_search *segment_compact_aborts(struct segment_compact *compact)
+{
+    return &compact->rewrite.aborts;
 }
 
 bool segment_compact_is_freeing(const struct segment_compact *compact)
@@ -699,6 +734,13 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     compact->group_next = compact->mapped_end;
     compact->mapped_end = MAX(compact->mapped_end, options->offset_clean);
     compact->report.offset_end = compact->mapped_end;
+    /* Earlier compactions have settled every transaction that ends below offset_clean. */
+    compact->rewrite.marker_horizon = MIN(options->purge_horizon, options->offset_clean);
+    compact->rewrite.aborts = (struct abort_search){.io = log->io,
+                                                    .offset = compact->mapped_end,
+                                                    .offset_end = segment_log_end(log).offset,
+                                                    .range_end = options->offset_limit,
+                                                    .count_max = SEGMENT_COMPACT_ABORTS_MAX};
     bool has_work =
         log->count > 0 &&
         eligible_segment(compact, options->is_forced ? compact->group_next : compact->mapped_end);
@@ -742,6 +784,7 @@ void segment_compact_destroy(struct segment_compact *compact)
         io_close(compact->io, compact->shrinking[--compact->shrinking_count]);
     }
     segment_destroy(compact->io, compact->group.output);
+    abort_search_deinit(&compact->rewrite.aborts, log);
     segment_rewrite_deinit(&compact->rewrite);
     io_free(compact->io, compact->buffer.data);
     io_free(compact->io, compact->history);

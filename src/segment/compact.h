@@ -23,13 +23,14 @@
 
 #include "segment/log.h"
 
+struct abort_search;
 struct segment_compact;
 
 struct segment_compact_options {
     /* Start of the dirty range: `offset_end` of the previous compaction's report. */
     int64_t offset_clean;
     /* Compact only segments that end at or below this. Must not exceed the recovery point or the
-     * high watermark. */
+     * last stable offset. */
     int64_t offset_limit;
     /* Tombstones below this offset may be dropped; 0 keeps them all. */
     int64_t purge_horizon;
@@ -84,6 +85,10 @@ MUST_CHECK enum pyr_err segment_compact_create(struct segment_log *log,
                                                const struct segment_compact_options *options,
                                                struct segment_compact **ret_compact,
                                                struct pyr_error *reterr);
+
+/** Return the search for aborted transactions with which @compact begins. Before the first step,
+ * the caller must add to it the part of the log that is not in the segments yet. */
+struct abort_search *segment_compact_aborts(struct segment_compact *compact);
 
 /** Apply the result of the last step and prepare the next one. */
 enum segment_compact_step segment_compact_next(struct segment_compact *compact);

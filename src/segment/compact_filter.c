@@ -23,6 +23,7 @@ void segment_rewrite_deinit(struct segment_rewrite *rewrite)
     offset_map_deinit(&rewrite->map);
     io_free(rewrite->io, rewrite->decompressed.data);
     io_free(rewrite->io, rewrite->workspace.data);
+    io_free(rewrite->io, rewrite->plain.data);
     io_free(rewrite->io, rewrite->built.data);
     io_free(rewrite->io, rewrite->compressed.data);
     *rewrite = (struct segment_rewrite){0};
@@ -97,6 +98,12 @@ static struct bytes producer_key(const struct batch_header *header, uint8_t *mem
     return (struct bytes){.data = memory, .count = sizeof(uint64_t)};
 }
 
+static bool is_aborted(const struct segment_rewrite *rewrite, const struct batch_header *header)
+{
+    return batch_is_transactional(header) && !MUTANT(compaction_keeps_aborted) &&
+           abort_search_contains(&rewrite->aborts, header->producer_id, header->base_offset);
+}
+
 /* -- Building the offset map -- */
 
 enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
@@ -114,7 +121,7 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
         offset_map_put(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(&header, memory),
                        header.base_offset);
     }
-    if (must_keep || batch_is_transactional(&header)) {
+    if (must_keep || is_aborted(rewrite, &header)) {
         *offset = header.base_offset + header.last_offset_delta + 1;
         return PYR_OK;
     }
@@ -140,9 +147,7 @@ enum pyr_err segment_rewrite_map_keys(struct segment_rewrite *rewrite,
 /* -- Rewriting -- */
 
 /* Return whether to keep the record, and count it if it is dropped. */
-static bool keep_record(struct segment_rewrite *rewrite,
-                        const struct batch_header *header,
-                        const struct record_view *view)
+static bool keep_record(struct segment_rewrite *rewrite, const struct record_view *view)
 {
     if (record_is_null(view->key)) {
         bool is_needed = view->offset >= rewrite->keyless_end;
@@ -156,7 +161,7 @@ static bool keep_record(struct segment_rewrite *rewrite,
         rewrite->records_dropped++;
         return false;
     }
-    if (!record_is_null(view->value) || batch_is_transactional(header)) {
+    if (!record_is_null(view->value)) {
         return true; /* SEG-11 */
     }
     bool may_purge = rewrite->batches_undecodable == 0 || MUTANT(compaction_forgets_kept_batch);
@@ -180,7 +185,7 @@ static enum pyr_err build(struct segment_rewrite *rewrite,
     builder_init_from(builder, rewrite->built, header);
     record_iter_init(&walk, header, records);
     while (record_iter_next(&walk, &view)) {
-        if (keep_record(rewrite, header, &view)) {
+        if (keep_record(rewrite, &view)) {
             TRY(builder_add_encoded(builder, view.encoded, view.offset_delta, view.timestamp,
                                     NULL));
         }
@@ -205,7 +210,6 @@ static enum pyr_err seal(struct segment_rewrite *rewrite,
         .base_sequence = header->base_sequence,
         .base_offset = header->base_offset,
         .epoch = header->epoch,
-        .is_transactional = batch_is_transactional(header),
     };
     struct bytes records = builder_records(builder);
     enum batch_codec codec = batch_codec(header);
@@ -241,7 +245,7 @@ static bool is_last_of_producer(const struct segment_rewrite *rewrite,
            header->base_offset;
 }
 
-enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
+static enum pyr_err filter_records(struct segment_rewrite *rewrite,
                                    struct bytes data,
                                    struct bytes *ret_data)
 {
@@ -267,4 +271,32 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
         return PYR_OK;
     }
     return seal(rewrite, &header, &builder, ret_data);
+}
+
+enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
+                                   struct bytes data,
+                                   struct bytes *ret_data)
+{
+    struct batch_header header = batch_header_of(data);
+    if (!batch_is_transactional(&header)) {
+        return filter_records(rewrite, data, ret_data);
+    }
+    bool is_marker = batch_kind(&header) == BATCH_MARKER;
+    rewrite->work_bytes += data.count;
+    if (header.base_offset >= (is_marker ? rewrite->marker_horizon : rewrite->aborts.range_end)) {
+        rewrite->tombstones_end = is_marker ? batch_offset_end(&header) : rewrite->tombstones_end;
+        *ret_data = data;
+        return PYR_OK;
+    }
+    rewrite->batches_settled++;
+    if (is_marker || is_aborted(rewrite, &header)) {
+        rewrite->records_dropped += (uint64_t)header.record_count;
+        *ret_data = (struct bytes){0};
+        return PYR_OK;
+    }
+    TRY(ensure_scratch(rewrite, &rewrite->plain, data.count));
+    memcpy(rewrite->plain.data, data.data, data.count);
+    header.attributes &= (uint16_t)~BATCH_ATTRIBUTE_TRANSACTIONAL;
+    batch_seal((struct bytes_mut){rewrite->plain.data, data.count}, &header);
+    return filter_records(rewrite, (struct bytes){rewrite->plain.data, data.count}, ret_data);
 }

@@ -3,13 +3,16 @@
  * Filters one batch for compaction.
  *
  * A record is dropped if a later record has the same key, or if it is a tombstone below the purge
- * horizon (the offset below which tombstones may be removed). A transactional record may have been
- * aborted, so it never causes an earlier record to be dropped. A rebuilt batch keeps its offsets,
+ * horizon (the offset below which tombstones may be removed). A rebuilt batch keeps its offsets,
  * producer and base timestamp, and normally its codec. An emptied batch is dropped, unless it may
  * be its producer's last batch. Its header is then kept, to preserve the sequence number, until the
  * batch is below the purge horizon.
  *
- * Control batches and undecodable batches are kept unchanged. So is a batch that exceeds
+ * The batches of an aborted transaction are dropped, and those of a committed one lose their
+ * transactional flag. Its marker is then needed only by readers and replicas that still have the
+ * original batches, so it is purged like a tombstone.
+ *
+ * Undecodable batches keep all their records. So does a batch that exceeds
  * BATCH_BYTES_MAX when decompressed. A compacted topic refuses such a batch (record/validate.h),
  * but may hold one from before its cleanup policy was changed.
  *
@@ -23,22 +26,27 @@
 #pragma once
 
 #include "record/iterator.h"
+#include "segment/aborted.h"
 #include "segment/offset_map.h"
 
 /* State and scratch buffers for filtering batches during compaction. Not thread-safe. */
 struct segment_rewrite {
     struct io *io;
     struct offset_map map;
+    struct abort_search aborts; /* Decides the transactional batches below its `range_end`. */
     int64_t purge_horizon;
+    int64_t marker_horizon;        /* Drop transaction markers below this offset. */
     int64_t keyless_end;           /* Drop records without a key below this offset. */
-    int64_t tombstones_end;        /* The offset after the last tombstone that was kept. */
+    int64_t tombstones_end;        /* The offset after the last tombstone or marker kept. */
     uint64_t work_bytes;           /* Bytes read plus bytes decompressed. */
     struct bytes_mut decompressed; /* Decompressed records. */
     struct bytes_mut workspace;    /* Codec workspace. */
+    struct bytes_mut plain;        /* A committed batch without its transactional flag. */
     struct bytes_mut built;        /* The rebuilt batch. */
     struct bytes_mut compressed;   /* The rebuilt batch, compressed. */
     uint64_t records_dropped;
     uint64_t tombstones_dropped;
+    uint64_t batches_settled;     /* Transactional batches and markers dropped or made plain. */
     uint64_t batches_undecodable; /* Data batches that were kept without examining their keys. */
 };
 

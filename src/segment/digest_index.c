@@ -67,6 +67,8 @@ static bool is_before(const struct digest_entry *point, enum segment_key key, in
         return digest_entry_record_offset(point) <= value;
     case SEGMENT_KEY_POSITION:
         return point->position < value;
+    case SEGMENT_KEY_ABORTS:
+        return point->abort_count <= value;
     case SEGMENT_KEY_TIMESTAMP:
         return point->timestamp_max < value;
     }

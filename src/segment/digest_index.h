@@ -24,6 +24,7 @@ enum segment_key {
     SEGMENT_KEY_OFFSET,    /* Last entry at or before an offset. */
     SEGMENT_KEY_RECORD,    /* Last entry at or before a record offset. */
     SEGMENT_KEY_POSITION,  /* Last entry before a file position. */
+    SEGMENT_KEY_ABORTS,    /* Last entry with at most a given number of aborts before it. */
     SEGMENT_KEY_TIMESTAMP, /* Last entry with only records older than a given time before it. */
 };
 

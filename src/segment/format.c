@@ -224,6 +224,9 @@ static uint32_t entry_checksum(const uint8_t *data,
     return checksum_crc32c(crc, (struct bytes){.data = data, .count = ENTRY_CRC_AT});
 }
 
+/* A marker has more than 64 bytes, so the other 26 bits can count all markers of a segment. */
+enum { ENTRY_KIND_BITS = 6 };
+
 void digest_entry_put(uint8_t *data,
                       const struct segment_identity *identity,
                       uint32_t slot,
@@ -243,7 +246,7 @@ void digest_entry_put(uint8_t *data,
     put_le32(data + 36, (uint32_t)point->epoch);
     put_le32(data + 40, point->timestamp_offset);
     put_le32(data + 44, point->batch_delta);
-    put_le16(data + 48, point->kind);
+    put_le32(data + 48, point->abort_count << ENTRY_KIND_BITS | point->kind);
     put_le32(data + 52, (uint32_t)point->batch_epoch);
     put_le64(data + 56, (uint64_t)point->internal_count);
     put_le32(data + ENTRY_CRC_AT, entry_checksum(data, identity, slot));
@@ -278,7 +281,8 @@ bool digest_entry_get(const uint8_t *data,
         .epoch = (int32_t)get_le32(data + 36),
         .timestamp_offset = get_le32(data + 40),
         .batch_delta = get_le32(data + 44),
-        .kind = get_le16(data + 48),
+        .kind = data[48] & ((1U << ENTRY_KIND_BITS) - 1),
+        .abort_count = get_le32(data + 48) >> ENTRY_KIND_BITS,
         .batch_epoch = (int32_t)get_le32(data + 52),
         .internal_count = (int64_t)get_le64(data + 56),
     };

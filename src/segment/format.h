@@ -28,8 +28,8 @@
  *   32  8  base offset            36  4  epoch of the previous batch, or -1
  *   40  4  history entry count    40  4  relative offset of the maximum timestamp
  *   44 16  zero                   44  4  last offset of the next batch, minus offset
- *   60  4  CRC32C of 0..59        48  2  kind: enum digest_entry_kind bits
- *                                 50  2  zero
+ *   60  4  CRC32C of 0..59        48  4  bits 0-5: enum digest_entry_kind; the rest: number of
+ *                                        aborts in this segment before the offset (aborted.h)
  *                                 52  4  epoch of the next batch (START, END: previous)
  *                                 56  8  number of control batches before the offset
  *                                 64  4  CRC32C of 0..63, seeded as in SEG-1
@@ -137,7 +137,8 @@ struct digest_entry {
     /* Leader epoch of the batch that follows this index entry. A segment's first and last index
      * entries store the epoch of the preceding batch here instead. */
     int32_t batch_epoch;
-    uint16_t kind; /* Bits of enum digest_entry_kind. */
+    uint32_t abort_count; /* Markers in this segment, before `offset`, that abort any batches. */
+    uint16_t kind;        /* Bits of enum digest_entry_kind. */
 };
 
 /** Return the offset of @entry as users see it, which does not count the log's internal entries,

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 segment_lib = static_library('segment',
+  'aborted.c',
   'append.c',
   'bypass.c',
   'chain.c',

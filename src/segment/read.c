@@ -355,6 +355,7 @@ static enum pyr_err verify_batch(struct reader *reader, struct bytes data)
     TRY(step_over(reader, data.data, &batch));
     ASSERT(batch.bytes <= data.count);
     reader->run->batches++;
+    reader->run->has_transactions |= batch_is_transactional(&header);
     reader->run->records += batch.record_count;
     return PYR_OK;
 }

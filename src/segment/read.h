@@ -54,8 +54,9 @@ struct segment_run {
     int64_t record_next;    /* The record offset to read next. */
     uint32_t position;      /* Where `data` starts in the .log file. */
     uint32_t batches;
-    uint32_t records;    /* Record count, according to the batch headers. */
-    size_t bytes_needed; /* Required buffer size; set if the read returns PYR_ERR_TOO_LARGE. */
+    uint32_t records;      /* Record count, according to the batch headers. */
+    bool has_transactions; /* Some batch may be transactional, or a marker. */
+    size_t bytes_needed;   /* Required buffer size; set if the read returns PYR_ERR_TOO_LARGE. */
     /* If `data` points into a memory-mapped segment file, a reference to that file, which the
      * caller must release. Otherwise NULL. */
     struct segment_handle *handle;

@@ -51,6 +51,10 @@
 /* Segments merged in one compaction group. Each needs two open files. */
 #define SEGMENT_COMPACT_INPUTS_MAX 16
 
+/* Aborted transactions that one compaction handles, at 32 bytes each. The rest of the log waits for
+ * the next compaction. */
+#define SEGMENT_COMPACT_ABORTS_MAX 16384
+
 /* Problems that offline verification reports individually; the rest are only counted. */
 #define SEGMENT_FINDINGS_MAX 32
 

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/time_units.h"
+#include "node/feature_level.h"
 #include "node/peer/node_heartbeat.h"
 #include "quorum/epoch.h"
 #include "security/tls_session.h"
@@ -107,6 +108,11 @@ static enum pyr_err validate_handshake(struct network *network,
     if (err != PYR_OK) {
         broker_on_unknown_peer(network->node, &hello->sender);
         return err;
+    }
+    if (!feature_level_admits(network->node, hello->as.hello.version_max)) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "node %d is too old for the cluster's feature level %d; upgrade it", node,
+                       (int)network->node->identity->feature_level);
     }
     return claim_node_id(network, &hello->sender, reterr);
 }

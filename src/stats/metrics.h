@@ -53,8 +53,9 @@ struct metric {
     const char *wire_key; /* Defaults to the name. */
     enum metric_section section;
     enum metric_merge merge;
-    bool is_bit;  /* A bool that is written as 1, or left out. */
-    bool is_role; /* An enum reported_role, which is written as its name. */
+    bool omits_zero; /* A number that is left out if it is 0. */
+    bool is_bit;     /* A bool that is written as 1, or left out. */
+    bool is_role;    /* An enum reported_role, which is written as its name. */
 };
 
 /* Visits the rows of a family. */

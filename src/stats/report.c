@@ -327,7 +327,7 @@ void metrics_put_wire(struct json *json,
     for (const struct metric *metric = metrics; metric->help; metric++) {
         const void *value = (const char *)row + metric->offset;
         const char *key = metric_wire_key(metric, section);
-        if (!key || (metric->is_bit && !metric_get(metric, row))) {
+        if (!key || ((metric->is_bit || metric->omits_zero) && !metric_get(metric, row))) {
             continue;
         }
         if (metric->storage == METRIC_HISTOGRAM) {

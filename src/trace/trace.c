@@ -9,8 +9,8 @@
 const char *trace_stage_name(enum trace_stage stage)
 {
     static const char *const names[TRACE_STAGE_COUNT] = {
-        "decode",      "queue",  "checksum", "append", "wal_write", "fsync",
-        "replication", "commit", "wait",     "read",   "execute",   "response"};
+        "decode", "queue", "checksum", "append",  "wal_write", "fsync",   "replication",
+        "commit", "wait",  "read",     "execute", "prepare",   "markers", "response"};
 
     return names[stage];
 }

@@ -27,6 +27,8 @@ enum trace_stage {
     TRACE_WAIT, /* Waiting by design, as a long poll does. It is not part of the duration. */
     TRACE_READ,
     TRACE_EXECUTE,
+    TRACE_PREPARE, /* Committing the outcome of a transaction in the log of its coordinator. */
+    TRACE_MARKERS, /* Committing its markers in its partitions. */
     TRACE_RESPONSE,
     TRACE_STAGE_COUNT
 };

@@ -14,6 +14,9 @@
 #define WIRE_METADATA_BYTES_MAX 4096
 #define WIRE_STATUS_BYTES_MAX   (1 << 20)
 
+/* Maximum size of the frame inside a LEADER_CALL or its response. */
+#define WIRE_CALL_BYTES_MAX (1 << 20)
+
 /* Maximum array lengths in messages. Larger heartbeats and offset requests are split. */
 #define WIRE_NODES_MAX          (EPOCH_NODES - 1)
 #define WIRE_REPLICAS_MAX       (2 * QUORUM_VOTERS_MAX)
@@ -30,6 +33,13 @@
 #define WIRE_MEMBERS_MAX     GROUP_MEMBERS_MAX
 #define WIRE_PROTOCOLS_MAX   GROUP_PROTOCOLS_MAX
 #define WIRE_GROUPS_MAX      4096
+
+/* Limits in transaction messages, in order: the size of a transactional id, the partitions of one
+ * transaction, the ids in one response, and the producers of a partition. */
+#define WIRE_TXN_ID_BYTES_MAX   512
+#define WIRE_TXN_PARTITIONS_MAX 4096
+#define WIRE_TXN_ROWS_MAX       1024
+#define WIRE_PRODUCERS_MAX      65536
 
 ASSERT_STATIC(GROUP_BYTES_MAX <= WIRE_GROUP_BYTES_MAX && GROUP_ID_BYTES_MAX <= WIRE_NAME_BYTES_MAX,
               "the native protocol can describe every member that a Kafka client has added");

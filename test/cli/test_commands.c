@@ -11,6 +11,9 @@
  * and cli/backup/restore.c, and also cli/backup/access.c. cluster/test_init.py covers
  * cli/cluster/init.c, cli/cluster/setup.c and security/certificate.c.
  *
+ * cluster/test_transactions.py covers cli/data/txn.c, admin/transactions.c and
+ * admin/diagnosis_transactions.c.
+ *
  * cluster/test_users_cli.py covers admin/users.c, cli/access/acl.c, cli/access/user.c,
  * client/admin/access.c, client/login.c and client/profile.c.
  *
@@ -27,7 +30,8 @@
  * cluster/test_http_api.py protocol/http/api.c, protocol/http/body.c, protocol/http/records.c and
  * protocol/http/tables.c; and with cluster/test_http_auth.py protocol/http/login.c,
  * protocol/http/users.c and admin/http_auth.c. cluster/test_http_api.py also covers
- * client/admin/call.c and cli/cluster/admin.c.
+ * client/admin/call.c and cli/cluster/admin.c. cluster/test_upgrade.py covers
+ * cli/cluster/upgrade.c.
  */
 #include <signal.h>
 #include <stdio.h>

@@ -146,6 +146,43 @@ class Table(Workload):
         expect(int(command(self.cluster, "kv incr users visits")), self.steps + 1, "the counter")
 
 
+class Transactions(Workload):
+    """Writes to a topic and a table, and commits an offset, in one Kafka transaction. Every third transaction is aborted."""
+
+    def __init__(self, cluster):
+        super().__init__(cluster, "transactions", 0.5)
+        command(cluster, "topic create ledger --partitions=3")
+        command(cluster, "kv create balances --partitions=1 --segment-size=1MiB")
+        self.producer = self.clients.enter_context(rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "ledger"))
+        self.consumer = self.clients.enter_context(rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "ledger"}))
+        self.committed = []
+
+    def step(self):
+        self.producer.begin()
+        for partition in range(3):
+            self.producer.produce("ledger", b"%d" % self.steps, partition=partition)
+        self.producer.produce("balances", f"{self.steps} {os.urandom(16 << 10).hex()}".encode(), key=b"latest")
+        flush(self.producer)
+        self.producer.send_offsets(self.consumer, {("ledger", 0): self.steps})
+        if self.steps % 3 == 2:
+            self.producer.abort()
+            self.check_table()
+        else:
+            self.producer.commit()
+            self.committed.append(self.steps)
+
+    def check_table(self):
+        expect(int(command(self.cluster, "kv get balances latest").split()[0]), self.committed[-1], "the step in the table")
+
+    def verify(self):
+        harness.wait_for("no transaction is open", lambda: command(self.cluster, "txn list") == "no open transactions\n")
+        self.check_table()
+        for text in rdkafka.kcat(self.cluster.kafka_bootstrap, "-C", "-e", "-t", "ledger"), command(self.cluster, "consume ledger"):
+            expect(sorted(map(int, text.split())), sorted(self.committed * 3), "the committed records")
+        with rdkafka.Consumer(self.cluster.kafka_bootstrap, {"group.id": "ledger"}) as consumer:
+            expect(*consumer.committed(("ledger", 0)).values(), self.committed[-1], "the committed offset")
+
+
 class Sql(Workload):
     """Queries a growing table over HTTP, on each node in turn, and reads the slow-query log."""
 

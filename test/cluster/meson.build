@@ -10,7 +10,7 @@ foreach name : ['catch_up', 'disk_replace', 'protocol']
     protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
 foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'data_loss', 'diagnostics', 'disk_errors', 'failover', 'health', 'kafka', 'kafka_admin', 'kafka_groups', 'kv_cli', 'load', 'network',
-    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'requests', 'soak', 'socket_calls', 'table_requests', 'tls', 'topic_settings', 'tracing', 'tuning', 'upgrade']
+    'http_api', 'http_auth', 'init', 'membership', 'metrics', 'offsets', 'profiler', 'requests', 'soak', 'socket_calls', 'table_requests', 'tls', 'topic_settings', 'tracing', 'transactions', 'tuning', 'upgrade']
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach

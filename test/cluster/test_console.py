@@ -15,6 +15,7 @@ import urllib.request
 from pathlib import Path
 
 import harness
+import rdkafka
 import setting_rows
 import test_http_auth
 from browser import CONTROL, Browser, BrowserError
@@ -303,6 +304,27 @@ class Console(unittest.TestCase):
         self.submit(typed=name)
         browser.wait_text(".empty", "No consumer groups")
 
+    def test_transactions(self):
+        """a transaction with a hostile id shows its partitions, and is aborted"""
+        name = "<img src=x>/a?b#c%"
+        api(self.node, "topics", {"topic": "ledger"})
+        self.addCleanup(self.cluster.type, "topic", "delete", "ledger")
+        producer = self.enterContext(rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, name, {"transaction.timeout.ms": 600_000}))
+        producer.begin()
+        producer.produce("ledger", b"entry")
+        producer.flush()
+        browser = self.open("transactions")
+        self.wait_column(2, ["Ongoing"])
+        self.capture("transactions")
+        browser.click("td a", name)
+        self.wait_column(1, ["ledger"])
+        self.capture("transaction")
+        browser.click("button", "Abort")
+        self.submit()
+        browser.wait_text(".empty", "No transaction is open")
+        self.open("transactions").click("button", "Show idle ids")
+        self.wait_column(2, ["CompleteAbort"])
+
     def test_keyboard(self):
         """pages, rows, dialogs and the theme are reachable without a mouse"""
         browser = self.open("nodes")
@@ -471,7 +493,7 @@ class Login(test_http_auth.Secured):
         self.log_in("", token)
         self.wait_reloaded("#user")
         browser.wait_text(".empty", "Permission needed")
-        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "SQL", "Consumer groups"])
+        self.assertEqual(browser.texts("aside nav a"), ["Overview", "Nodes", "Topics", "Tables", "SQL", "Consumer groups", "Transactions"])
         browser.click("aside a", "Overview")
         browser.wait_text(".stat", "1 of 1")
         self.capture("overview-limited")

@@ -38,10 +38,10 @@ PUBLIC = {"/", "/console/{file}", "/health", "/ready"}
 # What a user without ACLs gets instead of status 403: these fields, with status 200.
 FOR_ANY_USER = {("GET", "/openapi.json"): {}, ("GET", "/cluster"): {"partition_count": 0}, ("GET", "/topics"): {"topics": []},
                 ("GET", "/groups"): {"groups": []}, ("GET", "/session"): {"cluster_operations": []},
-                ("POST", "/sql"): {"rows": [[1]]}, ("GET", "/sql/slow"): {},
+                ("POST", "/sql"): {"rows": [[1]]}, ("GET", "/sql/slow"): {}, ("GET", "/transactions"): {"transactions": []},
                 ("POST", "/session"): {"user": "nobody"}, ("DELETE", "/session"): {"user": None}}
 ARGUMENTS = {"file": "main.js", "node": "2", "page": "status", "page...": "slow", "topic": "orders", "partition": "0", "table": "stock",
-             "key...": "k", "group": "billing", "user": "victim", "token": "ci", "operation": "decommission"}
+             "key...": "k", "group": "billing", "user": "victim", "id": "billing-1", "token": "ci", "operation": "decommission"}
 ACL = {"user": "victim", "operation": "read", "resource": "topic", "name": "orders"}
 # Valid bodies, by the last segment of the path, so that only the permission can be what is missing.
 BODIES = {"topics": {"topic": "new"}, "records": {"value": "v"}, "offsets": {"topic": "orders", "to": "end"}, "{key...}": {"value": "v"},
@@ -143,6 +143,7 @@ class HttpAuth(Secured):
         super().setUpClass()
         cls.admin("POST", "/topics", {"topic": "orders"})
         cls.admin("POST", "/topics", {"topic": "stock", "table": {}})
+        cls.admin("POST", "/topics", {"topic": "__transaction_state"})
         cls.admin("POST", "/groups/billing/offsets", {"topic": "orders", "to": "start"})
         cls.admin("POST", "/acls", ACL)
         cls.admin("POST", "/users/victim/tokens", {"name": "ci"})

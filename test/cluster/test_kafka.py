@@ -164,13 +164,6 @@ class ThreeNodes(KafkaCase):
         self.assertEqual(rows, sorted(self.native("consume", "-f", layout, "shared").splitlines()))
         self.assertEqual((len(rows), len({tuple(row.split()[:2]) for row in rows})), (40, 20))
 
-    def test_transactions(self):
-        """kafka: a transactional producer fails at once, with an error that names transactions"""
-        with rdkafka.Producer(self.bootstrap, {"transactional.id": "payments"}) as producer:
-            with self.assertRaisesRegex(rdkafka.KafkaError, "(?i)transaction") as raised:
-                rdkafka.check_error(rdkafka.call("init_transactions", producer.handle, 60000, returns=rdkafka.Pointer))
-            self.assertNotIn("_TIMED_OUT", str(raised.exception))
-
 
 class FiveNodes(KafkaCase):
     PARTITIONS = range(24)

@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Starts a node on the data directory of a release, and restores that release's backup. See test/compat."""
+"""Starts a node on the data directory of a release, raises its feature level, and restores that release's backup.
+
+See test/compat.
+"""
 import json
 import subprocess
 import tempfile
@@ -76,6 +79,11 @@ class Upgrade(unittest.TestCase):
         self.assertTrue(is_only_in_wal(data))
         self.start(**{"node.data_dir": str(data)})
         self.check_content()
+        identity = data / "pyralog.node"  # Its fifth byte is the version, and 0.1.0 accepts only 1.
+        self.assertEqual(self.objects("cluster", "upgrade", "--dry-run"), [{"level": 0, "level_max": 1}])
+        self.assertEqual(identity.read_bytes()[4], 1)
+        self.assertIn("is at feature level 1", self.type("cluster", "upgrade"))
+        harness.wait_for("the level is on disk", lambda: identity.read_bytes()[4] == 2)
         self.cluster.stop()
         subprocess.run([harness.program(), "log", "verify", data], check=True, stdout=subprocess.DEVNULL)
 

@@ -14,12 +14,14 @@ node is down.
 """
 import base64
 import contextlib
+import fcntl
 import json
 import os
 import random
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import tempfile
 import time
@@ -40,6 +42,7 @@ POLL_S = 0.02
 POLL_S_MAX = 0.1  # Many conditions start a process, so a long wait polls less often.
 LOG_TAIL_LINES = 30
 PASSWORD = "a password for tests"
+EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
 
 
 def has_sqlite():
@@ -124,6 +127,19 @@ class Disk:
         if subprocess.Popen(["sh", "-c", script, self.place, f"{seconds:.3f}"], start_new_session=True).wait() != 0:
             raise ClusterError(f"{self.place} could not be frozen and thawed")
 
+    def cut_power(self):
+        """Discard the writes that have not reached the device, and mount the file system again. Kill its node first."""
+        if not self.place.is_mount():  # Never shut down the host's own file system.
+            raise ClusterError(f"{self.place} is not a mount point")
+        descriptor = os.open(self.place, os.O_RDONLY)
+        try:
+            fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
+        finally:
+            os.close(descriptor)
+        # io_uring closes the files of a dead process in the background.
+        wait_for(f"{self.place} is unmounted", lambda: subprocess.run(["umount", self.place], capture_output=True, check=False).returncode == 0)
+        subprocess.run(["mount", "-o", "loop,discard", self.image, self.place], check=True)
+
     def close(self):
         subprocess.run(["umount", "--lazy", self.place], check=False)
 
@@ -192,8 +208,8 @@ class Node:
         lines = self.log.read_text(errors="replace").splitlines() if self.log.is_file() else []
         return [line for line in lines if "shard_blocked" in line]
 
-    def launch(self):
-        words = [program(), "serve", "--config", self.config]
+    def launch(self, other_program=None):
+        words = [other_program or program(), "serve", "--config", self.config]
         if shutil.which("setpriv"):
             words = ["setpriv", "--pdeathsig", "KILL", *words]
         with open(self.log, "ab") as log:

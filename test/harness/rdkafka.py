@@ -206,6 +206,40 @@ class Producer(Client):
         return reports
 
 
+class TransactionalProducer(Producer):
+    """Fences earlier producers with the same @transactional_id. Call flush() before commit() or abort()."""
+
+    def __init__(self, bootstrap, transactional_id, settings=None):
+        super().__init__(bootstrap, {"transactional.id": transactional_id} | (settings or {}))
+        self.run("init_transactions")
+
+    def run(self, name, *arguments):
+        """Call a function of the transactional API, and repeat it while librdkafka asks for that."""
+        end = time.monotonic() + SECONDS_MAX
+        while error := call(name, self.handle, *arguments, SECONDS_MAX * 1000, returns=Pointer):
+            if not call("error_is_retriable", error) or time.monotonic() > end:
+                check_error(error)
+            call("error_destroy", error)
+
+    def begin(self):
+        check_error(call("begin_transaction", self.handle, returns=Pointer))
+
+    def send_offsets(self, consumer, offsets):
+        """Add @offsets, which is {(topic, partition): offset}, for the group of @consumer."""
+        group = call("consumer_group_metadata", consumer.handle, returns=Pointer)
+        try:
+            with partition_list(offsets) as handle:
+                self.run("send_offsets_to_transaction", handle, group)
+        finally:
+            call("consumer_group_metadata_destroy", group)
+
+    def commit(self):
+        self.run("commit_transaction")
+
+    def abort(self):
+        self.run("abort_transaction")
+
+
 class Consumer(Client):
     """Starts at the beginning of a partition that has no committed offset. It needs a group.id even for assign().
 

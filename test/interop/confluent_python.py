@@ -291,14 +291,19 @@ def consumer_protocol(clients):
 
 
 def transactions(clients):
-    """init_transactions fails at once with a fatal error"""
-    try:
-        clients.producer({"transactional.id": "payments"}).init_transactions(SECONDS_MAX)
-    except ck.KafkaException as exception:
-        print(f"# {exception}")
-        assert exception.args[0].fatal() and "transaction" in exception.args[0].str().lower(), exception
-    else:
-        raise AssertionError("init_transactions succeeded")
+    """a consumer sees the records and offsets of committed transactions only"""
+    topic = clients.topic()
+    producer, consumer = clients.producer({"transactional.id": topic}), clients.consumer(topic)
+    producer.init_transactions(SECONDS_MAX)
+    for number in range(4):
+        producer.begin_transaction()
+        producer.produce(topic, b"%d" % number)
+        producer.send_offsets_to_transaction([ck.TopicPartition(topic, 0, number)], consumer.consumer_group_metadata(), SECONDS_MAX)
+        expect(producer.flush(SECONDS_MAX), 0)
+        (producer.abort_transaction if number % 2 else producer.commit_transaction)(SECONDS_MAX)
+    expect([message.value() for message in clients.read(topic, 2)], [b"0", b"2"])
+    expect(consumer.committed([ck.TopicPartition(topic, 0)], SECONDS_MAX)[0].offset, 2)
+    consumer.close()
 
 
 def readme(clients):
@@ -312,9 +317,9 @@ def readme(clients):
 def run(target, report):
     clients = Clients(target)
     report.functions([codecs, append_time, rejected_records, offsets, topics, configs, cluster, rebalances, static_members,
-                      group_offsets, readme], clients)
+                      group_offsets, transactions, readme], clients)
     if target.cluster:
-        report.functions([consumer_protocol, transactions, failover], clients)
+        report.functions([consumer_protocol, failover], clients)
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ KEYS = ("Name", "Topic", "ResourceName", "GroupId", "Key", "MemberId", "Index", 
 TEXTS = ("ErrorMessage", "BatchIndexErrorMessage", "Documentation")
 # For these numbers, only the sign is compared: a negative value means "none".
 CHOSEN_BY_SERVER = ("NodeId", "BrokerId", "LeaderId", "ControllerId", "Port", "LeaderEpoch", "ProducerId", "PartitionSize",
-                    "TotalBytes", "UsableBytes")
+                    "TotalBytes", "UsableBytes", "CoordinatorEpoch")
 NODE_LISTS = ("ReplicaNodes", "IsrNodes")
 COORDINATOR_ERRORS = (14, 15, 16)
 HOUR_MS = 3_600_000

@@ -689,3 +689,118 @@ def committed_offsets(c):
     group = c.group("")
     commit("empty group id", other)
     read("empty group id", topics(other))
+
+
+# -- Transactions --
+
+
+class Transactor:
+    """A transactional producer of partition 0 of a new topic."""
+
+    def __init__(self, c):
+        self.c, self.topic, self.name, self.sequence = c, c.topic("a"), c.prefix + "payments", 0
+        self.leader, self.fields = c.node, {"TransactionalId": self.name}
+
+        def is_served():
+            self.node = max(c.call("FindCoordinator", KeyType=1, CoordinatorKeys=[self.name])["Coordinators"][0]["NodeId"], 1)
+            return self.adopt(c.call("InitProducerId", node=self.node, TransactionalId=self.name, TransactionTimeoutMs=60000))
+        c.wait("a transaction coordinator", is_served)
+
+    def adopt(self, response):
+        if response.get("ProducerId", -1) >= 0:
+            self.fields |= {key: response[key] for key in ("ProducerId", "ProducerEpoch")}
+            self.sequence = 0
+        return response["ErrorCode"] == 0
+
+    def ask(self, label, api, **fields):
+        fields = {"node": self.node} | self.fields | fields
+        return self.c.ask(label, api, **fields, **{f"V3AndBelow{key}": value for key, value in fields.items()})
+
+    def add(self, label, *indexes, **fields):
+        self.ask(label, "AddPartitionsToTxn", Topics=[{"Name": self.topic, "Partitions": indexes or [0]}], **fields)
+
+    def produce(self, label, version, **header):
+        header = {"Attributes": 0x10, "BaseSequence": self.sequence} | self.fields | header
+        response = produce(self.c, label, self.topic, TransactionalId=header.pop("TransactionalId"), data=batch(records(), **header),
+                           node=self.leader, version=version)
+        self.sequence += response["Responses"][0]["PartitionResponses"][0]["ErrorCode"] == 0
+
+    def end(self, label, commits):
+        response = self.ask(label, "EndTxn", Committed=commits)
+        self.c.wait("the markers", lambda: "Prepare" not in self.c.call(
+            "DescribeTransactions", node=self.node, TransactionalIds=[self.name])["TransactionStates"][0]["TransactionState"])
+        self.ask(f"{label} again", "EndTxn", Committed=commits)
+        self.ask(f"opposite of {label}", "EndTxn", Committed=not commits)
+        self.adopt(response)
+
+    def inspect(self, label):
+        fetch(self.c, label, self.topic, node=self.leader, IsolationLevel=1)
+        for timestamp in (-1, 0):
+            list_offsets(self.c, f"{label}, time {timestamp}", self.topic, timestamp, node=self.leader, IsolationLevel=1)
+        self.ask(label, "DescribeTransactions", TransactionalIds=[self.name])
+        self.ask(label, "ListTransactions", StateFilters=["Ongoing", "Sleeping"], ProducerIdFilters=[self.fields["ProducerId"]])
+        self.ask(label, "DescribeProducers", node=self.leader, Topics=topics(self.topic, 0, 1))
+
+
+@script("EndTxn")
+def transactions(c):
+    """transactions in both protocol versions"""
+    t, version = Transactor(c), c.version("EndTxn") + 7  # Produce 12 goes with EndTxn 5.
+    for timeout_ms in (0, 2**31 - 1):
+        t.ask(f"timeout {timeout_ms}", "InitProducerId", TransactionTimeoutMs=timeout_ms)
+    t.ask("nothing to commit", "EndTxn", Committed=True)
+    t.add("unknown partition", 0, 1)
+    for label, wrong in (("wrong producer id", {"ProducerId": 10**9}), ("wrong epoch", {"ProducerEpoch": 9})):
+        t.add(label, **wrong)
+        t.produce(label, version, **wrong)
+        t.ask(label, "EndTxn", **wrong)
+    t.ask("not the coordinator", "EndTxn", node=t.node % 3 + 1)
+    t.inspect("no transaction")
+    for label, commits in (("commit", True), ("abort", False)):
+        t.produce(f"not added before the {label}", version)
+        t.add(label)
+        t.produce(label, version)
+        t.produce(f"plain batch before the {label}", version, Attributes=0)
+        t.inspect(f"transaction before the {label}")
+        t.end(label, commits)
+        t.inspect(f"transaction after the {label}")
+    t.adopt(t.ask("new epoch", "InitProducerId", TransactionTimeoutMs=60000))
+    t.ask("fenced", "EndTxn", ProducerEpoch=0)
+    t.add("for the operator")
+    t.produce("for the operator", version)
+    for label, wrong in (("old epoch", {"ProducerEpoch": 0}), ("abort", {})):
+        marker = t.fields | {"Topics": topics(t.topic), "CoordinatorEpoch": 10**9} | wrong
+        c.ask(label, "WriteTxnMarkers", node=t.leader, Markers=[marker])
+    fetch(c, "transaction that an operator aborted", t.topic, node=t.leader, IsolationLevel=1)
+
+
+@script("TxnOffsetCommit")
+def transactional_offsets(c):
+    """offsets in transactions"""
+    t, group = Transactor(c), c.group("g")
+
+    def send(label, offset=1, **fields):
+        t.ask(label, "TxnOffsetCommit", node=c.node, GroupId=group, Topics=topics(t.topic, 0, 1, CommittedOffset=offset), **fields)
+
+    def read(label):
+        for is_stable in (False, True):
+            for wanted in (None, topics(t.topic)):
+                c.ask(f"{label}, stable {is_stable}, all {not wanted}", "OffsetFetch", version=7, GroupId=group, Topics=wanted,
+                      RequireStable=is_stable)
+    send("unknown group", GenerationId=3, MemberId="nobody")
+    send("not added")
+    t.ask("wrong epoch", "AddOffsetsToTxn", GroupId=group, ProducerEpoch=9)
+    for label, commits in (("commit", True), ("abort", False)):
+        t.ask(label, "AddOffsetsToTxn", GroupId=group)
+        send(f"wrong epoch before the {label}", ProducerEpoch=9)
+        send(label, 5 + commits)
+        read(f"before the {label}")
+        t.end(label, commits)
+        read(f"after the {label}")
+    t.ask("for members", "AddOffsetsToTxn", GroupId=group)
+    member = Member(c, group, 1)
+    member.join()("member")
+    send("during a rebalance", MemberId=member.id, GenerationId=member.generation)
+    send("wrong generation", MemberId=member.id, GenerationId=9)
+    send("unknown member", MemberId="nobody", GenerationId=member.generation)
+    send("no member")

@@ -25,7 +25,8 @@ TOOLS = {"configs": "kafka.admin.ConfigCommand"} | {name: f"org.apache.kafka.too
     "consumer-groups": "consumer.group.ConsumerGroupCommand", "consumer-perf-test": "ConsumerPerformance",
     "delete-records": "DeleteRecordsCommand", "get-offsets": "GetOffsetShell", "leader-election": "LeaderElectionCommand",
     "log-dirs": "LogDirsCommand", "producer-perf-test": "ProducerPerformance", "reassign-partitions": "reassign.ReassignPartitionsCommand",
-    "topics": "TopicCommand", "verifiable-consumer": "VerifiableConsumer", "verifiable-producer": "VerifiableProducer"}.items()}
+    "topics": "TopicCommand", "transactions": "TransactionsCommand",
+    "verifiable-consumer": "VerifiableConsumer", "verifiable-producer": "VerifiableProducer"}.items()}
 
 
 class Tools:
@@ -45,7 +46,9 @@ class Tools:
         self.process = self.process or subprocess.Popen(apache_kafka.java(SOURCES / "ToolRunner.java"), text=True,
                                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         tool, *words = command.split()
-        print(json.dumps([lines, TOOLS[tool], *words, "--bootstrap-server", bootstrap or self.bootstrap]), file=self.process.stdin, flush=True)
+        words.insert(at := 0 if tool == "transactions" else len(words), "--bootstrap-server")
+        words.insert(at + 1, bootstrap or self.bootstrap)
+        print(json.dumps([lines, TOOLS[tool], *words]), file=self.process.stdin, flush=True)
         if not select.select([self.process.stdout], [], [], SECONDS_MAX)[0]:
             self.close()
             raise interop.CommandError(f"{command} did not end within {SECONDS_MAX} s")
@@ -291,14 +294,29 @@ def tool_reassign(kafka):
     assert contents(kafka.bootstrap, "moved") == before
 
 
+def tool_transactions(kafka):
+    """kafka-transactions.sh, and a transactional producer"""
+    kafka.create("ledger")
+    with rdkafka.TransactionalProducer(kafka.bootstrap, "stuck") as producer:
+        producer.begin()
+        producer.produce("ledger", b"lost")
+        producer.flush()
+        kafka("producer-perf-test --topic ledger --num-records 50 --record-size 1 --throughput 100 --transactional-id payments "
+              "--transaction-duration-ms 50")
+        kafka.expect("transactions list", r"^(stuck|payments)\s+\d+\s+\d+\s+(\w+)", [("stuck", "Ongoing"), ("payments", "CompleteCommit")])
+        assert "ledger-0" in kafka("transactions describe --transactional-id stuck")
+        assert "ledger" not in kafka("transactions find-hanging --topic ledger --max-transaction-timeout 0")
+        kafka("transactions abort --topic ledger --partition 0 --start-offset 0")
+        assert "lost" not in kafka("console-consumer --topic ledger --from-beginning --isolation-level read_committed --max-messages 50")
+        kafka("transactions forceTerminateTransaction --transactionalId stuck")
+
+
 def tool_unsupported(kafka):
-    """a transactional producer and group.protocol=consumer fail at once"""
-    if not kafka.cluster:  # Apache Kafka supports both.
+    """group.protocol=consumer fails at once"""
+    if not kafka.cluster:  # Apache Kafka supports it.
         return
     kafka.create("refused")
     # A client that retried instead would end with a TimeoutException, or not at all.
-    kafka.fails("producer-perf-test --topic refused --num-records 1 --record-size 1 --throughput -1 --transactional-id payments",
-                "TransactionalIdAuthorizationException")
     kafka.fails("console-consumer --topic refused --command-property group.protocol=consumer",
                 "UnsupportedVersionException: The cluster does not support the new CONSUMER group protocol")
 
@@ -326,6 +344,51 @@ def streams(kafka):
         shutil.rmtree(state)
         kafka.restart_a_node()
     kafka.expect("topics --describe --topic wordcount-.*-changelog", r"cleanup.policy=(compact(?:,delete)?)", ["compact", "compact,delete"])
+
+
+def streams_table(kafka):
+    """examples/streams: a table has exactly the committed output of a job that is killed"""
+    if not kafka.cluster:  # Apache Kafka has no tables.
+        return
+    expected = collections.Counter()
+
+    def pyralog(*words):
+        return interop.run(*kafka.cluster.command(*words))
+
+    def transfer(count):
+        transfers = [(f"account{number % 31}", f"account{number % 7}", number) for number in range(count)]
+        for source, target, amount in transfers:
+            expected[source] -= amount
+            expected[target] += amount
+        produce(kafka.bootstrap, "transfers", ["%s %s %d" % one for one in transfers], 3)
+
+    def balances(condition="1"):
+        rows = pyralog("sql", "--json", f"SELECT key, balance FROM balances WHERE {condition}").splitlines()
+        return {row["key"]: row["balance"] for row in map(json.loads, rows)}
+
+    def output(isolation):
+        return rdkafka.kcat(kafka.bootstrap, "-C", "-e", "-q", "-t", "balances", "-K", " ", f"-Xisolation.level={isolation}").splitlines()
+
+    def job(*settings):
+        return kafka.application(harness.ROOT / "examples" / "streams" / "Balances.java", f"bootstrap.servers={kafka.bootstrap}",
+                                 f"state.dir={kafka.directory / 'bank'}", "session.timeout.ms=6000", "heartbeat.interval.ms=500", *settings)
+    pyralog("topic", "create", "--partitions=3", "transfers")
+    pyralog("kv", "create", "--partitions=3", "--partitioner=murmur2", "--indexes=balance:number", "balances")
+    transfer(1000)
+    # Without a cache and with rare commits, the job writes its output long before it commits.
+    with job("commit.interval.ms=10000", "transaction.timeout.ms=60000", "statestore.cache.max.bytes=0"):
+        eventually(lambda: bool(output("read_uncommitted")), True)
+    assert balances() == {key: json.loads(value)["balance"] for key, value in map(str.split, output("read_committed"))}
+    kafka.restart_a_node()
+    transfer(2000)
+    with job():
+        eventually(balances, dict(expected))
+    assert balances("balance < 0") == {key: balance for key, balance in expected.items() if balance < 0}
+    assert json.loads(pyralog("kv", "get", "balances", "account3")) == {"balance": expected["account3"]}
+    committed = output("read_committed")
+    assert len(committed) < len(output("read_uncommitted")), "the first job committed before it was killed"
+    watched = pyralog("kv", "watch", "--from=start", f"--limit={len(committed)}", "balances")
+    assert sorted(" ".join(change) for change in re.findall(r"(?m)^put\t(.*)\t(.*)", watched)) == sorted(committed)
 
 
 def connect(kafka):
@@ -389,7 +452,7 @@ def mirror_maker(kafka):
 def run(target, report):
     with contextlib.closing(Tools(target)) as kafka:
         report.functions([tool_cluster, tool_security, tool_topics, tool_console, tool_groups, tool_verifiable, tool_reassign,
-                          tool_unsupported, streams, connect, mirror_maker], kafka)
+                          tool_transactions, tool_unsupported, streams, streams_table, connect, mirror_maker], kafka)
 
 
 if __name__ == "__main__":

@@ -70,6 +70,8 @@ class Codec:
         self.is_flexible = includes(self.schema["flexibleVersions"], version)
 
     def fields(self, parent, is_tagged=False):
+        if "fields" not in parent:
+            parent = next(one for one in self.schema["commonStructs"] if one["name"] == parent["type"].lstrip("[]"))
         return [field for field in parent["fields"] if includes(field["versions"], self.version) and ("tag" in field) == is_tagged]
 
     def encode(self, value, field=None, kind="struct"):

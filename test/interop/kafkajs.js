@@ -118,15 +118,16 @@ const cases = {
     await until(async () => !(await admin.listTopics()).includes(topic));
   },
 
-  async 'unsupported: a transactional producer fails with an error that is not retried'() {
+  async 'a consumer sees only committed transactions'() {
+    await createTopic(1);
     const producer = kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 });
-    await assert.rejects(async () => {
-      await producer.connect();
-      await producer.transaction();
-    }, (error) => {
-      assert.notEqual(error.name, 'KafkaJSNumberOfRetriesExceeded', error.stack);
-      return !error.retriable;
-    });
+    await producer.connect();
+    for (const value of ['commit', 'abort', 'commit']) {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic, messages: [{ value }] });
+      await transaction[value]();
+    }
+    assert.deepEqual((await consume(2)).map(({ offset }) => offset), ['0', '4']);
   },
 };
 

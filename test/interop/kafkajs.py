@@ -16,9 +16,8 @@ def install():
 def run(target, report):
     env = {"NODE_PATH": str(install() / "node_modules"), "KAFKAJS_NO_PARTITIONER_WARNING": "1"}
     for name in filter(report.wants, interop.run("node", SCRIPT, env=env).splitlines()):
-        if target.cluster or not name.startswith("unsupported:"):
-            with report.case(name):
-                interop.run("node", SCRIPT, target.bootstrap, name, env=env, seconds_max=SECONDS_MAX)
+        with report.case(name):
+            interop.run("node", SCRIPT, target.bootstrap, name, env=env, seconds_max=SECONDS_MAX)
 
 
 if __name__ == "__main__":

@@ -62,23 +62,30 @@ def download(directory):
 def build(directory, numbers):
     download(directory)
     (directory / "source" / "config.h").write_text("".join(f"#define {name} 1\n" for name in FEATURES))
-    tests = directory / "source" / "tests"
+    build_runner(directory / "source" / "tests", numbers, ["-lrdkafka++", "-lrdkafka"])
+
+
+def build_runner(tests, numbers, libraries):
+    # This test runs twice. Leave out the run with a Java program, which needs Kafka's binary distribution.
+    twice = tests / "0098-consumer-txn.cpp"
+    twice.write_text(re.sub(r"do_test_consumer_txn_test\(true.*", "", twice.read_text()))
     sources = [*tests.glob("[08]*-*.c*"), *(tests / f"{name}.c" for name in ("test", "rusage", "sockem", "sockem_ctrl")),
                tests / "testcpp.cpp"]
     if numbers:  # The runner refers to the other tests too, but does not call them.
-        sources = [path for path in sources if path.suffix == ".c" and (path.name[:4] in numbers or path.name[0].isalpha())]
+        suffixes = {".c"} | {path.suffix for path in sources if path.name[:4] in numbers}
+        sources = [path for path in sources if path.suffix in suffixes and (path.name[:4] in numbers or path.name[0].isalpha())]
         names = set(re.findall(r"^_TEST_DECL\((\w+)\)", (tests / "test.c").read_text(), re.M))
         (tests / "stubs.c").write_text("".join(f"__attribute__((weak)) int main_{name}() {{ return 1; }}\n" for name in names))
         sources.append(tests / "stubs.c")
     objects = [f"{path.stem}.o" for path in sources] + ["tinycthread.o", "tinycthread_extra.o", "rdlist.o"]
     interop.run("make", f"-j{len(os.sched_getaffinity(0))}", "--file=/dev/null", "VPATH=../src",
                 "CPPFLAGS=-w -I../src -I../src-cpp", *objects, cwd=tests, seconds_max=3600)
-    interop.run("g++", "-rdynamic", "-o", "test-runner", *objects, "-lrdkafka++", "-lrdkafka", "-lm", cwd=tests)
+    interop.run("g++", "-rdynamic", "-o", "test-runner", *objects, *libraries, "-lm", cwd=tests)
 
 
 def install(numbers=()):
     """Build the test runner, and return its source tree. With @numbers, the runner has only those tests, which
-    must be written in C and must not need Kafka's tools."""
+    must not need Kafka's tools."""
     suffix = f"-{zlib.crc32(' '.join(numbers).encode()):08x}" if numbers else ""
     return interop.cached(f"librdkafka-{VERSION}{suffix}", lambda directory: build(directory, numbers)) / "source"
 
@@ -127,8 +134,8 @@ def prepare(source, target):
 def run_test(source, target, scenario, name, title):
     """Run one test. Return a description of the problem, which is empty if it passed, and its duration."""
     test = name.partition("/")[0]
-    words = ["-p1", "-L", "-V", "4.2.0", "-s", scenario, *(["-Q"] if test[:4] in QUICK else [])]
-    env = {"TESTS": test[:4], "KAFKA_PATH": str(target.directory), "BROKERS": target.bootstrap}
+    words = ["-p1", "-L", "-s", scenario, *(["-Q"] if test[:4] in QUICK else [])]
+    env = {"TESTS": test[:4], "KAFKA_PATH": str(target.directory), "BROKERS": target.bootstrap, "TEST_KAFKA_VERSION": "4.2.0"}
     started = time.monotonic()
     # The runner skips some tests if the variable CI is set.
     status, output = interop.execute("env", "-u", "CI", source / "tests" / "test-runner", *words, cwd=target.directory / "tests",
@@ -148,15 +155,16 @@ def is_ordinary(name):
     return not any(text in name for text in TIMING + SECURE)
 
 
-def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT, numbers=()):
-    source = install(numbers)
+def run(target, report, scenario="default", selects=is_ordinary, parallel_count=PARALLEL_COUNT, numbers=(), source=None):
+    suite = "librdkafka-current" if source else "librdkafka"
+    source = source or install(numbers)
     if not numbers:
         write_kafka_topics(target)
     prepare(source, target)
     tests = {name: title for name, title in list_tests(source, scenario).items() if selects(name)}
     with concurrent.futures.ThreadPoolExecutor(parallel_count) as pool:
         futures = {pool.submit(run_test, source, target, scenario, name, tests[name]): name
-                   for name in report.without_exceptions("librdkafka", tests)}
+                   for name in report.without_exceptions(suite, tests)}
         for future in concurrent.futures.as_completed(futures):
             report.result(futures[future], *future.result())
 

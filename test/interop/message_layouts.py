@@ -16,8 +16,9 @@ import zipfile
 import apache_kafka
 import interop
 
-# One struct serves all requests that list partitions by topic, and Kafka has two names for each of its fields.
-SYNONYMS = {"topic": "name", "partitions": "partition_indexes"}
+# One struct serves all requests that list partitions by topic, and Kafka has several names for each of its fields.
+SYNONYMS = {"topic": "name", "partitions": "partition_indexes", "results_by_topic": "topics",
+            "results_by_partition": "partition_indexes", "partition_error_code": "error_code"}
 # Kafka 4 no longer describes these versions, which a node only rejects.
 REMOVED = {(name, version) for name in ("ProduceRequest", "ProduceResponse") for version in range(3)}
 
@@ -27,17 +28,18 @@ def covers(versions, version):
     return bool(match) and int(match[1]) <= version and (match[2] == "+" or version <= int(match[3] or match[1]))
 
 
-def their_fields(fields, version, depth=1):
+def their_fields(fields, version, common, depth=1):
     """Yield (depth, name, type, is nullable, default) for each field of @version that is not tagged."""
     for field in fields:
         if not covers(field["versions"], version) or covers(field.get("taggedVersions", ""), version):
             continue
-        name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", field["name"]).lower()
+        field = common.get(field["type"][2:], {}) | field
+        name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", field["name"].replace("V3AndBelow", "")).lower()
         kind = "[]struct" if "fields" in field else field["type"].replace("records", "bytes").replace("float64", "int64")
         default = str(field.get("default", 0)).lower()
         default = {"true": 1, "false": 0, "null": 0, "": 0}[default] if not re.search(r"\d", default) else int(default, 0)
         yield depth, name, kind, covers(field.get("nullableVersions", ""), version), default
-        yield from their_fields(field.get("fields", []), version, depth + 1)
+        yield from their_fields(field.get("fields", []), version, common, depth + 1)
 
 
 def our_layouts(program):
@@ -70,9 +72,10 @@ def main():
             continue
         schema = json.loads(re.sub(r"(?m)^\s*//.*", "", jar.read(f"common/message/{name}.json").decode()))
         oldest.setdefault(name, {field[:2] for field in fields})
+        common = {one["name"]: one for one in schema.get("commonStructs", [])}
         ours = [key, True, is_flexible, *normalized(fields, name, oldest[name])]
         theirs = [schema["apiKey"], covers(schema["validVersions"], version), covers(schema["flexibleVersions"], version),
-                  *normalized(their_fields(schema["fields"], version), name, oldest[name])]
+                  *normalized(their_fields(schema["fields"], version, common), name, oldest[name])]
         problems[name] = problems.get(name, "") + ("" if ours == theirs else f"v{version}: {ours}\nKafka: {theirs}\n")
     report = interop.Report([])
     for name, problem in problems.items():

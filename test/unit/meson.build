@@ -19,6 +19,7 @@ foreach module : [
   'kv',
   'metadata',
   'group',
+  'txn',
   'node',
   'protocol',
   'client',

@@ -9,7 +9,7 @@ _TO_3 = ["base", "record", "quorum", "wire", "config", "io", "stats", "trace", "
          "replication", "profile"]
 _TO_4 = _TO_3 + ["partition"]
 _TO_5 = _TO_4 + ["kv"]
-_TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "embed"]
+_TO_6 = _TO_5 + ["security", "transport", "metadata", "group", "txn", "embed"]
 _TO_7 = _TO_6 + ["node"]
 MAY_INCLUDE = {
     "base": [],
@@ -30,9 +30,10 @@ MAY_INCLUDE = {
     "kv": _TO_4,
     "metadata": _TO_5 + ["security", "transport"],
     "group": _TO_5 + ["transport", "metadata"],
+    "txn": _TO_5 + ["group"],
     # The pyr_kv_* functions pass the calls on a served table to client/table.
     "embed": _TO_5 + ["client"],
-    "node": _TO_5 + ["security", "metadata", "group"],
+    "node": _TO_5 + ["security", "metadata", "group", "txn"],
     # client/table merges scans in the key order that kv defines.
     "client": ["base", "record", "wire", "security", "transport", "io", "kv"],
     "admin": _TO_6 + ["client"],

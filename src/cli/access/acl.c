@@ -12,7 +12,7 @@
 
 #define BIT(operation) (1U << (operation))
 
-enum { TOPICS, GROUPS, CLUSTER, TYPE_COUNT }; /* The order of enum acl_resource. */
+enum { TOPICS, GROUPS, CLUSTER, TXN_IDS, TYPE_COUNT }; /* The order of enum acl_resource. */
 
 struct acl_options {
     const struct args_found *users;
@@ -63,9 +63,11 @@ static enum pyr_err choose_operations(struct acl_options *options,
         return PYR_ERR_INVALID;
     }
     bool has_role = options->is_producer || options->is_consumer;
-    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] = named || has_role || is_add ? named : UINT32_MAX;
+    sets[TOPICS] = sets[GROUPS] = sets[CLUSTER] = sets[TXN_IDS] =
+        named || has_role || is_add ? named : UINT32_MAX;
     sets[TOPICS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) | BIT(ACL_CREATE) : 0;
     sets[TOPICS] |= options->is_consumer ? BIT(ACL_READ) | BIT(ACL_DESCRIBE) : 0;
+    sets[TXN_IDS] |= options->is_producer ? BIT(ACL_WRITE) | BIT(ACL_DESCRIBE) : 0;
     sets[GROUPS] |= options->is_consumer ? BIT(ACL_READ) : 0;
     size_t resources = 0;
     for (size_t type = 0; type < TYPE_COUNT; type++) {
@@ -79,7 +81,8 @@ static enum pyr_err choose_operations(struct acl_options *options,
     if (resources == 0 || (has_role && options->names[TOPICS].count == 0)) {
         return err_set(reterr, PYR_ERR_INVALID, "%s",
                        has_role ? "--producer and --consumer need --topic or --table"
-                                : "no resource given; use --topic, --table, --group or --cluster");
+                                : "no resource given; use --topic, --table, --group, "
+                                  "--transactional-id or --cluster");
     }
     return PYR_OK;
 }
@@ -241,20 +244,21 @@ static const struct args_option acl_table[] = {
      "comma-separated operations: all, read, write, create, delete, alter, describe, "
      "describe-configs, alter-configs, cluster-action or idempotent-write",
      ARGS_LIST, FIELD(operation_names)},
-    {"producer", NULL, NULL, "write, describe and create the topics", ARGS_FLAG,
-     FIELD(is_producer)},
+    {"producer", NULL, NULL, "write, describe and create the topics, and use the transactional ids",
+     ARGS_FLAG, FIELD(is_producer)},
     {"consumer", NULL, NULL, "read and describe the topics, and read the groups", ARGS_FLAG,
      FIELD(is_consumer)},
     {"deny", NULL, NULL, "the ACLs deny the operations, instead of allowing them", ARGS_FLAG,
      FIELD(is_deny)},
     {"host", "IP", ACCESS_ANY, "the client address to which the ACLs apply", ARGS_TEXT,
      FIELD(host)},
-    {"prefix", NULL, NULL, "the names of topics and groups are prefixes", ARGS_FLAG,
-     FIELD(is_prefix)},
+    {"prefix", NULL, NULL, "the names of the resources are prefixes", ARGS_FLAG, FIELD(is_prefix)},
     {"topic", "NAME", NULL, "a topic or a table, or * for all; may be repeated", ARGS_LIST,
      FIELD(names[TOPICS]), .aliases = {"table"}},
     {"group", "NAME", NULL, "a consumer group, or * for all; may be repeated", ARGS_LIST,
      FIELD(names[GROUPS])},
+    {"transactional-id", "ID", NULL, "a transactional id, or * for all; may be repeated", ARGS_LIST,
+     FIELD(names[TXN_IDS])},
     {"cluster", NULL, NULL, "the cluster itself", ARGS_FLAG, FIELD(is_cluster)},
     CONNECT_ROWS("print JSON"),
 };

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "admin/format.h"
+#include "admin/transactions.h"
 #include "cli/backup/backup.h"
 #include "io/io.h"
 #include "metadata/topics.h"
@@ -43,6 +44,7 @@ struct copy {
     struct wire_fetch fetch; /* The next fetch. */
     int64_t batch_end;       /* No new batch may start below this offset. */
     int64_t target;          /* Copy up to this offset; -1 before the first response. */
+    int64_t log_end;         /* The end of the log when `target` was set. */
 };
 
 static cJSON *hex_of(struct wire_uuid id)
@@ -144,6 +146,7 @@ static enum pyr_err copy_accept(struct creation *creation,
      * compacted log is therefore read until a single response reaches its high watermark. */
     if (copy->target < 0 || copy->is_compacted) {
         copy->target = response->offset_committed;
+        copy->log_end = response->offset_end;
     }
     manifest_set_number(copy->entry, "start", MIN(response->offset_start, copy->fetch.offset));
     return PYR_OK;
@@ -169,6 +172,23 @@ static enum pyr_err copy_step(struct creation *creation,
     return err;
 }
 
+/* Warn if an open transaction kept the finished @copy from reaching the end of the log. */
+static void warn_if_held_back(struct backup *backup, const struct copy *copy)
+{
+    int64_t end = copy->fetch.offset;
+    int64_t first = end < copy->log_end
+                        ? transactions_first_open(backup->session->client, copy->partition)
+                        : -1;
+    if (first >= 0 && first <= end) {
+        struct pyr_error warning;
+        (void)err_set(&warning, PYR_ERR_BUSY,
+                      "%s-%" PRIu32 ": stopped at an open transaction; offsets %" PRId64
+                      " to %" PRId64 " are not backed up yet; see pyralog txn list",
+                      copy->topic, copy->row->number, end, copy->log_end - 1);
+        backup_warn(backup, &warning, false);
+    }
+}
+
 static enum pyr_err copy_partition(struct creation *creation,
                                    struct copy *copy,
                                    struct pyr_error *reterr)
@@ -184,6 +204,9 @@ static enum pyr_err copy_partition(struct creation *creation,
         .epoch = (int32_t)manifest_number(copy->entry, "epoch"),
         .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
         .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
+    if (copy->fetch.epoch == 0 && copy->batch_end == manifest_number(copy->entry, "start")) {
+        copy->batch_end = 0; /* The last run stopped at the log start, maybe inside a batch. */
+    }
     creation->pending.count = 0;
     while (copy->target < 0 || copy->fetch.offset < copy->target) {
         int64_t before = copy->fetch.offset;
@@ -198,6 +221,7 @@ static enum pyr_err copy_partition(struct creation *creation,
                                                   : deadline_ns;
         backup_progress(backup, "copying", copy->topic, 0);
     }
+    warn_if_held_back(backup, copy);
     backup_progress(backup, "copying", copy->topic, 1);
     return copy_flush(creation, copy, reterr);
 }

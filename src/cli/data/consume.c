@@ -17,6 +17,7 @@
 #include <time.h>
 
 #include "admin/format.h"
+#include "admin/transactions.h"
 #include "base/assert.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
@@ -89,8 +90,10 @@ static enum pyr_err resolve_offset(struct cli_session *session,
                        "or a time such as 2026-12-22T17:00:00Z",
                        option, position);
     }
-    return client_find_offset(session->client, partition, CLIENT_POSITION_TIME, time_ms, ret_offset,
-                              reterr);
+    bool reads_uncommitted = (session->end & CLIENT_POSITION_UNCOMMITTED) != 0;
+    return client_find_offset(session->client, partition,
+                              client_position_for(CLIENT_POSITION_TIME, reads_uncommitted), time_ms,
+                              ret_offset, reterr);
 }
 
 enum pyr_err positions_resolve(struct cli_session *session,
@@ -173,9 +176,16 @@ static enum pyr_err start_partition(struct consume *consume,
     if (options->last > 0) {
         offset = MAX(offset, end - options->last);
     }
-    if (offset > end) {
+    int64_t limit = end;
+    if (offset > end) { /* An offset that follows an open transaction is valid too. */
+        struct cli_session *session = consume->session;
+        TRY(client_find_offset(session->client,
+                               client_topic_partition(session->client, session->topic, number),
+                               client_position_for(session->end, true), 0, &limit, reterr));
+    }
+    if (offset > limit) {
         return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                       "--from: partition %" PRIu32 " ends at offset %" PRId64, number, end);
+                       "--from: partition %" PRIu32 " ends at offset %" PRId64, number, limit);
     }
     if (needs_seek) {
         TRY(pyr_consumer_assign(consume->consumer, consume->name, (int32_t)number, offset, reterr));
@@ -414,6 +424,8 @@ static enum pyr_err consume_topic(struct consume *consume, struct pyr_error *ret
     if (options.level == PYR_LEVEL_LOCAL) {
         consume->session->end = CLIENT_POSITION_END_LOCAL;
     }
+    options.reads_uncommitted = consume->options->reads_uncommitted;
+    consume->session->end = client_position_for(consume->session->end, options.reads_uncommitted);
     TRY(cli_open_topic(consume->session, consume->name, reterr));
     TRY(pyr_consumer_open(consume->session->api, &options, &consume->consumer, reterr));
     if (consume->options->group) {
@@ -438,6 +450,10 @@ static enum pyr_err consume_run(struct cli_session *session, struct pyr_error *r
     enum pyr_err err = consume_topic(consume, reterr);
     pyr_consumer_close(consume->consumer);
     signals_close(&consume->signals);
+    if (err == PYR_OK && consume->left > 0 && !options->is_following &&
+        !options->reads_uncommitted) {
+        transactions_note(session->client, consume->name, "holds back later records");
+    }
     free(consume);
     return err;
 }
@@ -478,6 +494,8 @@ static const struct args_option consume_table[] = {
      "read consistency: leader (every acknowledged record), local (records that one replica knows "
      "are committed), or quorum (confirmed with a quorum on each read)",
      ARGS_CHOICE, FIELD(level), NAMES(level_names)},
+    {"uncommitted", NULL, NULL, "also print the records of open and aborted transactions",
+     ARGS_FLAG, FIELD(reads_uncommitted)},
     CONNECT_ROWS("print a JSON object for each record; a key or value that is not UTF-8 is printed "
                  "as base64, with a key_encoding or value_encoding field"),
 };

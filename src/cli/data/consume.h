@@ -20,6 +20,7 @@ struct consume_options {
     int64_t count;
     int64_t level;
     bool is_following;
+    bool reads_uncommitted;
     bool is_from_beginning;
 };
 

@@ -9,6 +9,7 @@
 
 #include "admin/describe.h"
 #include "admin/format.h"
+#include "admin/transactions.h"
 #include "base/endian.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
@@ -537,6 +538,9 @@ static enum pyr_err kv_run(struct cli_session *session, kv_action *action, struc
     enum pyr_err err = pyr_kv_reader_open(cli.kv, &cli.reader, reterr);
     if (err == PYR_OK) {
         err = action(&cli, reterr);
+    }
+    if (err == PYR_ERR_TIMEOUT) {
+        transactions_note(session->client, cli.name, "blocks writes to its keys");
     }
     pyr_kv_reader_close(cli.reader);
     pyr_kv_close(cli.kv);

@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "admin/transactions.h"
 #include "base/time_units.h"
 #include "cli/commands.h"
 #include "cli/common/topic_print.h"
@@ -248,11 +249,24 @@ static enum pyr_err alter_run(struct cli_session *session, struct pyr_error *ret
     return print_result(session, &change, reterr);
 }
 
+/* A deleted topic receives no transaction markers. */
+static void warn_of_transaction(const char *name)
+{
+    (void)fprintf(stderr,
+                  "warning: '%s' has an open transaction. A transaction that ends while a topic\n"
+                  "is deleted is aborted in that topic, even if it commits in others.\n",
+                  name);
+}
+
 static enum pyr_err delete_run(struct cli_session *session, struct pyr_error *reterr)
 {
     TRY(cli_connect(session, reterr));
+    bool has_transaction = transactions_are_open(session->client, session->args.operands[0]);
     TRY(pyr_topic_delete(session->api, session->args.operands[0], reterr));
     print_state(session, "deleted");
+    if (has_transaction) {
+        warn_of_transaction(session->args.operands[0]);
+    }
     return PYR_OK;
 }
 
@@ -261,6 +275,9 @@ static enum pyr_err restore_run(struct cli_session *session, struct pyr_error *r
     TRY(cli_connect(session, reterr));
     TRY(pyr_topic_restore(session->api, session->args.operands[0], reterr));
     print_state(session, "restored");
+    if (transactions_are_open(session->client, session->args.operands[0])) {
+        warn_of_transaction(session->args.operands[0]);
+    }
     return PYR_OK;
 }
 

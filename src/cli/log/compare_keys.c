@@ -18,6 +18,7 @@
 struct newest {
     int64_t offset_end; /* Offset of the record plus one; 0 if the key is absent. */
     bool is_tombstone;
+    bool is_transactional;
 };
 
 /* One of the two replicas. */
@@ -31,6 +32,7 @@ struct replica_keys {
 static enum pyr_err key_note(struct kv_map *keys,
                              size_t side,
                              const struct record_view *record,
+                             bool is_transactional,
                              struct pyr_error *reterr)
 {
     if (record_is_null(record->key)) {
@@ -43,7 +45,8 @@ static enum pyr_err key_note(struct kv_map *keys,
     if (kv_map_get(keys, key, &view)) {
         memcpy(both, view.value.data, sizeof both);
     }
-    both[side] = (struct newest){record->offset + 1, record_is_null(record->value)};
+    both[side] =
+        (struct newest){record->offset + 1, record_is_null(record->value), is_transactional};
     return kv_map_put(keys, key, (struct bytes){(const uint8_t *)both, sizeof both}, 0, reterr);
 }
 
@@ -61,17 +64,17 @@ static enum pyr_err keys_collect(struct cursor *cursor,
         enum pyr_err err = PYR_OK;
         struct kv_replay replay;
         struct record_view record;
-        struct batch_header header;
+        struct batch_header header = {0};
+        bool has_header = batch_header_read(batch.data, &header, NULL) == PYR_OK;
         int64_t offset_end = 0;
         kv_replay_begin(&replay, keys->io, batch.data, 0);
         while (err == PYR_OK && kv_replay_next(&replay, &record)) {
-            err = key_note(keys, side, &record, reterr);
+            err = key_note(keys, side, &record, batch_is_transactional(&header), reterr);
         }
         enum pyr_err end_err = kv_replay_end(&replay, &offset_end, err == PYR_OK ? reterr : NULL);
         TRY(err);
         TRY(end_err);
-        bool is_whole = batch_header_read(batch.data, &header, NULL) == PYR_OK &&
-                        header.record_count == batch.end - batch.offset;
+        bool is_whole = has_header && header.record_count == batch.end - batch.offset;
         if (!is_whole || batch.offset > next) {
             replica->removed_end = is_whole ? batch.offset : batch.end;
         }
@@ -91,6 +94,9 @@ static bool may_lack(const struct replica_keys *replica,
     if (newest.offset_end > replica->committed || newest.offset_end > other->committed ||
         newest.offset_end <= other->log->offset_start) {
         return true;
+    }
+    if (newest.is_transactional && newest.offset_end <= other->removed_end) {
+        return true; /* The record may have been aborted. */
     }
     /* A key may be missing from @other because it was deleted and compaction then dropped the
      * tombstone. Either @newest is that tombstone, or @replica has not committed the tombstone yet,

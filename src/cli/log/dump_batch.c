@@ -15,6 +15,7 @@
 #include "cli/log/dump.h"
 #include "record/compress.h"
 #include "record/iterator.h"
+#include "record/marker.h"
 
 /* Maximum bytes shown of a key or value. */
 enum { FIELD_BYTES_MAX = 60 };
@@ -150,9 +151,20 @@ void dump_heading(const struct dump *dump, const char *log, const char *file)
     }
 }
 
+/* Return the role of a transactional batch. */
+static const char *transaction_role(struct bytes data, const struct batch_header *header)
+{
+    struct marker marker;
+    if (!marker_read(data, header, &marker)) {
+        return "data";
+    }
+    return marker.is_commit ? "commit" : "abort";
+}
+
 static void batch_json(const char *log,
                        const char *file,
                        int64_t position,
+                       struct bytes data,
                        const struct batch_header *header)
 {
     struct json json = json_start(stdout);
@@ -168,20 +180,29 @@ static void batch_json(const char *log,
     json_put_int(&json, "timestamp_max_ms", header->max_timestamp);
     json_put_uint(&json, "crc", header->crc);
     json_put_bool(&json, "is_control", batch_is_control(header));
+    if (batch_is_transactional(header)) {
+        json_put_text(&json, "transaction", transaction_role(data, header));
+        json_put_int(&json, "producer_id", header->producer_id);
+    }
     json_finish(&json);
 }
 
-static void batch_print(int64_t position, const struct batch_header *header)
+static void batch_print(int64_t position, struct bytes data, const struct batch_header *header)
 {
     char offsets[48] = "-";
     if (header->last_offset_delta >= 0) {
         (void)snprintf(offsets, sizeof offsets, "%" PRId64 "..%" PRId64, header->base_offset,
                        batch_offset_last(header));
     }
-    (void)printf("%12" PRId64 "  %-25s %6" PRId32 " %8" PRId32 " %10" PRIu32 "  %-6s  %s%s\n",
+    (void)printf("%12" PRId64 "  %-25s %6" PRId32 " %8" PRId32 " %10" PRIu32 "  %-6s  %s%s",
                  position, offsets, header->epoch, header->record_count, header->bytes,
                  batch_codec_name(batch_codec(header)), format_time(header->max_timestamp).text,
-                 batch_is_control(header) ? "  internal" : "");
+                 batch_kind(header) == BATCH_INTERNAL ? "  internal" : "");
+    if (batch_is_transactional(header)) {
+        (void)printf("  transaction %s, producer %" PRId64, transaction_role(data, header),
+                     header->producer_id);
+    }
+    (void)putchar('\n');
 }
 
 enum pyr_err dump_batch(struct dump *dump,
@@ -206,12 +227,12 @@ enum pyr_err dump_batch(struct dump *dump,
         return PYR_OK;
     }
     if (!dump->options->is_json) {
-        batch_print(position, &header);
+        batch_print(position, data, &header);
     } else if (!shows_records) {
-        batch_json(log, file, position, &header);
+        batch_json(log, file, position, data, &header);
     }
     if (shows_records) {
-        return records_print(dump, log, data, &header, reterr);
+        return batch_is_control(&header) ? PYR_OK : records_print(dump, log, data, &header, reterr);
     }
     dump->printed++;
     return PYR_OK;

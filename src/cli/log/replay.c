@@ -95,7 +95,8 @@ static enum pyr_err apply_batch(struct offline_log *log,
     log->wal_records += batch_is_control(header) ? 0 : (uint64_t)header->record_count;
     log->wal_bytes += header->bytes;
     if (log->is_replicated) {
-        TRY(epoch_add(log, header->epoch, header->base_offset, batch_is_control(header), reterr));
+        TRY(epoch_add(log, header->epoch, header->base_offset, batch_kind(header) == BATCH_INTERNAL,
+                      reterr));
     }
     place.offset_end = log->offset_end;
     return batch_keep(log, place, reterr);

@@ -188,7 +188,7 @@ static enum pyr_err group_reset(struct pyr_client *client,
     }
     for (uint32_t index = 0; index < targets.count; index++) {
         log = client_topic_partition(core, targets.topic, targets.first + index);
-        err = position_resolve_offset(core, log, place, &offsets[index], reterr);
+        err = position_resolve_offset(core, log, place, false, &offsets[index], reterr);
         if (err != PYR_OK) {
             err_wrap(reterr, "%s-%" PRIu32, name, targets.first + index);
             goto done;

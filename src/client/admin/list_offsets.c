@@ -5,7 +5,8 @@
  *
  * Any replica can answer a FIND_OFFSET request, so the high watermark in the response may be stale.
  * To get the current one, the client asks the leader to fetch from offset INT64_MAX. That fails
- * with an out-of-range error, which carries the high watermark.
+ * with an out-of-range error, which carries the last stable offset or, if the fetch asks for 0
+ * bytes, the high watermark. Unlike `reads_uncommitted`, that also works with older nodes.
  */
 #include "client/consumer/fetcher.h"
 #include "client/internal.h"
@@ -19,18 +20,22 @@ struct wire_message list_offsets_request(struct client *client,
                                          int64_t timestamp_ms)
 {
     const struct log_id log = client_partition_log(client, partition);
+    bool reads_uncommitted = (place & CLIENT_POSITION_UNCOMMITTED) != 0;
+    place &= ~(unsigned)CLIENT_POSITION_UNCOMMITTED;
     uint8_t at = (uint8_t)(place == CLIENT_POSITION_END_LOCAL ? CLIENT_POSITION_END : place);
 
     if (place == CLIENT_POSITION_END) {
         return (struct wire_message){.kind = WIRE_FETCH,
                                      .as.fetch = {.log = log,
                                                   .offset = INT64_MAX,
-                                                  .bytes_max = 1,
+                                                  .bytes_max = reads_uncommitted ? 0 : 1,
                                                   .level = WIRE_LEVEL_LEADER}};
     }
-    return (struct wire_message){
-        .kind = WIRE_FIND_OFFSET,
-        .as.find_offset = {.log = log, .at = at, .timestamp_ms = timestamp_ms}};
+    return (struct wire_message){.kind = WIRE_FIND_OFFSET,
+                                 .as.find_offset = {.log = log,
+                                                    .at = at,
+                                                    .timestamp_ms = timestamp_ms,
+                                                    .reads_uncommitted = reads_uncommitted}};
 }
 
 enum pyr_err list_offsets_result(const struct client_call *call,
@@ -87,7 +92,8 @@ static void ends_fetch(struct client *client,
                      .partition = partitions[index],
                      .is_idempotent = true,
                      .deadline_ns = deadline_ns},
-            .message = list_offsets_request(client, partitions[index], CLIENT_POSITION_END, 0)};
+            .message = list_offsets_request(client, partitions[index],
+                                            client_position_for(CLIENT_POSITION_END, true), 0)};
     }
     client_call_sync_all(client, requests, count);
     for (uint32_t index = 0; index < count; index++) {

@@ -90,6 +90,7 @@ static enum client_position place_kind(const struct position *place)
 enum pyr_err position_resolve_offset(struct client *client,
                                      struct client_partition *partition,
                                      const struct position *position,
+                                     bool reads_uncommitted,
                                      int64_t *ret_offset,
                                      struct pyr_error *reterr)
 {
@@ -97,8 +98,9 @@ enum pyr_err position_resolve_offset(struct client *client,
         *ret_offset = position->offset;
         return PYR_OK;
     }
-    return client_find_offset(client, partition, place_kind(position), position->timestamp_ms,
-                              ret_offset, reterr);
+    return client_find_offset(client, partition,
+                              client_position_for(place_kind(position), reads_uncommitted),
+                              position->timestamp_ms, ret_offset, reterr);
 }
 
 enum pyr_err source_open_reader(struct pyr_consumer *consumer,
@@ -112,6 +114,8 @@ enum pyr_err source_open_reader(struct pyr_consumer *consumer,
                                                   .offset = is_known ? place->offset : 0,
                                                   .epoch = is_known ? place->epoch : 0,
                                                   .needs_tombstones = consumer->needs_tombstones,
+                                                  .reads_uncommitted =
+                                                      consumer->options.reads_uncommitted,
                                                   .level = consumer->options.level,
                                                   .lane = source->number,
                                                   .bytes_max = consumer->options.fetch_bytes,
@@ -170,8 +174,8 @@ static enum pyr_err source_seek(struct pyr_consumer *consumer,
     if (!source->reader) {
         return PYR_OK; /* No reader is open yet; the next poll opens one at the new position. */
     }
-    TRY(position_resolve_offset(consumer->client->client, source->partition, place, &offset,
-                                reterr));
+    TRY(position_resolve_offset(consumer->client->client, source->partition, place,
+                                consumer->options.reads_uncommitted, &offset, reterr));
     client_reader_seek(source->reader, offset);
     source->is_end_reported = false;
     return PYR_OK;
@@ -195,6 +199,7 @@ static enum pyr_err source_assign(struct pyr_consumer *consumer,
     struct source *source = &consumer->sources[consumer->source_count - 1];
     source->position.is_time = false;
     enum pyr_err err = position_resolve_offset(consumer->client->client, source->partition, place,
+                                               consumer->options.reads_uncommitted,
                                                &source->position.offset, reterr);
     if (err == PYR_OK) {
         err = source_open_reader(consumer, source, reterr);

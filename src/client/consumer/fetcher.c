@@ -110,6 +110,7 @@ static enum pyr_err fetch_start(struct client_reader *reader, struct pyr_error *
                      .cleaned_to = reader->cleaned_to,
                      .bytes_max = options->bytes_max,
                      .bytes_min = 1,
+                     .reads_uncommitted = options->reads_uncommitted,
                      .wait_ms = reader->is_fresh ? 0 : wait_ms,
                      .level =
                          reader->needs_leader_check ? WIRE_LEVEL_LEADER : levels[options->level]}};
@@ -521,7 +522,7 @@ void client_reader_seek_position(struct client_reader *reader,
 {
     client_reader_seek(reader, reader->offset);
     reader->is_resolving = true;
-    reader->position = position;
+    reader->position = client_position_for(position, reader->options.reads_uncommitted);
     reader->timestamp_ms = timestamp_ms;
 }
 

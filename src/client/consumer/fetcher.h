@@ -38,6 +38,7 @@ struct client_reader_options {
     int32_t epoch;
     /* Even at the log start, the caller may know keys already, and must not miss their deletion. */
     bool needs_tombstones;
+    bool reads_uncommitted; /* As in struct pyr_consumer_options. */
     enum pyr_level level;
     uint32_t lane;      /* See client_call.lane. */
     uint32_t bytes_max; /* Response size limit, unless one batch is larger; 0: the default. */
@@ -51,11 +52,20 @@ struct client_reader_options {
 /* A log position to look up. */
 enum client_position {
     CLIENT_POSITION_START,     /* The log start offset. */
-    CLIENT_POSITION_END,       /* The leader's high watermark. */
+    CLIENT_POSITION_END,       /* The leader's last stable offset. */
     CLIENT_POSITION_TIME,      /* The first record at or after a timestamp. */
     CLIENT_POSITION_TIME_END,  /* Only later timestamps follow; INT64_MAX means ask again. */
-    CLIENT_POSITION_END_LOCAL, /* One replica's high watermark; works without a leader. */
+    CLIENT_POSITION_END_LOCAL, /* One replica's last stable offset; works without a leader. */
+    /* A flag that makes a lookup go up to the high watermark instead of the last stable offset. */
+    CLIENT_POSITION_UNCOMMITTED = 8,
 };
+
+/** Return @position for a reader of committed data or, if @reads_uncommitted, of all data. */
+static inline enum client_position client_position_for(enum client_position position,
+                                                       bool reads_uncommitted)
+{
+    return reads_uncommitted ? position | CLIENT_POSITION_UNCOMMITTED : position;
+}
 
 /** Look up the offset of @position in @partition. @timestamp_ms is for CLIENT_POSITION_TIME.
  * Blocks, and returns the request's error if it fails. */

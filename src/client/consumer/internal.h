@@ -66,6 +66,7 @@ struct pyr_consumer {
 MUST_CHECK enum pyr_err position_resolve_offset(struct client *client,
                                                 struct client_partition *partition,
                                                 const struct position *position,
+                                                bool reads_uncommitted,
                                                 int64_t *ret_offset,
                                                 struct pyr_error *reterr);
 

@@ -197,7 +197,10 @@ static enum pyr_err source_poll(struct pyr_consumer *consumer,
         TRY(source_open_reader(consumer, source, reterr));
     }
     TRY(source_resolve_start(consumer, source, reterr));
+    int64_t offset = client_reader_offset(source->reader);
     enum pyr_err err = client_reader_next(source->reader, 0, &view, reterr);
+    /* After skipping an aborted transaction, report the new end so that a group commits it. */
+    source->is_end_reported &= client_reader_offset(source->reader) == offset;
     if (err == PYR_OK) {
         batch.records = consumer->records;
         batch.record_count = records_collect(consumer, source, &view);

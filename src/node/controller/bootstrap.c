@@ -202,17 +202,18 @@ static void broadcast_form_response(struct broker_shard *broker)
 
 /* -- A single node that gets peers -- */
 
-static void persist_has_peers(struct broker_shard *broker)
+static void save_identity(struct broker_shard *broker, bool has_peers)
 {
     struct identity identity = *broker->node->identity;
     struct pyr_error error;
 
-    identity.has_peers = true;
+    identity.has_peers = has_peers;
     struct bootstrap *bootstrap = &broker->manager->bootstrap;
     enum pyr_err err =
         identity_save_poll(&bootstrap->write, broker->loop, broker->node->dir, &identity, &error);
     if (err == PYR_OK) {
-        broker->node->identity->has_peers = true;
+        broker->node->identity->has_peers = has_peers;
+        bootstrap->has_unsaved_level = false;
     } else if (err == PYR_ERR_BUSY) {
         bootstrap->next_ns = 0;
     } else {
@@ -237,19 +238,22 @@ static void await_first_peers(struct bootstrap *bootstrap)
                    "start; %" PRIu32 " of %" PRIu32 " have not connected yet",
                    missing, node->seed_count);
     } else if (missing == 0) {
-        persist_has_peers(broker);
+        save_identity(broker, true);
     }
     bootstrap->logged_missing = missing;
 }
 
-void bootstrap_record_peers(struct bootstrap *bootstrap)
+void bootstrap_update_identity(struct bootstrap *bootstrap)
 {
     struct broker_shard *broker = bootstrap->broker;
+    bool had_peers = broker->node->identity->has_peers;
+    bool has_peers =
+        had_peers || replica_status(broker->manager->log->replica).voters->member_count > 1;
 
-    if (!broker->node->identity->has_peers && bootstrap->next_ns <= broker->now_ns &&
-        replica_status(broker->manager->log->replica).voters->member_count > 1) {
+    if ((has_peers != had_peers || bootstrap->has_unsaved_level) &&
+        bootstrap->next_ns <= broker->now_ns) {
         bootstrap->next_ns = broker->now_ns + REPEAT_NS;
-        persist_has_peers(broker);
+        save_identity(broker, has_peers);
     }
 }
 

@@ -60,6 +60,7 @@ struct bootstrap {
     bool awaits_peers;       /* The node is waiting for peers that it does not know (FRM-4). */
     uint32_t logged_missing; /* Number of missing nodes last logged. */
     struct file_write *write;
+    bool has_unsaved_level; /* The identity file lacks the current feature level. */
 };
 
 /** Advance the bootstrap. Return whether the metadata log may be opened. Blocks while writing
@@ -70,8 +71,8 @@ bool bootstrap_step(struct bootstrap *bootstrap);
 bool bootstrap_is_pending(const struct bootstrap *bootstrap);
 
 /** Once the open metadata log has further voters, record on disk that this node has had peers, so
- * that later starts need not wait for all of them (FRM-3). */
-void bootstrap_record_peers(struct bootstrap *bootstrap);
+ * that later starts need not wait for all of them (FRM-3). Also record a new feature level. */
+void bootstrap_update_identity(struct bootstrap *bootstrap);
 
 /** Fail if this node knows of no peers, but one has connected (FRM-4). */
 MUST_CHECK enum pyr_err bootstrap_check_alone(const struct broker_shard *broker,

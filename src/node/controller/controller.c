@@ -16,9 +16,11 @@
 #include "group/offsets.h"
 #include "metadata/access.h"
 #include "node/controller/metadata_manager.h"
+#include "node/feature_level.h"
 #include "node/peer/heartbeat.h"
 #include "node/reassignment.h"
 #include "node/service/settings.h"
+#include "node/service/txn_host.h"
 
 #define PERIODIC_NS UINT64_C(1000000000)
 
@@ -92,8 +94,15 @@ enum pyr_err controller_change_topic(struct metadata_manager *manager,
     ASSERT_STATIC(sizeof *args->assigneds == sizeof *assignment.nodes, "a row is only a node id");
 
     string_copy(args->name, name, sizeof name);
-    /* `__offsets` is created when the first consumer group needs it, and has fixed settings. */
-    if (op->kind == OP_TOPIC_CREATE && strcmp(name, OFFSETS_TOPIC) == 0) {
+    if (op->kind == OP_TOPIC_CREATE && strcmp(name, TXN_TOPIC) == 0 &&
+        metadata_image_counts(ctx->meta).feature_level < FEATURE_LEVEL_TRANSACTIONS) {
+        return err_set(reterr, PYR_ERR_UNSUPPORTED,
+                       "transactions are not enabled yet: upgrade all nodes, and then run "
+                       "'pyralog cluster upgrade'");
+    }
+    /* A coordinator's topic is created when the first client needs it, and has fixed settings. */
+    if (op->kind == OP_TOPIC_CREATE && coordinator_is_topic(bytes_of_text(name))) {
+        ASSERT_STATIC(TXN_PARTITIONS == OFFSETS_PARTITIONS, "both topics have the same settings");
         /* The segment size is the default, except in tests that want the log compacted early. */
         const struct wire_settings compacted = {.cleanup_policy = PYR_CLEANUP_COMPACT,
                                                 .segment_bytes =
@@ -317,6 +326,9 @@ static enum pyr_err evaluate_maintenance(struct metadata_manager *manager,
         cluster_replicate_internal_topic(ctx, OFFSETS_TOPIC, &manager->change);
     }
     if (manager->change.batch.count == 0) {
+        cluster_replicate_internal_topic(ctx, TXN_TOPIC, &manager->change);
+    }
+    if (manager->change.batch.count == 0) {
         TRY(purge_topics(manager, ctx, reterr));
     }
     return PYR_OK;
@@ -329,7 +341,8 @@ static bool evaluate_periodic_tasks(struct metadata_manager *manager)
     struct broker_shard *broker = manager->broker;
     const struct broker_node *node = broker->node;
     const struct controller_ctx ctx = make_context(manager);
-    struct cluster_identity self = {.id = node->identity->cluster};
+    struct cluster_identity self = {.id = node->identity->cluster,
+                                    .feature_level = feature_level_of_peers(manager)};
     (void)snprintf(self.name, sizeof self.name, "%s", node->cluster_name);
     struct pyr_error error;
     enum pyr_err err = cluster_bootstrap(&ctx, &self, &manager->change, &error);

@@ -8,12 +8,9 @@ enum {
     /* The most operations that a node forwards to the controller at a time, oldest first. The limit
      * also bounds the work in each event loop step. */
     WINDOW_OPS = 32,
-    /* The most forwarded operations that the controller holds. Nodes resend any further ones. */
-    COPIES_MAX = 32 * WINDOW_OPS,
 };
 
-#define RESEND_NS (500 * NS_PER_MS)
-#define SWEEP_NS  (100 * NS_PER_MS)
+#define SWEEP_NS (100 * NS_PER_MS)
 
 /* The operations that can be forwarded, indexed by the field `action` of an ADMIN message. */
 static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER,  OP_TOPIC_DELETE,
@@ -23,35 +20,49 @@ static const enum op_kind actions[] = {OP_TOPIC_CREATE, OP_TOPIC_ALTER,  OP_TOPI
 
 ASSERT_STATIC(sizeof(struct topic_op) <= OP_BLOCK_BYTES, "a copy fits into an operation's block");
 
-static bool is_self(const struct broker_shard *broker, struct node_id node)
+/* -- The controller -- */
+
+bool forwarder_init_copy(struct op *op, const struct wire_admin *request)
 {
-    return node_id_equal(node, broker->node->self.node);
-}
-
-/* -- Responses -- */
-
-static struct topic_op *find_unanswered(struct forwarder *forwarder, const struct wire_uuid *id)
-{
-    struct op *op = forwarder->unanswered.first;
-
-    for (int count = 0; op && count < WINDOW_OPS; count++, op = op->next) {
-        if (memcmp(((struct topic_op *)op)->args.request.value, id->value, REQUEST_ID_BYTES) == 0) {
-            return (struct topic_op *)op;
-        }
+    if (request->action >= ACTION_COUNT || !op->origin->manager) {
+        return false;
     }
-    return NULL;
+    op->kind = actions[request->action];
+    ((struct topic_op *)op)->args = *request;
+    ((struct topic_op *)op)->is_direct = true;
+    return true;
 }
 
-static void on_response(struct broker_shard *broker, const struct wire_admin_response *response)
+void forwarder_fill_response(const struct op *op,
+                             struct metadata_encoded_record *memory,
+                             struct wire_admin_response *response)
 {
-    struct forwarder *forwarder = &broker->manager->forwarder;
-    struct topic_op *topic = find_unanswered(forwarder, &response->request);
-    struct metadata_record record = {0};
-    char message[WIRE_MESSAGE_BYTES_MAX + 1];
+    const struct topic_op *copy = (const struct topic_op *)op;
 
-    /* After these errors, the operation is sent again, probably to another controller. */
-    if (!topic || response->error == PYR_ERR_NOT_LEADER || response->error == PYR_ERR_TIMEOUT) {
-        return;
+    response->request = copy->args.request;
+    response->rejected = (uint8_t)copy->rejected;
+    response->metadata_end = metadata_image_end(op->origin->manager->meta);
+    if (copy->result) {
+        const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
+                                               .as.topic = *copy->result};
+        metadata_record_encode(&record, memory);
+        response->key = (struct bytes){memory->key, memory->key_bytes};
+        response->value = (struct bytes){memory->value, memory->value_bytes};
+    }
+}
+
+/* -- Calls -- */
+
+static void on_call_done(struct op *call)
+{
+    struct topic_op *topic = call->ctx;
+    const struct wire_admin_response *response =
+        &((struct message_op *)call)->result.admin_response;
+    struct metadata_record record = {0};
+
+    topic->call = NULL;
+    if (call->status == STATUS_TIMEOUT) {
+        return; /* The operation's deadline has passed too, which forwarder_step reports. */
     }
     if (response->key.count > 0 &&
         metadata_record_decode(response->key, response->value, &record, NULL) == PYR_OK &&
@@ -59,117 +70,35 @@ static void on_response(struct broker_shard *broker, const struct wire_admin_res
         topic_op_set_result(topic, &record.as.topic);
     }
     if (response->error != PYR_OK) {
-        string_copy(response->message, message, sizeof message);
-        op_set_message(&topic->op, message);
+        op_set_message(&topic->op, call->message);
     }
-    topic->op.status = status_of(response->error);
+    topic->op.status = call->status == STATUS_OK ? status_of(response->error) : call->status;
     topic->rejected = (enum request_part)response->rejected;
     topic->metadata_end = response->metadata_end;
     queue_remove(&topic->op);
-    queue_push(&forwarder->answered, &topic->op);
-    broker->service.needs_step = true;
+    queue_push(&call->origin->manager->forwarder.answered, &topic->op);
 }
 
-/* Runs on the controller when @op, an admin operation that another node forwarded, has completed.
- * Sends the result back to that node. */
-static void on_copy_done(struct op *op)
+static void start_call(struct broker_shard *broker, struct topic_op *topic)
 {
-    struct broker_shard *broker = op->ctx;
-    const struct topic_op *copy = (const struct topic_op *)op;
-    struct wire_message message = {.kind = WIRE_ADMIN_RESPONSE};
-    struct wire_admin_response *response = &message.as.admin_response;
-    struct metadata_encoded_record encoded;
+    struct message_op *call = leader_call_create(broker, topic->op.kind, &topic->op.log);
 
-    *response =
-        (struct wire_admin_response){.error = status_error(op->status),
-                                     .message = bytes_of_text(op->message),
-                                     .rejected = (uint8_t)copy->rejected,
-                                     .metadata_end = metadata_image_end(broker->manager->meta)};
-    response->request = copy->args.request;
-    if (copy->result) {
-        const struct metadata_record record = {.kind = METADATA_RECORD_TOPIC,
-                                               .as.topic = *copy->result};
-        metadata_record_encode(&record, &encoded);
-        response->key = (struct bytes){encoded.key, encoded.key_bytes};
-        response->value = (struct bytes){encoded.value, encoded.value_bytes};
+    if (call) {
+        call->args.admin = topic->args;
+        call->op.timeout_ms =
+            (uint32_t)((topic->op.deadline_ns - broker->now_ns + NS_PER_MS - 1) / NS_PER_MS);
+        call->op.done = on_call_done;
+        call->op.ctx = topic;
+        topic->call = call;
+        leader_call_start(call);
     }
-    if (is_self(broker, copy->peer)) {
-        on_response(broker, response);
-    } else if (!broker->is_halted) {
-        broker_send(broker, copy->peer, BROKER_PRIORITY_DATA, &message);
-    }
-    broker->manager->forwarder.copy_count--;
-    service_op_destroy(op);
 }
 
-/* -- Requests -- */
-
-static struct wire_message message_of(const struct wire_admin *args)
+static void give_up(struct broker_shard *broker, struct op *op, const char *message)
 {
-    return (struct wire_message){.kind = WIRE_ADMIN, .version = WIRE_VERSION, .as.admin = *args};
-}
-
-static bool has_copy(struct forwarder *forwarder, const struct wire_uuid *id)
-{
-    bool has = false;
-
-    LIST_FOREACH (link, &forwarder->session.ops) {
-        const struct topic_op *copy = container_of(link, struct topic_op, op.session_link);
-        has |= memcmp(copy->args.request.value, id->value, REQUEST_ID_BYTES) == 0;
-    }
-    return has;
-}
-
-/* On the controller, submit a copy of the operation that node @from has forwarded. If that is not
- * possible now, the node sends it again. */
-static void on_request(struct broker_shard *broker,
-                       struct node_id from,
-                       const struct wire_admin *request)
-{
-    struct forwarder *forwarder = &broker->manager->forwarder;
-    bool can_start = !broker->is_stopping && request->action < ACTION_COUNT &&
-                     forwarder->copy_count < COPIES_MAX && !has_copy(forwarder, &request->request);
-    struct topic_op *copy = can_start ? (struct topic_op *)service_op_create(broker) : NULL;
-    if (!copy) {
-        return;
-    }
-    copy->op.kind = actions[request->action];
-    copy->op.done = on_copy_done;
-    copy->op.ctx = broker;
-    copy->op.log = request->log;
-    copy->op.timeout_ms = request->timeout_ms;
-    copy->peer = from;
-    copy->is_direct = true;
-    struct wire_message message = message_of(request);
-    op_copy_message(&copy->op, &message, true);
-    copy->args = message.as.admin;
-    if (copy->op.results.has_failed) {
-        service_op_destroy(&copy->op);
-        return;
-    }
-    forwarder->copy_count++;
-    service_submit(&forwarder->session, &copy->op);
-}
-
-/* Forward the topic admin request @topic to the controller, unless it was sent there recently. */
-static void send_if_due(struct broker_shard *broker, struct topic_op *topic)
-{
-    struct node_id controller = manager_controller(broker->manager);
-
-    if (controller.value == 0 ||
-        (node_id_equal(controller, topic->peer) && broker->now_ns < topic->resend_ns)) {
-        return;
-    }
-    ASSERT(topic->op.deadline_ns > broker->now_ns);
-    topic->args.timeout_ms = (uint32_t)((topic->op.deadline_ns - broker->now_ns) / NS_PER_MS);
-    struct wire_message message = message_of(&topic->args);
-    topic->peer = controller;
-    topic->resend_ns = broker->now_ns + RESEND_NS;
-    if (is_self(broker, controller)) {
-        on_request(broker, controller, &message.as.admin);
-    } else {
-        broker_send(broker, controller, BROKER_PRIORITY_DATA, &message);
-    }
+    leader_call_cancel(((struct topic_op *)op)->call);
+    queue_remove(op);
+    op_fail_as(broker, op, STATUS_TIMEOUT, message);
 }
 
 /* -- Waiting -- */
@@ -219,12 +148,11 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
          op = next) {
         next = op->next;
         if (op->deadline_ns <= broker->now_ns) {
-            queue_remove(op);
-            op_fail_as(broker, op, STATUS_TIMEOUT,
-                       "timed out waiting for the controller, and the change may still be made; "
-                       "check that a majority of the nodes is up");
-        } else if (count++ < WINDOW_OPS) {
-            send_if_due(broker, (struct topic_op *)op);
+            give_up(broker, op,
+                    "timed out waiting for the controller, and the change may still be made; "
+                    "check that a majority of the nodes is up");
+        } else if (count++ < WINDOW_OPS && !((struct topic_op *)op)->call) {
+            start_call(broker, (struct topic_op *)op);
         }
     }
     count = 0;
@@ -237,9 +165,8 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
             queue_remove(op);
             op_complete(broker, op, op->status);
         } else if (op->deadline_ns <= broker->now_ns) {
-            queue_remove(op);
-            op_fail_as(broker, op, STATUS_TIMEOUT,
-                       "the controller has answered, but this node's metadata is still behind");
+            give_up(broker, op,
+                    "the controller has answered, but this node's metadata is still behind");
         } else {
             count++;
         }
@@ -252,7 +179,9 @@ bool forwarder_step(struct broker_shard *broker, int64_t view_end)
 void forwarder_start(struct broker_shard *broker, struct op *op)
 {
     struct topic_op *topic = (struct topic_op *)op;
-    const struct wire_message message = message_of(&topic->args);
+    const struct wire_message message = {.kind = WIRE_ADMIN,
+                                         .version = WIRE_VERSION,
+                                         .as.admin = topic->args};
     struct pyr_error error;
 
     if (topic->is_direct) {
@@ -281,20 +210,13 @@ void forwarder_start(struct broker_shard *broker, struct op *op)
     queue_push(&broker->manager->forwarder.unanswered, op);
 }
 
-void forwarder_on_message(struct broker_shard *broker, const struct wire_message *message)
-{
-    if (message->kind == WIRE_ADMIN) {
-        on_request(broker, message->sender.node, &message->as.admin);
-    } else {
-        on_response(broker, &message->as.admin_response);
-    }
-}
-
 void forwarder_fail_all(struct broker_shard *broker)
 {
     struct forwarder *forwarder = &broker->manager->forwarder;
     const char *message = "the node is stopping; the change may still be applied";
 
-    queue_fail_all(broker, &forwarder->unanswered, STATUS_TIMEOUT, message, (struct node_id){0});
+    while (forwarder->unanswered.first) {
+        give_up(broker, forwarder->unanswered.first, message);
+    }
     queue_fail_all(broker, &forwarder->answered, STATUS_TIMEOUT, message, (struct node_id){0});
 }

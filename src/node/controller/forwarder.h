@@ -3,14 +3,13 @@
  * Lets any node accept changes to topics and users, by forwarding them to the controller.
  *
  *     1. The node sends the client's operation to the controller in an ADMIN message, and resends
- *        it until the controller responds.
+ *        it until the controller responds (peer/leader_call.h).
  *     2. The controller runs the operation and then sends an ADMIN_RESPONSE.
  *     3. The node waits until its own copy of the cluster metadata includes the change, and then
  *        responds to the client.
  *
  * Each operation gets a random request id, so the controller makes its change only once, however
- * often it is sent and whichever node is the controller by then (metadata/topics.h). The controller
- * treats its own operations the same way, except that the messages are function calls.
+ * often it is sent and whichever node is the controller by then (metadata/topics.h).
  *
  * Native clients find the controller themselves (`is_direct`). Their requests cannot be forwarded
  * while the controller may run release 0.1.0, whose ADMIN has no restore, topic version or quorum
@@ -30,17 +29,20 @@ struct forwarder {
     struct op_queue unanswered;
     struct op_queue answered;
     uint64_t sweep_ns; /* When all waiting operations are next checked for a timeout. */
-    /* On the controller: submits the operations that other nodes have forwarded to it. */
-    struct session session;
-    uint32_t copy_count;
 };
 
 /** Start @op, a struct topic_op, by forwarding it to the controller. If its `is_direct` flag is
  * set, handle it on this node instead. */
 void forwarder_start(struct broker_shard *broker, struct op *op);
 
-/** Handle an ADMIN or ADMIN_RESPONSE @message. */
-void forwarder_on_message(struct broker_shard *broker, const struct wire_message *message);
+/** Make the zeroed @op the controller's copy of the forwarded @request, whose strings and arrays
+ * must outlive it. Return false if the request is invalid. */
+bool forwarder_init_copy(struct op *op, const struct wire_admin *request);
+
+/** Add the results of the completed copy @op to @response, which then points into @memory. */
+void forwarder_fill_response(const struct op *op,
+                             struct metadata_encoded_record *memory,
+                             struct wire_admin_response *response);
 
 /** Advance the topic operations that this node forwards to the controller: send new ones, complete
  * answered ones and fail those that timed out. This node's copy of the cluster metadata must

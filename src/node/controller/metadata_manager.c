@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "group/offsets.h"
+#include "node/feature_level.h"
 #include "node/service/view_publisher.h"
 
 enum {
@@ -506,7 +507,8 @@ bool manager_step(struct metadata_manager *manager)
         return false;
     }
     node_list_step(manager);
-    bootstrap_record_peers(&manager->bootstrap);
+    feature_level_step(manager);
+    bootstrap_update_identity(&manager->bootstrap);
     /* Compaction removes intermediate records, so the in-memory metadata is inconsistent until the
      * whole compacted part of the log has been applied. */
     int64_t cleaned_end = replica_compacted_end(manager->log->replica);
@@ -539,8 +541,6 @@ enum pyr_err manager_open(struct broker_shard *broker, struct pyr_error *reterr)
     broker->manager = manager;
     manager->broker = broker;
     manager->bootstrap.broker = broker;
-    session_init(&manager->forwarder.session, broker, "another node");
-    manager->forwarder.session.is_trusted = manager->forwarder.session.is_internal = true;
     manager->memory = io_alloc_raw(io, CLUSTER_DECISION_BYTES_MAX, BLOCK_BYTES);
     if (!manager->memory) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory creating the metadata manager");

@@ -35,8 +35,7 @@ struct topic_op {
     enum request_part rejected;
 
     /* Private to the forwarder. */
-    struct node_id peer; /* The node to which the operation was sent, or from which it came. */
-    uint64_t resend_ns;
+    struct message_op *call; /* The call to the controller, while it is in progress. */
     int64_t metadata_end; /* The controller's answer was based on the metadata below this offset. */
     int32_t led_count;    /* Index of the first partition that may still be electing a leader. */
 };

@@ -6,8 +6,7 @@
  */
 #include <inttypes.h>
 
-#include "group/offsets.h"
-#include "node/internal.h"
+#include "node/service/coordinator_host.h"
 #include "node/service/group_ops.h"
 #include "wire/text.h"
 
@@ -75,9 +74,10 @@ static enum status deny(const struct session *session,
     if (reterr) {
         *reterr = error;
     }
-    return resource == ACL_TOPIC   ? STATUS_TOPIC_DENIED
-           : resource == ACL_GROUP ? STATUS_GROUP_DENIED
-                                   : STATUS_CLUSTER_DENIED;
+    return resource == ACL_TOPIC              ? STATUS_TOPIC_DENIED
+           : resource == ACL_GROUP            ? STATUS_GROUP_DENIED
+           : resource == ACL_TRANSACTIONAL_ID ? STATUS_TXN_DENIED
+                                              : STATUS_CLUSTER_DENIED;
 }
 
 enum status session_check(const struct session *session,
@@ -148,7 +148,7 @@ static const struct view_topic *topic_of(const struct op *op)
     return view_topic_by_id(view, &id);
 }
 
-/* Return the name of the topic or group that @op addresses. It is null if @op has only the id of a
+/* Return the name of the resource that @op addresses. It is null if @op has only the id of a
  * topic, and this node's metadata lacks that. An id takes precedence, as on the controller. */
 static struct bytes resource_name(const struct op *op)
 {
@@ -157,6 +157,8 @@ static struct bytes resource_name(const struct op *op)
 
     if (op_rules_of(op)->resource == ACL_GROUP) {
         name = ((const struct group_op *)op)->group;
+    } else if (op_rules_of(op)->resource == ACL_TRANSACTIONAL_ID) {
+        name = ((const struct message_op *)op)->args.txn.id;
     } else if (is_topic_op(op) && (op->kind == OP_TOPIC_CREATE ||
                                    topic_id_equal(&admin->args.topic, &(struct topic_id){0}))) {
         name = admin->args.name;
@@ -257,8 +259,8 @@ static enum status check_arguments(const struct op *op,
     switch ((uint32_t)op->kind) {
     case OP_TOPIC_ALTER:
         return check_alter((const struct topic_op *)op, action, reterr);
-    case OP_TOPIC_CREATE: /* The first consumer creates `__offsets`, whose settings are fixed. */
-        if (bytes_equal(action.name, bytes_of_text(OFFSETS_TOPIC)) ||
+    case OP_TOPIC_CREATE: /* A coordinator's first client creates its topic, with fixed settings. */
+        if (coordinator_is_topic(action.name) ||
             session_may(session, op->origin, ON_CLUSTER(ACL_CREATE))) {
             return STATUS_OK;
         }
@@ -301,6 +303,19 @@ static enum status check_arguments(const struct op *op,
     return status;
 }
 
+/* Check that the client may use the transactional id in which @op writes, if there is one. */
+static enum status check_transaction(const struct op *op, struct pyr_error *reterr)
+{
+    struct acl_action action = {ACL_WRITE, ACL_TRANSACTIONAL_ID, {0}};
+
+    if (op->kind == OP_PRODUCE) {
+        action.name = ((const struct produce_op *)op)->txn.id;
+    } else if (op->kind == OP_OFFSETS_COMMIT) {
+        action.name = ((const struct group_op *)op)->txn.id;
+    }
+    return action.name.count > 0 ? session_check(op->session, action, reterr) : STATUS_OK;
+}
+
 enum status op_authorize(const struct op *op, struct pyr_error *reterr)
 {
     const struct op_rules *rule = op_rules_of(op);
@@ -332,7 +347,8 @@ enum status op_authorize(const struct op *op, struct pyr_error *reterr)
         return is_topic_op(op) && !((const struct topic_op *)op)->is_direct ? STATUS_NOT_FOUND
                                                                             : STATUS_NOT_LEADER;
     }
-    return check_arguments(op, action, reterr);
+    enum status status = check_transaction(op, reterr);
+    return status == STATUS_OK ? check_arguments(op, action, reterr) : status;
 }
 
 /* -- Listing entries -- */
@@ -415,7 +431,8 @@ static void put_subject(const struct op *op, struct strbuf *text)
     strbuf_put(text, " '");
     strbuf_put_bytes(text, name);
     strbuf_put(text, "'");
-    if (!admin && op_rules_of(op)->resource != ACL_GROUP) {
+    if (!admin && op_rules_of(op)->resource != ACL_GROUP &&
+        op_rules_of(op)->resource != ACL_TRANSACTIONAL_ID) {
         (void)cluster_log_topic(&op->log, &partition);
         strbuf_format(text, " partition %" PRId32, partition);
     }
@@ -464,9 +481,8 @@ void op_audit(const struct op *op)
         (op_rules_of(op)->is_forwardable && admin->args.is_dry_run)) {
         return;
     }
-    /* Any user may create `__offsets`, and could fill the log by repeating that request. */
-    if (op->kind == OP_TOPIC_CREATE &&
-        bytes_equal(resource_name(op), bytes_of_text(OFFSETS_TOPIC))) {
+    /* Any user may create a coordinator's topic, and could fill the log by repeating that. */
+    if (op->kind == OP_TOPIC_CREATE && coordinator_is_topic(resource_name(op))) {
         return;
     }
     if (op->kind == OP_ACCESS_ALTER) {

@@ -6,6 +6,7 @@
 #include "node/internal.h"
 #include "node/service/backlog.h"
 #include "node/service/fetch_result.h"
+#include "partition/replica/transactions.h"
 
 /* How long a fetch waits for a repair, and how often it retries in that time. */
 #define REPAIR_WAIT_NS UINT64_C(2000000000)
@@ -36,12 +37,22 @@ void read_check_end(struct hosted_partition *hosted, struct read_check *check)
     }
 }
 
+/* Return the last stable offset, or -1 in both fields if it is unknown. */
+static struct offset_pair stable_offset(const struct hosted_partition *hosted)
+{
+    struct offset_pair stable;
+
+    return replica_stable_offset(hosted->replica, &stable) ? stable
+                                                           : (struct offset_pair){-1, {-1}};
+}
+
 static void fetch_complete(struct hosted_partition *hosted,
                            struct fetch_op *fetch,
                            enum status status)
 {
     read_check_end(hosted, &fetch->check);
     fetch->bounds = partition_record_bounds(hosted->partition);
+    fetch->stable = stable_offset(hosted).record;
     if (fetch->offset_next.value == fetch->offset.value) {
         fetch->cleaned_to = fetch->cleaned_to_given;
     }
@@ -182,8 +193,8 @@ static void budget_settle(const struct fetch_op *fetch)
 
 /* -- Reading -- */
 
-/* Park @fetch until the corruption that it found is repaired. Return false if it has waited too
- * long. */
+/* Park @fetch until the corruption that it found is repaired, or the replica's state is rebuilt.
+ * Return false if it has waited too long. */
 static bool wait_for_repair(struct hosted_partition *hosted, struct fetch_op *fetch)
 {
     uint64_t now_ns = hosted->broker->now_ns;
@@ -206,11 +217,15 @@ static int64_t read_charge(const struct fetch_op *fetch)
     return (int64_t)(fetch->bytes_granted + BLOCK_BYTES);
 }
 
-static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
+/* Complete, retry or fail @fetch after its segment @read. @aborts may be NULL. */
+static void segment_read_finish(struct hosted_partition *hosted,
+                                struct log_read *read,
+                                const struct abort_search *aborts)
 {
     struct fetch_op *fetch = read->ctx;
-    bool has_result =
-        read->err == PYR_OK && fetch_result_from_segment(hosted->broker, fetch, &read->reader);
+    bool has_result = read->err == PYR_OK &&
+                      fetch_result_from_segment(hosted->broker, fetch, &read->reader, aborts);
+    bool may_heal = read->err == PYR_ERR_CORRUPT || read->err == PYR_ERR_TIMEOUT;
 
     fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
     budget_settle(fetch);
@@ -219,9 +234,126 @@ static void on_segment_read(struct hosted_partition *hosted, struct log_read *re
         hosted_wake(hosted);
     } else if (read->err == PYR_OK) {
         fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
-    } else if (read->err != PYR_ERR_CORRUPT || !wait_for_repair(hosted, fetch)) {
+    } else if (!may_heal || !wait_for_repair(hosted, fetch)) {
         fetch_fail(hosted, fetch, &read->error);
     }
+}
+
+/* A finished segment read that waits for the outcomes of its transactions. */
+struct outcome_lookup {
+    struct io_job job;
+    struct hosted_partition *hosted;
+    struct log_read read;
+    struct abort_search search;
+};
+
+static void outcomes_read(struct io_job *job)
+{
+    abort_search_run(&((struct outcome_lookup *)job->ctx)->search);
+}
+
+static void outcomes_continue(struct io_job *job)
+{
+    struct outcome_lookup *lookup = job->ctx;
+    struct hosted_partition *hosted = lookup->hosted;
+    struct partition *partition = hosted->partition;
+    struct log_read *read = &lookup->read;
+    const struct fetch_op *fetch = read->ctx;
+
+    if (abort_search_next(&lookup->search, partition->segments)) {
+        *job = (struct io_job){.run = outcomes_read,
+                               .done = outcomes_continue,
+                               .ctx = lookup,
+                               .is_urgent = true};
+        io_job_start(hosted->broker->loop, job);
+        return;
+    }
+    read->error = lookup->search.error;
+    read->err = read->error.code;
+    if (replica_status(hosted->replica).cleaned->purged_to != fetch->purged_to ||
+        partition_record_bounds(partition).start.value > fetch->offset.value) {
+        read->err = PYR_ERR_BUSY; /* A marker may have been removed since the batches were read. */
+    } else if (segment_error_is_damage(read->err) || read->err == PYR_ERR_IO) {
+        partition_report_damage(partition, lookup->search.offset);
+        read->err = err_recode(&read->error, PYR_ERR_CORRUPT);
+    }
+    hosted->pending_reads--;
+    hosted->broker->read_count--;
+    segment_read_finish(hosted, read, &lookup->search);
+    abort_search_deinit(&lookup->search, partition->segments);
+    log_reader_deinit(&read->reader);
+    io_free(hosted->broker->io, lookup);
+}
+
+/* Take over the batches of @read, and finish its fetch when their outcomes are known. */
+static enum pyr_err outcomes_start(struct hosted_partition *hosted, struct log_read *read)
+{
+    struct io *io = hosted->broker->io;
+    const struct fetch_op *fetch = read->ctx;
+    const struct segment_run run = read->reader.run;
+
+    if (fetch->stable.value < 0) {
+        return err_set(&read->error, PYR_ERR_TIMEOUT,
+                       "log '%s' is still loading its open transactions; retry", hosted->name);
+    }
+    struct outcome_lookup *lookup = io_alloc(io, sizeof *lookup, _Alignof(struct outcome_lookup));
+    if (!lookup) {
+        return err_set(&read->error, PYR_ERR_NO_MEMORY, "out of memory reading log '%s'",
+                       hosted->name);
+    }
+    *lookup = (struct outcome_lookup){
+        .job.ctx = lookup,
+        .hosted = hosted,
+        .read = {.reader = read->reader, .ctx = read->ctx},
+        .search = {.io = io, .offset = run.offset_next, .range_end = run.offset_next}};
+    read->reader = (struct log_reader){0};
+    if (abort_search_add(&lookup->search, run.data)) {
+        partition_search_cached_aborts(hosted->partition, &lookup->search);
+    }
+    hosted->pending_reads++;
+    hosted->broker->read_count++;
+    outcomes_continue(&lookup->job);
+    return PYR_OK;
+}
+
+static void on_segment_read(struct hosted_partition *hosted, struct log_read *read)
+{
+    const struct fetch_op *fetch = read->ctx;
+    bool needs_outcomes = read->err == PYR_OK && read->reader.run.has_transactions &&
+                          fetch->isolation != ISOLATION_UNCOMMITTED;
+
+    if (needs_outcomes) {
+        read->err = outcomes_start(hosted, read);
+    }
+    if (!needs_outcomes || read->err != PYR_OK) {
+        segment_read_finish(hosted, read, NULL);
+    }
+}
+
+/* Set the result of @fetch from the cached @view, which starts at the raw offset @raw. Return false
+ * if memory runs out. */
+static bool fetch_cached(struct hosted_partition *hosted,
+                         struct fetch_op *fetch,
+                         const struct partition_view *view,
+                         int64_t raw)
+{
+    struct partition *partition = hosted->partition;
+    int64_t internal_count = raw - fetch->offset.value;
+
+    if (fetch->isolation == ISOLATION_UNCOMMITTED ||
+        !replica_may_have_transactions(hosted->replica)) {
+        return fetch_result_from_cache(hosted->broker, fetch, view, internal_count, NULL);
+    }
+    struct abort_search search = {.io = hosted->broker->io,
+                                  .offset = raw,
+                                  .range_end = fetch_cached_end(fetch, view)};
+    partition_search_cached_aborts(partition, &search);
+    bool needs_segments = abort_search_next(&search, partition->segments);
+    ASSERT(!needs_segments); /* The cache extends to the end of the log. */
+    bool has_result = search.error.code == PYR_OK &&
+                      fetch_result_from_cache(hosted->broker, fetch, view, internal_count, &search);
+    abort_search_deinit(&search, partition->segments);
+    return has_result;
 }
 
 /* Start reading up to @bytes_max for @fetch. @view is a reference to the segment to read; this
@@ -246,6 +378,7 @@ static void fetch_segment(struct hosted_partition *hosted,
                                            .drops_behind = true,
                                            .offset_end = view->offset_end,
                                            .bytes_max = fetch->bytes_granted}};
+    fetch->purged_to = replica_status(hosted->replica).cleaned->purged_to;
     fetch_memory_charge(hosted->broker, fetch, read_charge(fetch));
     if (hosted_read(hosted, &read, on_segment_read, &error) != PYR_OK) {
         fetch_memory_charge(hosted->broker, fetch, -read_charge(fetch));
@@ -295,6 +428,45 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
 }
 
+/* Return the raw offset of the first transactional batch in the cached @view, or else its end. */
+static int64_t plain_end(const struct partition_view *view)
+{
+    for (struct batch_iter iter = {.rest = view->data}; batch_iter_next(&iter);) {
+        if (batch_is_transactional(&iter.header)) {
+            return iter.header.base_offset;
+        }
+    }
+    return view->offset_next;
+}
+
+/* End @view, which starts at the raw offset @raw, where the isolation of @fetch requires. */
+static void view_isolate(struct hosted_partition *hosted,
+                         struct fetch_op *fetch,
+                         struct partition_view *view,
+                         int64_t raw)
+{
+    if (fetch->isolation == ISOLATION_UNCOMMITTED || view->kind == PARTITION_VIEW_NONE) {
+        return;
+    }
+    const struct offset_pair stable = stable_offset(hosted);
+    bool is_cached = view->kind == PARTITION_VIEW_CACHE;
+    int64_t end = stable.record.value > fetch->offset.value ? stable.raw : raw;
+
+    fetch->stable = stable.record;
+    if (stable.raw < 0) { /* For a segment, outcomes_start() checks what has been read. */
+        end = is_cached ? plain_end(view) : view->offset_end;
+    }
+    if (end >= view->offset_end || MUTANT(fetch_past_stable)) {
+        return;
+    }
+    view->offset_end = end;
+    if (end <= raw) {
+        partition_view_release(hosted->partition, view);
+    } else if (is_cached) {
+        view->data = cache_chunk_slice(view->chunk, raw, end, &(struct cache_cursor){0});
+    }
+}
+
 /* Update the deadline of @fetch, and return when it must stop waiting. A fetch that is still
  * waiting for its read consistency level to be satisfied gets FETCH_READ_INDEX_NS of extra time. If
  * the fetch needs a leader (any level but `local`) and none is known, the returned time may be
@@ -329,7 +501,7 @@ static enum fetch_progress fetch_read(struct hosted_partition *hosted,
         progress = FETCH_RETRIES;
     } else if (is_cached) {
         budget_take(fetch, MIN(bytes_max, cached));
-        bool has_result = fetch_result_from_cache(broker, fetch, view, raw - fetch->offset.value);
+        bool has_result = fetch_cached(hosted, fetch, view, raw);
         budget_settle(fetch);
         fetch_complete(hosted, fetch, has_result ? STATUS_OK : STATUS_NO_MEMORY);
     } else {
@@ -352,6 +524,8 @@ static enum fetch_progress watch_try(struct hosted_partition *hosted, struct fet
     watch->check.is_allowed = true; /* It returns no records, so it needs no lease. */
     if (bounds.start.value == watch->bounds.start.value &&
         bounds.committed.value == watch->bounds.committed.value &&
+        (watch->isolation == ISOLATION_UNCOMMITTED ||
+         stable_offset(hosted).record.value == watch->stable.value) &&
         (watch->level != READ_LEADER || replica_leads(hosted->replica, NULL)) &&
         fetch_deadline_ns(hosted, watch) > hosted->broker->now_ns) {
         return FETCH_SLEEPS;
@@ -379,6 +553,7 @@ static enum fetch_progress fetch_try(struct hosted_partition *hosted, struct fet
     enum pyr_err err = fetch_view(hosted, fetch, &view, &raw, &error);
     bool is_late = fetch_deadline_ns(hosted, fetch) <= hosted->broker->now_ns;
     if (err == PYR_OK) {
+        view_isolate(hosted, fetch, &view, raw);
         return fetch_read(hosted, fetch, &view, raw, is_late);
     }
     if (err == PYR_ERR_BUSY && !is_late) {

@@ -95,7 +95,11 @@ struct packer {
     bool may_exceed;      /* The first batch may be larger than bytes_max. */
     uint64_t cache_space; /* Bytes of cache memory that the fetch result may still pin. */
     int64_t internal_count;
+    bool is_filtered; /* Leave out markers and the batches that `aborts` lists. */
+    const struct abort_search *aborts;
 
+    size_t hidden_bytes;   /* Left out, but counted against bytes_max to bound the work. */
+    const uint8_t *hidden; /* The last batch, if it was left out. */
     uint32_t piece_count;
     uint32_t chunk_count;
     size_t copied_bytes;
@@ -193,11 +197,42 @@ static bool pack_reference(struct packer *packer, struct cache_chunk *chunk)
     return true;
 }
 
+static bool is_hidden(const struct packer *packer, struct bytes batch)
+{
+    uint16_t attributes = get_be16(batch.data + BATCH_ATTRIBUTES_POSITION);
+
+    if (!packer->is_filtered || (attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) == 0) {
+        return false;
+    }
+    const struct batch_header header = batch_header_of(batch);
+    return batch_kind(&header) == BATCH_MARKER ||
+           (packer->aborts &&
+            abort_search_contains(packer->aborts, header.producer_id, header.base_offset));
+}
+
+/* End the result with an empty batch in place of the one that was left out. The consumer needs its
+ * leader epoch to detect divergence in the next fetch. */
+static void pack_hidden_end(struct packer *packer)
+{
+    uint8_t data[BATCH_HEADER_BYTES];
+
+    (void)batch_build_gap((struct bytes_mut){data, sizeof data}, 0, 1);
+    put_be32(data + BATCH_EPOCH_POSITION, get_be32(packer->hidden + BATCH_EPOCH_POSITION));
+    pack_copy(packer, (struct bytes){data, sizeof data}, packer->offset_next - 1);
+    packer->bytes += sizeof data;
+}
+
 static void pack_batch(struct packer *packer, const struct source *source, struct bytes batch)
 {
     int64_t offset = (int64_t)get_be64(batch.data) - packer->internal_count;
     const size_t head = sizeof offset;
 
+    packer->offset_next = offset + get_be32(batch.data + BATCH_LAST_OFFSET_DELTA_POSITION) + 1;
+    packer->hidden = is_hidden(packer, batch) ? batch.data : NULL;
+    if (packer->hidden) {
+        packer->hidden_bytes += batch.count;
+        return;
+    }
     if (source->writable) {
         if (packer->result) {
             put_be64(source->writable + (batch.data - source->batches.data), (uint64_t)offset);
@@ -211,7 +246,6 @@ static void pack_batch(struct packer *packer, const struct source *source, struc
         pack_copy(packer, batch, offset);
     }
     packer->bytes += batch.count;
-    packer->offset_next = offset + get_be32(batch.data + BATCH_LAST_OFFSET_DELTA_POSITION) + 1;
 }
 
 /* Prefetch the @bytes that lie a fixed distance after @position in @batches. Each batch header
@@ -236,8 +270,8 @@ static bool pack_source(struct packer *packer, const struct source *source)
             prefetch_ahead(source->batches, position, bytes);
         }
         int64_t internal_count = batch_internal_count(batch);
-        bool fits = packer->bytes + bytes <= packer->bytes_max ||
-                    (packer->may_exceed && packer->bytes == 0);
+        size_t used = packer->bytes + packer->hidden_bytes;
+        bool fits = used + bytes <= packer->bytes_max || (packer->may_exceed && used == 0);
         if (internal_count == 0 && !fits) {
             return false;
         }
@@ -257,15 +291,30 @@ static bool pack_all(struct packer *packer, struct source source)
     while (is_complete && source_next(&source)) {
         is_complete = pack_source(packer, &source);
     }
+    if (packer->hidden) {
+        pack_hidden_end(packer);
+    }
     return is_complete;
 }
 
-static struct packer packer_of(const struct fetch_op *fetch, int64_t internal_count)
+static struct packer packer_of(const struct fetch_op *fetch,
+                               int64_t internal_count,
+                               const struct abort_search *aborts)
 {
     return (struct packer){.bytes_max = fetch->bytes_granted,
                            .may_exceed = fetch->may_exceed,
                            .internal_count = internal_count,
+                           .is_filtered = fetch->isolation == ISOLATION_FILTERED,
+                           .aborts = aborts,
                            .offset_next = fetch->offset.value};
+}
+
+int64_t fetch_cached_end(const struct fetch_op *fetch, const struct partition_view *view)
+{
+    struct packer counted = packer_of(fetch, 0, NULL);
+
+    (void)pack_all(&counted, source_of(view));
+    return counted.offset_next + counted.internal_count;
 }
 
 /* Allocate the result of @fetch, and use @packer to fill it with the batches of @source. @counted
@@ -278,7 +327,9 @@ static bool result_create(struct broker_shard *broker,
 {
     size_t pieces_at =
         sizeof(struct fetch_result) + (counted->chunk_count * sizeof(struct cache_chunk *));
-    size_t copies_at = pieces_at + (counted->piece_count * sizeof(struct bytes));
+    size_t aborted_at = pieces_at + (counted->piece_count * sizeof(struct bytes));
+    size_t aborted_count = packer.aborts && !packer.is_filtered ? packer.aborts->count : 0;
+    size_t copies_at = aborted_at + (aborted_count * sizeof(struct aborted_txn));
     size_t bytes = copies_at + counted->copied_bytes;
     uint8_t *memory = io_alloc_raw(broker->io, bytes, alignof(max_align_t));
     if (!memory) {
@@ -298,18 +349,23 @@ static bool result_create(struct broker_shard *broker,
     fetch->pieces = packer.pieces;
     fetch->piece_count = packer.piece_count;
     fetch->bytes = packer.bytes;
+    if (aborted_count > 0) {
+        fetch->aborted = memcpy(memory + aborted_at, packer.aborts->rows, copies_at - aborted_at);
+        fetch->aborted_count = (uint32_t)aborted_count;
+    }
     return true;
 }
 
 bool fetch_result_from_cache(struct broker_shard *broker,
                              struct fetch_op *fetch,
                              const struct partition_view *view,
-                             int64_t internal_count)
+                             int64_t internal_count,
+                             const struct abort_search *aborts)
 {
     const struct source source = source_of(view);
     uint64_t share = view->chunk->cache->bytes_max / CACHE_SHARES;
     uint64_t held = broker->fetch_memory.cache_bytes;
-    struct packer packer = packer_of(fetch, internal_count);
+    struct packer packer = packer_of(fetch, internal_count, aborts);
     packer.cache_space = held < share ? share - held : 0;
     struct packer counted = packer;
 
@@ -320,11 +376,12 @@ bool fetch_result_from_cache(struct broker_shard *broker,
 
 bool fetch_result_from_segment(struct broker_shard *broker,
                                struct fetch_op *fetch,
-                               struct log_reader *reader)
+                               struct log_reader *reader,
+                               const struct abort_search *aborts)
 {
     const struct segment_run *run = &reader->run;
     struct source source = {.batches = run->data};
-    struct packer packer = packer_of(fetch, run->internal_count);
+    struct packer packer = packer_of(fetch, run->internal_count, aborts);
     struct packer counted = packer;
     /* Take over the read buffer only if the batches fill more than half of it. Batches in a
      * memory-mapped file are always copied. */
@@ -334,7 +391,8 @@ bool fetch_result_from_segment(struct broker_shard *broker,
         source.writable = reader->buffer.data + (run->data.data - reader->buffer.data);
     }
     bool is_complete = pack_all(&counted, source);
-    fetch->offset_next.value = is_complete ? run->record_next : counted.offset_next;
+    fetch->offset_next.value =
+        is_complete ? MAX(run->record_next, counted.offset_next) : counted.offset_next;
     if (counted.bytes == 0) {
         return true;
     }

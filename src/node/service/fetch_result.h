@@ -56,19 +56,25 @@ void fetch_memory_charge(struct broker_shard *broker, const struct fetch_op *fet
  * to onward. Counting stops once the size reaches @enough. */
 size_t fetch_cached_bytes(const struct partition_view *view, size_t enough);
 
+/** Return the raw offset at which the result of fetch_result_from_cache() would end. */
+int64_t fetch_cached_end(const struct fetch_op *fetch, const struct partition_view *view);
+
 /** Set the result of @fetch to the cached batches that start at @view, up to fetch->bytes_granted
  * bytes. @internal_count is the number of earlier log entries that clients do not see, such as the
- * start of a leader epoch. Return false if memory runs out. */
+ * start of a leader epoch. @aborts has the aborted transactions among the batches, and may be NULL
+ * if there are none. Return false if memory runs out. */
 bool fetch_result_from_cache(struct broker_shard *broker,
                              struct fetch_op *fetch,
                              const struct partition_view *view,
-                             int64_t internal_count);
+                             int64_t internal_count,
+                             const struct abort_search *aborts);
 
 /** Set the result of @fetch to the batches that @reader has read from a segment file. This may take
  * ownership of the buffer of @reader. Return false if memory runs out. */
 bool fetch_result_from_segment(struct broker_shard *broker,
                                struct fetch_op *fetch,
-                               struct log_reader *reader);
+                               struct log_reader *reader,
+                               const struct abort_search *aborts);
 
 /** Return a result without data that holds @bytes of fetch memory for the session of @op, whose
  * data is stored elsewhere. Return NULL if out of memory. */

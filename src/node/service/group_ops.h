@@ -8,8 +8,12 @@
 
 #include "group/coordinator.h"
 #include "group/offsets.h"
-#include "node/service/service.h"
+#include "node/service/partition_ops.h"
 #include "partition/replica/replica.h"
+
+/* In the result of OP_OFFSETS_FETCH with `requires_stable`: an open transaction has an offset for
+ * the partition. */
+enum { GROUP_OFFSET_UNSTABLE = -2 };
 
 /* The arguments and results of any consumer group operation. A join or sync that is still waiting
  * for other members after op.timeout_ms completes with STATUS_GROUP_PENDING. */
@@ -36,6 +40,9 @@ struct group_op {
     /* OP_GROUP_SYNC checks that the group has this protocol, unless the pointers are NULL. */
     struct bytes type;
     struct bytes protocol;
+
+    struct txn_write txn; /* The transaction of an OP_OFFSETS_COMMIT, if it has one. */
+    bool requires_stable;
 
     /* Set by OP_OFFSETS_COMMIT, even if the commit is rejected: true if the group already
      * existed. */

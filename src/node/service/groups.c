@@ -7,25 +7,25 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/checksum.h"
 #include "group/group_record.h"
 #include "node/service/group_host.h"
 #include "node/service/metadata_view.h"
+#include "node/service/txn_partition.h"
+
+static void enqueue(struct hosted_partition *hosted, struct op *op)
+{
+    coordinator_host_enqueue(hosted, &group_coordinator, op);
+}
 
 void group_enqueue(struct hosted_partition *hosted, struct op *op)
 {
-    struct groups *groups = hosted->groups;
-    struct pyr_error error;
+    struct txn_write *txn = &((struct group_op *)op)->txn;
 
-    if (!groups) {
-        (void)err_set(&error, PYR_ERR_INVALID, "log '%s' does not store consumer groups",
-                      hosted->name);
-        op_fail(hosted->broker, op, &error, (struct node_id){0});
-        return;
+    if (txn->id.count > 0) {
+        txn_verify(hosted, op, txn, enqueue);
+    } else {
+        enqueue(hosted, op);
     }
-    op->deadline_ns = op->since_ns + GROUP_RESPONSE_NS;
-    queue_push(&groups->queued, op);
-    hosted_wake(hosted);
 }
 
 /* -- Results -- */
@@ -108,13 +108,13 @@ void group_respond(struct groups *groups, struct group_op *op)
 /* Return a commit without offsets, for the group and the client of @op. */
 static struct group_commit commit_of(const struct groups *groups, const struct group_op *op)
 {
-    const struct session *session = op->op.session;
-    uint32_t owner =
-        checksum_crc32c(0, session->user ? bytes_of_text(session->user) : session_host(session));
+    uint32_t owner = coordinator_owner_of(op->op.session);
 
     return (struct group_commit){.group = op->group,
                                  .now_ms = partition_now_ms(groups->hosted->partition),
                                  .owner = owner,
+                                 .is_transactional = op->txn.id.count > 0,
+                                 .producer_id = op->txn.producer_id,
                                  .pending_bytes =
                                      coordinator_owner_bytes(groups->coordinator, owner)};
 }
@@ -147,18 +147,22 @@ static bool append_for(struct groups *groups,
     if (!may_grow_now(groups, batch->added_bytes)) {
         return false;
     }
-    enum pyr_err err =
-        hosted_append(groups->hosted, batch->batch, batch->expected_end, &op->response, &error);
-    if (err == PYR_OK && batch->added_bytes > 0) {
+    enum status status = op->txn.id.count > 0
+                             ? txn_append(groups->hosted, &op->txn, batch->batch,
+                                          batch->expected_end, &op->response, &error)
+                             : status_of(hosted_append(groups->hosted, batch->batch,
+                                                       batch->expected_end, &op->response, &error));
+    if (status == STATUS_OK && batch->added_bytes > 0) {
         groups->growth_bytes += batch->added_bytes;
         groups->growth_end = op->response.proposal.offset_end;
     }
-    if (err == PYR_OK) {
-        queue_push(&groups->committing, &op->op);
-    } else if (err != PYR_ERR_BUSY) {
-        op_fail(groups->hosted->broker, &op->op, &error, hosted_leader(groups->hosted));
+    if (status == STATUS_OK) {
+        queue_push(&groups->host.committing, &op->op);
+    } else if (status != STATUS_BUSY) {
+        op->op.leader = hosted_leader(groups->hosted);
+        op_fail_as(groups->hosted->broker, &op->op, status, error.message);
     }
-    return err != PYR_ERR_BUSY;
+    return status != STATUS_BUSY;
 }
 
 /* Return the buffer size needed for the batch that stores or deletes the offsets in @commit. */
@@ -351,6 +355,9 @@ bool groups_fetch_offsets(struct groups *groups, struct group_op *op)
                                              .partition = args->offsets[index].partition};
             row.offset = offsets_find(groups->offsets, op->group, &row) ? row.offset : -1;
         }
+        if (op->requires_stable && offsets_is_pending(groups->offsets, op->group, &row)) {
+            row.offset = GROUP_OFFSET_UNSTABLE;
+        }
         rows[index] = row;
         rows[index].metadata = region_copy(&op->op.results, row.metadata);
     }
@@ -504,6 +511,7 @@ static struct group_caller caller_of(const struct groups *groups, const struct g
                                  .generation = op->generation,
                                  .type = op->type,
                                  .protocol = op->protocol,
+                                 .is_transactional = op->txn.id.count > 0,
                                  .now_ns = groups->hosted->broker->now_ns};
 }
 

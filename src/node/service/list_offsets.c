@@ -3,6 +3,7 @@
 
 #include "node/internal.h"
 #include "node/service/backlog.h"
+#include "partition/replica/transactions.h"
 
 /* The search for a log's largest timestamp probes ever later times. After each probe that finds a
  * record, the maximum step to the next probe grows by this factor. */
@@ -37,6 +38,20 @@ static void complete_with_offset(struct hosted_partition *hosted,
                                  struct record_offset offset,
                                  int64_t timestamp_ms)
 {
+    struct offset_pair stable;
+    bool is_limited = find->isolation != ISOLATION_UNCOMMITTED && find->query != OFFSET_START &&
+                      find->query != OFFSET_TIME_END;
+    bool is_known = is_limited && replica_stable_offset(hosted->replica, &stable);
+
+    if (is_limited && !is_known && find->needs_leader) {
+        find->op.leader = hosted_leader(hosted);
+        op_complete(hosted->broker, &find->op, STATUS_OFFSET_NOT_AVAILABLE);
+        return;
+    }
+    if (is_known && offset.value >= stable.record.value) {
+        offset = stable.record;
+        timestamp_ms = -1;
+    }
     find->offset = offset;
     find->timestamp_ms = timestamp_ms;
     find->epoch = epoch_at(hosted, offset);

@@ -11,6 +11,7 @@
 #include "partition/log/offsets.h"
 #include "partition/replica/replica.h"
 #include "record/validate.h"
+#include "segment/aborted.h"
 
 struct fetch_result;
 
@@ -18,6 +19,16 @@ enum acks {
     ACKS_NONE,   /* The client gets no response, but the operation completes as with ACKS_LEADER. */
     ACKS_LEADER, /* The leader has appended the batch in memory. */
     ACKS_ALL,    /* The write quorum has the batch, as durably as the topic's sync policy asks. */
+};
+
+/* The transaction to which a write belongs; see txn_partition.h. */
+struct txn_write {
+    struct bytes id;     /* The transactional id; empty if the write is not transactional. */
+    int64_t producer_id; /* For OP_PRODUCE, the service takes this and the epoch from the batch. */
+    int16_t producer_epoch;
+    bool adds_partition; /* The write itself adds the partition to the transaction (KIP-890). */
+    int64_t number; /* Private: the transaction's number, or 0 if the coordinator was not asked. */
+    int64_t dropped_number; /* Private: from the same response as `number`. */
 };
 
 /* A request that appends to a partition's log: a produce (OP_PRODUCE), a raise of the log's fencing
@@ -40,6 +51,7 @@ struct produce_op {
     int64_t resume_position;
     /* For OP_DELETE_RECORDS: the new log start offset, or -1 for the high watermark. */
     struct record_offset delete_before;
+    struct txn_write txn;
 
     /* Results. */
     struct record_offset offset; /* The offset of the first record. */
@@ -68,6 +80,13 @@ enum read_level {
     READ_LOCAL,  /* Any replica returns what it knows to be committed. */
     READ_LEADER, /* The leader returns everything acknowledged before the fetch arrived. */
     READ_QUORUM, /* Like READ_LEADER, but any replica can answer after polling the voters. */
+};
+
+/* How a read treats transactions. */
+enum isolation {
+    ISOLATION_UNCOMMITTED, /* Return everything below the high watermark. */
+    ISOLATION_COMMITTED,   /* End at the last stable offset, and list the aborted transactions. */
+    ISOLATION_FILTERED,    /* End there too, and leave out aborted batches and markers. */
 };
 
 /* Private to the service: a read's progress toward its consistency level. */
@@ -102,12 +121,14 @@ struct fetch_op {
     /* Arguments. */
     struct record_offset offset;
     enum read_level level;
+    enum isolation isolation;
     uint32_t bytes_min;
     uint32_t bytes_max;          /* Size limit of the result; its first batch may be larger. */
     struct fetch_budget *budget; /* May be NULL. */
     int32_t last_epoch;          /* The epoch of the last batch that the client read, or 0. */
     /* Read nothing, and only wait until the log start offset or the high watermark differs from
-     * that in `bounds`, or the replica can no longer serve `level`. */
+     * that in `bounds`, or the replica can no longer serve `level`. Unless `isolation` is
+     * ISOLATION_UNCOMMITTED, a last stable offset other than `stable` also ends the wait. */
     bool is_watch;
     /* Input and output: how far the log had been compacted when the client's earlier fetches read
      * it. Used to detect that compaction removed a tombstone before the client read it. A client
@@ -121,6 +142,10 @@ struct fetch_op {
     size_t bytes;
     struct record_offset offset_next; /* Where the next fetch continues. */
     struct record_bounds bounds;
+    struct record_offset stable; /* The last stable offset, or -1 if it is not known yet. */
+    /* With ISOLATION_COMMITTED: the aborted transactions that overlap the returned batches. */
+    const struct aborted_txn *aborted;
+    uint32_t aborted_count;
     /* With STATUS_OFFSET_OUT_OF_RANGE: the client has read records that this log does not have. */
     bool has_diverged;
     struct epoch_end divergence;
@@ -132,6 +157,7 @@ struct fetch_op {
     /* A copy of the `cleaned_to` value that the client sent. Reading the log updates `cleaned_to`,
      * so a retry of the fetch first restores it from this copy. */
     int64_t cleaned_to_given;
+    int64_t purged_to; /* The log's `cleaned.purged_to` when the segment read began. */
     /* The fetch's size limit, lowered to what is left of `budget` (a limit shared by several
      * fetches) and of the shard's memory for fetches. */
     size_t bytes_granted;
@@ -153,6 +179,8 @@ struct find_offset_op {
 
     /* Arguments. */
     enum offset_query query;
+    /* Unless ISOLATION_UNCOMMITTED, the last stable offset replaces the high watermark. */
+    enum isolation isolation;
     /* True if only the leader may answer. If false, any replica answers OFFSET_START and
      * OFFSET_END. */
     bool needs_leader;

@@ -8,6 +8,7 @@
 #include "node/leadership.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
+#include "node/service/txn_partition.h"
 #include "node/service/validator.h"
 #include "record/compress.h"
 
@@ -43,7 +44,7 @@ static enum pyr_err check_in_sync(const struct hosted_partition *hosted, struct 
 
 /* -- Completing -- */
 
-static enum status append_status(const struct replica_response *response)
+enum status produce_status(const struct replica_response *response)
 {
     switch (response->result) {
     case REPLICA_APPENDED:
@@ -60,6 +61,10 @@ static enum status append_status(const struct replica_response *response)
         return STATUS_UNKNOWN_PRODUCER;
     case REPLICA_FULL:
         return STATUS_TOO_MANY_PRODUCERS;
+    case REPLICA_UNVERIFIED: /* A marker overtook the batch. Its retry goes to the coordinator. */
+        return STATUS_NOT_ENOUGH_REPLICAS;
+    case REPLICA_WRONG_TXN:
+        return STATUS_TXN_INVALID_STATE;
     }
     ASSERT(false);
     return STATUS_INVALID_REQUEST;
@@ -95,7 +100,7 @@ static void fill_receipt(struct hosted_partition *hosted, struct produce_op *pro
 /* Complete @produce, whose append has committed or needs no commit. */
 static void produce_complete(struct hosted_partition *hosted, struct produce_op *produce)
 {
-    enum status status = append_status(&produce->response);
+    enum status status = produce_status(&produce->response);
 
     produce->bounds = partition_record_bounds(hosted->partition);
     if (status == STATUS_UNKNOWN_PRODUCER) { /* See partition/state/producers.h. */
@@ -182,7 +187,8 @@ void produce_cancel(struct hosted_partition *hosted, struct op *op)
 {
     /* Do not cancel a write that has not been appended yet. Its producer may have sent it with
      * acks=0 and then closed the connection, and still expects it to be written. */
-    if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim) {
+    if (op->queue == &hosted->awaiting_commit || op->queue == &hosted->awaiting_trim ||
+        (hosted->table && op->queue == &hosted->table->blocked)) {
         queue_remove(op);
         op->message = NULL;
         op_complete(hosted->broker, op, STATUS_CANCELED);
@@ -195,6 +201,7 @@ void produce_abandon(struct hosted_partition *hosted)
     const char *message = "the replica was closed; the write may still commit";
     queue_fail_all(broker, &hosted->awaiting_commit, STATUS_TIMEOUT, message, (struct node_id){0});
     queue_fail_all(broker, &hosted->awaiting_trim, STATUS_TIMEOUT, message, (struct node_id){0});
+    txn_partition_close(hosted);
 }
 
 /* -- Appends -- */
@@ -282,6 +289,8 @@ enum pyr_err produce_append(struct hosted_partition *hosted,
                                            .since_ns = produce->op.since_ns,
                                            .is_strict = produce->is_strict,
                                            .is_restored = produce->is_restored,
+                                           .txn_number = produce->txn.number,
+                                           .txn_dropped_number = produce->txn.dropped_number,
                                            .resume_position = produce->resume_position};
     enum pyr_err err = replica_append_if(hosted->replica, (struct bytes){buffer.data, bytes},
                                          &wanted, &produce->response, reterr);
@@ -391,11 +400,16 @@ static void append_queued(struct hosted_partition *hosted)
         struct produce_op *produce = (struct produce_op *)queue->first;
         struct pyr_error error;
         enum status status = append_op(hosted, produce, &error);
-        if (status == STATUS_BUSY && produce->op.deadline_ns > broker->now_ns) {
+        bool must_wait = status == STATUS_BUSY && produce->op.deadline_ns > broker->now_ns;
+        if (must_wait && table_write_set_aside(hosted, &produce->op)) {
+            continue;
+        }
+        if (must_wait) {
             return;
         }
         (void)queue_pop(queue);
         validator_release(hosted);
+        txn_append_markers(hosted);
         if (status == STATUS_NOT_LEADER) {
             status = not_leader_status(hosted, &error);
         }
@@ -417,7 +431,6 @@ static enum status check_batch(const struct hosted_partition *hosted,
 {
     const struct produce_limits *limits = &hosted->limits;
     struct batch_validation *validation = &produce->validation;
-    struct batch_header header;
 
     trace_enter(&produce->op.timer, TRACE_CHECKSUM, hosted->broker->now_ns);
     enum pyr_err err;
@@ -446,11 +459,23 @@ static enum status check_batch(const struct hosted_partition *hosted,
     validation->is_compacted = replica_status(hosted->replica).options->is_compacted;
     validation->table = limits->table;
     validator_add_compression(hosted, produce);
-    if (err == PYR_ERR_UNSUPPORTED && batch_header_read(produce->batch, &header, NULL) == PYR_OK &&
-        batch_is_transactional(&header)) {
-        return STATUS_UNSUPPORTED;
+    if (err == PYR_OK && batch_is_transactional(&validation->header) &&
+        produce->txn.id.count == 0) {
+        err = err_set(reterr, PYR_ERR_INVALID,
+                      "a transactional batch needs a Kafka request with a transactional id");
     }
     return validator_status(err);
+}
+
+static void enqueue(struct hosted_partition *hosted, struct op *op)
+{
+    queue_push(&hosted->awaiting_space, op);
+    if (hosted->awaiting_space.first == op) {
+        append_queued(hosted);
+    } else {
+        tracing_enter(hosted->broker, op, TRACE_QUEUE);
+    }
+    hosted_wake(hosted);
 }
 
 void produce_start(struct hosted_partition *hosted, struct op *op)
@@ -472,6 +497,11 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
                    "records cannot be deleted from the start of a table; delete its keys instead");
         return;
     }
+    const struct batch_header *header = &produce->validation.header;
+    bool is_transactional = batch_is_transactional(header);
+    if (is_transactional) { /* The producer must not commit a batch that can still be lost. */
+        produce->acks = ACKS_ALL;
+    }
     if (needs_extra_copies(hosted, produce) && check_in_sync(hosted, &error) != PYR_OK) {
         op_fail_as(hosted->broker, op, STATUS_NOT_ENOUGH_REPLICAS, error.message);
         return;
@@ -482,13 +512,13 @@ void produce_start(struct hosted_partition *hosted, struct op *op)
     }
     produce->append_time_ms = -1;
     op->deadline_ns = op_timeout_ns(op);
-    queue_push(&hosted->awaiting_space, op);
-    if (hosted->awaiting_space.first == op) {
-        append_queued(hosted);
+    if (is_transactional) {
+        produce->txn.producer_id = header->producer_id;
+        produce->txn.producer_epoch = header->producer_epoch;
+        txn_verify(hosted, op, &produce->txn, enqueue);
     } else {
-        tracing_enter(hosted->broker, op, TRACE_QUEUE);
+        enqueue(hosted, op);
     }
-    hosted_wake(hosted);
 }
 
 bool produce_poll(struct hosted_partition *hosted)
@@ -498,9 +528,10 @@ bool produce_poll(struct hosted_partition *hosted)
         hosted->traced_sync_ns = status.last_sync->end_ns;
         tracing_on_ack(hosted, hosted->self.node, status.durable, *status.last_sync);
     }
+    txn_append_markers(hosted);
     append_queued(hosted);
     respond_to_committed(hosted);
     respond_to_trims(hosted);
-    return hosted->awaiting_space.first || hosted->awaiting_commit.first ||
-           hosted->awaiting_trim.first;
+    return txn_partition_poll(hosted) || hosted->awaiting_space.first ||
+           hosted->awaiting_commit.first || hosted->awaiting_trim.first;
 }

@@ -12,6 +12,9 @@
 #include "node/hosted_partition.h"
 #include "node/service/partition_ops.h"
 
+/** Return the status for the log's @response to an append. */
+enum status produce_status(const struct replica_response *response);
+
 /** Set the timestamp in the header of @copy, a copy of the batch of @produce. If the topic uses the
  * append time, the first call chooses it. */
 void produce_set_time(const struct hosted_partition *hosted,

@@ -151,6 +151,7 @@ void session_init(struct session *session, struct broker_shard *broker, const ch
         (struct session){.broker = broker,
                          .id = (number * broker->node->dir->shards) + broker->index,
                          .address = address,
+                         .opened_ns = io_now_mono_ns(broker->io),
                          .is_trusted = !broker->node->access || !broker->node->access->is_enabled};
     list_init(&session->ops);
 }

@@ -10,6 +10,7 @@
 #include "base/time_units.h"
 #include "config/config_limits.h"
 #include "node/controller/metadata_manager.h"
+#include "node/feature_level.h"
 #include "node/leadership.h"
 #include "node/service/fetch.h"
 #include "node/service/group_host.h"
@@ -18,6 +19,8 @@
 #include "node/service/slow_queries.h"
 #include "node/service/table_host.h"
 #include "node/service/tracing.h"
+#include "node/service/txn_host.h"
+#include "node/service/txn_partition.h"
 #include "wire/schema.h"
 
 /* -- Statuses -- */
@@ -66,6 +69,7 @@ static void metadata_start(struct broker_shard *broker, struct op *op)
 #define NEEDS(what, on)  .operation = ACL_##what, .resource = ACL_##on
 #define LISTING          .is_listing = true
 #define AUDITED          .is_audited = true
+#define BY_PEERS         .is_called_by_peers = true
 #define LARGE            .is_large = true
 #define APPENDS          .start_on = produce_start, .cancel = produce_cancel, .is_write = true
 #define READS_TABLE      .start_on = table_read_start, .cancel = table_read_cancel, .is_read = true
@@ -164,6 +168,16 @@ enum status op_check_epoch(const struct hosted_partition *hosted, const struct o
                                       : STATUS_UNKNOWN_LEADER_EPOCH;
 }
 
+/* Return whether this node knows for certain that the topic of @log no longer exists. */
+static bool is_deleted(struct broker_shard *broker, const struct log_id *log)
+{
+    const struct metadata_view *view = service_metadata(broker);
+    bool is_current = service_controller_has_lease(broker) && manager_is_caught_up(broker->manager);
+
+    return view_is_ready(view) && !view_partition_by_log(view, log) &&
+           (is_current || MUTANT(unknown_log_is_deleted));
+}
+
 /* -- Running -- */
 
 static void dispatch_to_partition(struct hosted_partition *hosted, struct op *op)
@@ -199,6 +213,8 @@ void op_dispatch(struct broker_shard *broker, struct op *op)
         op_fail_as(broker, op, STATUS_NOT_LEADER, "the node is stopping");
     } else if (hosted) {
         dispatch_to_partition(hosted, op);
+    } else if (rule->is_called_by_peers && is_deleted(broker, &op->log)) {
+        op_complete(broker, op, STATUS_NOT_FOUND);
     } else if (rule->start_on) {
         /* Respond NOT_LEADER so that the client retries: the replica may be about to open, and only
          * the controller can tell that a log does not exist. */

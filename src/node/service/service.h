@@ -51,7 +51,8 @@ struct session {
     uint64_t id;                 /* Unique on this node. */
     const char *address; /* The client's address, or `caller`. Valid as long as the session. */
     char *user;          /* Who has logged in, or NULL; see ACC-3 in access_ops.h. */
-    uint64_t resume_ns;  /* The client is over a quota, and must not be read before this time. */
+    uint64_t opened_ns;
+    uint64_t resume_ns; /* The client is over a quota, and must not be read before this time. */
     /* The client is a node, which may log in on behalf of its HTTP clients. */
     bool is_node;
 
@@ -189,7 +190,7 @@ bool service_lacks_fetch_memory(const struct broker_shard *broker);
 struct fetch_session_cache *service_fetch_sessions(struct broker_shard *broker);
 
 /* The size of the memory that service_op_create returns. */
-#define OP_BLOCK_BYTES 1440
+#define OP_BLOCK_BYTES 1472
 
 /** Return a zeroed block of OP_BLOCK_BYTES that starts with a struct op, or NULL if out of memory.
  * The block comes from a pool in @broker; callers may also allocate operations themselves. The

@@ -9,6 +9,7 @@
 #include "kv/replay.h"
 #include "node/service/backlog.h"
 #include "node/service/produce.h"
+#include "record/marker.h"
 
 enum {
     RUN_BYTES = 256 << 10, /* A table reads this much of its log at a time, or one larger batch. */
@@ -17,6 +18,7 @@ enum {
     TURN_WORK = 4096,
     LATE_TURN_WORK = 256,
     BYTES_PER_WORK = 256, /* Copying or parsing this much takes as long as changing an entry. */
+    PENDING_WORK = 2,     /* A write in a transaction changes this many further entries. */
     /* An idle table checks this often whether others need the memory of its cached values. */
     MEMORY_CHECK_MS = 250,
 };
@@ -33,9 +35,11 @@ struct table_run {
     struct bytes batch; /* The batch that `replay` iterates over; empty between batches. */
     struct bytes rest;  /* The batches after it. */
     struct kv_replay replay;
-    int64_t internal_count; /* The internal entries of the log before `batch`. */
-    int64_t version;        /* For the next record of a produced batch. */
-    int64_t append_time_ms; /* The append time of a produced batch. */
+    struct batch_header header; /* The header of `batch`. */
+    struct kv_marker marker;    /* Done at once unless `batch` is a marker. */
+    int64_t internal_count;     /* The internal entries of the log before `batch`. */
+    int64_t version;            /* For the next record of a produced batch. */
+    int64_t append_time_ms;     /* The append time of a produced batch. */
     uint8_t data[];
 };
 
@@ -45,13 +49,19 @@ enum pyr_err table_fail_full(const struct table_host *table,
 {
     const struct table_memory *memory = &table->memory;
     bool is_own = memory->topic_bytes_max > 0 && memory->topic_bytes_max <= memory->bytes_max;
+    const char *limit = is_own ? "the limit with 'pyralog topic alter --table-memory'"
+                               : "limits.table_bytes, which the node's tables share";
 
+    if (kv_pending_bytes(&table->engine) > table_memory_pending_max(memory)) {
+        return err_set(reterr, code,
+                       "table '%s' is full: open transactions may use %" PRIu64
+                       " bytes of its memory; commit more often, or raise %s",
+                       table->hosted->name, table_memory_pending_max(memory), limit);
+    }
     return err_set(reterr, code,
                    "table '%s' is full: the write does not fit in its memory limit of %" PRIu64
                    " bytes; delete keys, write fewer at a time, or raise %s",
-                   table->hosted->name, memory->bytes_max,
-                   is_own ? "the limit with 'pyralog topic alter --table-memory'"
-                          : "limits.table_bytes, which the node's tables share");
+                   table->hosted->name, memory->bytes_max, limit);
 }
 
 enum pyr_err table_fail_busy(const struct table_host *table, struct pyr_error *reterr)
@@ -143,7 +153,13 @@ static void publish_committed(struct table_host *table)
         end.raw = status.committed; /* TBL-1 */
         end.version = partition_record_offset(partition, end.raw).value;
     }
+    if (table->published.raw < MAX(status.cleaned->end, status.cleaned->thinned_to)) {
+        table->consistent_from = status.committed;
+    }
     if (end.raw > table->published.raw) {
+        if (table->published.raw < MAX(table->consistent_from, table->readable_from)) {
+            table->history_version = end.version;
+        }
         table->published = end;
         kv_engine_publish(&table->engine, end.version);
         table->needs_prune = true;
@@ -161,6 +177,47 @@ void table_count_work(struct table_host *table, size_t bytes)
     table->work_left -= (int64_t)((1 + (bytes / BYTES_PER_WORK)) * (1 + table->engine.index_count));
 }
 
+/* Like apply_record, for a record of a transaction. Its commit cannot be refused, so the leader
+ * checks now that the table has space for a new key. */
+static enum pyr_err hold_record(struct table_host *table,
+                                const struct record_view *record,
+                                int64_t version,
+                                struct pyr_error *reterr)
+{
+    struct kv_engine *engine = &table->engine;
+
+    table_note_record(table, version, record->key, false);
+    table->memory.accepted_bytes = UINT64_MAX;
+    table->work_left -= PENDING_WORK;
+    enum pyr_err err = kv_pending_add(engine, table->run->header.producer_id, table->applied,
+                                      record, version, reterr);
+    if (!table->run->is_produced) {
+        return err;
+    }
+    bool fits = err == PYR_OK &&
+                kv_pending_bytes(engine) <= table_memory_pending_max(&table->memory) &&
+                (record_is_null(record->value) || kv_table_newest(engine->table, record->key) ||
+                 kv_table_key_bytes(engine->table) < table->memory.bytes_max);
+    return fits ? PYR_OK : PYR_ERR_TOO_LARGE;
+}
+
+/* Apply or drop one write of the transaction whose marker is the current batch. */
+static enum pyr_err marker_continue(struct table_host *table, struct pyr_error *reterr)
+{
+    struct kv_marker *marker = &table->run->marker;
+    const struct kv_change *change = &marker->change;
+    TRY(kv_pending_resolve_next(&table->engine, marker, reterr));
+
+    table_count_work(table, change->key.count + change->value.count);
+    table->work_left -= PENDING_WORK;
+    table_note_record(table, marker->version, change->key,
+                      marker->is_applied && (change->is_deletion || change->expiry_ms != 0));
+    table->memory.accepted_bytes = UINT64_MAX;
+    table->marker_version = MAX(table->marker_version, marker->version);
+    table->has_new_marker |= marker->is_done;
+    return PYR_OK;
+}
+
 /* Returns PYR_ERR_TOO_LARGE if a produced @record does not fit. */
 static enum pyr_err apply_record(struct table_host *table,
                                  const struct record_view *record,
@@ -176,6 +233,9 @@ static enum pyr_err apply_record(struct table_host *table,
     bool is_deletion = !has_value || record_ttl_ms(record, &ttl_ms);
 
     table_count_work(table, record->key.count + record->value.count);
+    if (batch_is_transactional(&run->header)) {
+        return hold_record(table, record, version, reterr);
+    }
     table_note_record(table, version, record->key,
                       is_deletion && !MUTANT(table_pin_misses_deletion)); /* TBL-4 */
     if (!run->is_produced) {
@@ -216,6 +276,14 @@ static enum pyr_err batch_begin(struct table_host *table, struct pyr_error *rete
 
     run->batch = (struct bytes){run->rest.data, header.bytes};
     run->rest = bytes_after(run->rest, header.bytes);
+    run->header = header;
+    run->marker.is_done = true;
+    struct marker marker;
+    if (batch_kind(&header) == BATCH_MARKER && marker_read(run->batch, &header, &marker)) {
+        run->marker = (struct kv_marker){.producer_id = marker.producer_id,
+                                         .version = header.base_offset - run->internal_count,
+                                         .is_commit = marker.is_commit};
+    }
     table->work_left--;
     kv_replay_begin(&run->replay, table->engine.io, run->batch,
                     run->is_produced ? 0 : table->applied.raw);
@@ -291,6 +359,8 @@ static enum pyr_err run_continue(struct table_host *table, struct pyr_error *ret
             err = batch_begin(table, reterr);
         } else if (kv_replay_next(&run->replay, &record)) {
             err = apply_record(table, &record, reterr);
+        } else if (!run->marker.is_done) {
+            err = marker_continue(table, reterr);
         } else {
             err = batch_end(table, reterr);
         }
@@ -676,6 +746,7 @@ bool table_poll(struct hosted_partition *hosted)
         table_snapshot_save_if_due(table);
     }
     bool has_reads = table_reads_poll(table);
+    bool has_writes = table_writes_poll(table);
     if (is_running && (table->work_left <= 0 || table->is_shrinking)) {
         hosted_wake(hosted);
         hosted->broker->service.needs_step = true; /* Continue without sleeping. */
@@ -686,5 +757,5 @@ bool table_poll(struct hosted_partition *hosted)
     if (!table->settings.is_enabled && !has_reads && !table->applier.is_reading) {
         table_close(hosted);
     }
-    return has_reads;
+    return has_reads || has_writes;
 }

@@ -9,6 +9,8 @@
  *     log start                  published = commit offset          applied = log end
  *        |------- visible to reads -------|---- visible only to conditions ----|
  *
+ * The records of a Kafka transaction take effect at its commit marker (kv/pending.h).
+ *
  * A table is derived from its log, so a replica can always rebuild it. table_read.c serves reads
  * and table_write.c serves writes. See docs/internals/served-tables.md.
  *
@@ -26,17 +28,11 @@
  */
 #pragma once
 
-#include "kv/engine.h"
+#include "kv/pending.h"
 #include "kv/values.h"
 #include "node/applier.h"
 #include "node/service/table_memory.h"
 #include "node/service/table_ops.h"
-
-/* A batch boundary in the log; see partition/log/offsets.h. */
-struct table_position {
-    int64_t raw;
-    int64_t version; /* The record offset. */
-};
 
 enum { TABLE_DELETIONS_MAX = 256, TABLE_DELETION_KEY_BYTES = 55 };
 
@@ -76,6 +72,12 @@ struct table_host {
      * raw offset, so reads wait until then. INT64_MAX until it has caught up with a leader. */
     int64_t readable_from;
     uint64_t installs; /* The replica's count of segment copies when that offset was found. */
+    /* Neither a snapshot nor a compacted log shows when its transactions committed. A table that
+     * was built from one is consistent from this raw offset on, and knows which keys have changed
+     * only since `history_version`. */
+    int64_t consistent_from;
+    int64_t history_version;
+    int64_t marker_version; /* No marker with a higher version has been applied. */
 
     bool is_shrinking; /* The engine is evicting values because its memory limit was lowered. */
     bool has_tried_snapshot;
@@ -84,6 +86,8 @@ struct table_host {
     uint64_t snapshot_bytes;
     uint64_t unsaved_bytes; /* Applied since the last snapshot. */
 
+    struct op_queue blocked; /* Writes to keys that an open Kafka transaction has written. */
+    bool has_new_marker;     /* A marker was applied since those writes were last retried. */
     struct op_queue reading; /* Reads that wait for their consistency level or version. */
     uint64_t sweep_ns;       /* When the leader next looks for expired keys. */
     int64_t retry_raw;       /* A batch that did not fit waits until this offset is published. */
@@ -146,8 +150,8 @@ void table_read_cancel(struct hosted_partition *hosted, struct op *op);
 /** Serve the waiting reads that are ready. Return whether any still wait. */
 bool table_reads_poll(struct table_host *table);
 
-/** Fail the waiting reads of @hosted, if it is a table, with @error. */
-void table_reads_drop(struct hosted_partition *hosted, const struct pyr_error *error);
+/** Fail the waiting reads and the blocked writes of @hosted, if it is a table, with @error. */
+void table_drop_waiting(struct hosted_partition *hosted, const struct pyr_error *error);
 
 /* -- table_pins.c -- */
 
@@ -194,6 +198,14 @@ void table_snapshot_cancel(struct table_host *table);
 enum status table_write_append(struct hosted_partition *hosted,
                                struct table_write_op *write,
                                struct pyr_error *reterr);
+
+/** If @op, for which the append returned STATUS_BUSY, waits for a Kafka transaction, move it out of
+ * the way of later writes and return true. */
+bool table_write_set_aside(struct hosted_partition *hosted, struct op *op);
+
+/** Return the writes that were set aside to the produce queue, if their wait may be over. Return
+ * whether there were any such writes. */
+bool table_writes_poll(struct table_host *table);
 
 /** Complete @write, now that everything that its result depends on is committed. @status is what a
  * produce would have returned. */

@@ -57,5 +57,11 @@ MUST_CHECK enum pyr_err table_memory_limit_change(const struct table_memory *mem
                                                   struct bytes key,
                                                   bool has_value);
 
+/** Return how much memory the pending writes of Kafka transactions may use. */
+static inline uint64_t table_memory_pending_max(const struct table_memory *memory)
+{
+    return MAX(memory->bytes_max / 4, TABLE_MEMORY_BYTES_MIN / 2);
+}
+
 /** Let @keys grow for changes that cannot be refused (TBL-5). */
 void table_memory_lift_limit(const struct table_memory *memory, struct kv_table *keys);

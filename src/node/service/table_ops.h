@@ -60,6 +60,7 @@ struct table_write_op {
 
     /* Private to the service: the result to report once the write's rejection has committed. */
     enum status verdict;
+    bool is_blocked; /* The last attempt found a key that an open Kafka transaction has written. */
 };
 
 /** Return whether @op is a struct table_read_op. */

@@ -10,6 +10,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/mutant.h"
 #include "kv/skiplist.h"
 #include "node/service/table_host.h"
 
@@ -25,7 +26,9 @@ void table_note_record(struct table_host *table,
 {
     struct table_deletions *deletions = &table->deletions;
 
-    if (version != deletions->version_end && version > deletions->version_first) {
+    /* All writes of a Kafka transaction have the version of its marker. */
+    bool is_next = version == deletions->version_end || version + 1 == deletions->version_end;
+    if (!is_next && version > deletions->version_first) {
         deletions->version_first = version; /* A snapshot or compaction has skipped records. */
     }
     deletions->version_end = version + 1;
@@ -50,8 +53,8 @@ static bool may_have_deleted(const struct table_host *table,
                              struct bytes last)
 {
     const struct table_deletions *deletions = &table->deletions;
-    bool is_found =
-        pinned < deletions->version_first || table->published.version > deletions->version_end;
+    bool is_found = pinned < deletions->version_first || pinned < table->history_version ||
+                    table->published.version > deletions->version_end;
 
     for (size_t index = 0; index < TABLE_DELETIONS_MAX && !is_found; index++) {
         const struct table_deletion *item = &deletions->items[index];
@@ -62,6 +65,23 @@ static bool may_have_deleted(const struct table_host *table,
                    (!last.data || kv_compare(key, key_start(last)) <= 0);
     }
     return is_found;
+}
+
+/* Return whether @key, which the table has at @version, may have been written at the version
+ * @pinned or later. A Kafka transaction writes at its marker, which comes after @version. */
+static bool may_have_put(const struct table_host *table,
+                         int64_t pinned,
+                         struct bytes key,
+                         int64_t version)
+{
+    if (version >= pinned || pinned < table->history_version) {
+        return true;
+    }
+    if (table->marker_version < pinned || MUTANT(table_pin_misses_commit)) {
+        return false;
+    }
+    const struct kv_entry *entry = kv_engine_get(&table->engine, key);
+    return !entry || kv_entry_version(entry) >= pinned;
 }
 
 static enum pyr_err fail_changed(const char *subject,
@@ -89,10 +109,12 @@ static enum pyr_err check_page(const struct table_host *table,
         return fail_changed("index", args->index, pinned, reterr);
     }
     for (uint32_t index = 0; index < page->row_count; index++) {
-        if (page->rows[index].version >= pinned && index == 0) {
+        bool is_changed =
+            may_have_put(table, pinned, page->rows[index].key, page->rows[index].version);
+        if (is_changed && index == 0) {
             return fail_changed("key", page->rows[0].key, pinned, reterr);
         }
-        if (page->rows[index].version >= pinned) {
+        if (is_changed) {
             page->row_count = index;
             page->resume = page->rows[index - 1].key;
             page->has_more = true;
@@ -130,7 +152,8 @@ enum pyr_err table_check_pinned(const struct table_host *table,
     for (uint32_t index = 0; read->op.kind == OP_TABLE_READ && index < result->row_count; index++) {
         struct bytes key = read->args.read.keys[index].key;
         int64_t version = result->rows[index].version;
-        if (version >= pinned || (version < 0 && may_have_deleted(table, pinned, key, key, key))) {
+        if (version < 0 ? may_have_deleted(table, pinned, key, key, key)
+                        : may_have_put(table, pinned, key, version)) {
             return fail_changed("key", key, pinned, reterr);
         }
     }

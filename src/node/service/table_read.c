@@ -50,7 +50,7 @@ static void read_keys(struct table_host *table, struct table_read_op *read)
     for (; rows && count < args->key_count && has_space(read, PAGE_BYTES_MAX); count++) {
         const struct kv_entry *entry =
             kv_table_get(table->engine.table, table->slot, args->keys[count].key);
-        rows[count].version = entry ? kv_entry_version(entry) : -1;
+        rows[count].version = entry ? kv_entry_offset(entry) : -1;
         rows[count].value = entry ? value_copy(read, entry) : (struct bytes){0};
     }
     kv_table_release(table->slot);
@@ -73,7 +73,7 @@ static void read_page(struct table_host *table, struct table_read_op *read, stru
            has_space(read, has_byte_limit ? args->bytes_max : PAGE_BYTES_MAX)) {
         struct wire_table_entry *row = &rows[result->row_count++];
         *row = (struct wire_table_entry){.key = region_copy(region, kv_entry_key(entry)),
-                                         .version = kv_entry_version(entry)};
+                                         .version = kv_entry_offset(entry)};
         if (args->index.count > 0) {
             row->position = region_copy(region, kv_scan_position(scan));
         }
@@ -157,12 +157,15 @@ static int64_t compacted_end(const struct table_host *table)
 
 static void read_stat(const struct table_host *table, struct table_read_op *read)
 {
+    /* A watch that started beyond an open transaction would miss its records. */
+    int64_t stable = kv_pending_stable(&table->engine, table->published).version;
+    int64_t compacted = compacted_end(table);
     struct kv_table_stat stat;
 
     kv_table_stat(table->engine.table, &stat);
     read->result.stat =
-        (struct wire_table_stat_response){.version_end = table->published.version,
-                                          .compacted_end = compacted_end(table),
+        (struct wire_table_stat_response){.version_end = stable,
+                                          .compacted_end = MIN(compacted, stable),
                                           .epoch = hosted_leader_epoch(table->hosted),
                                           .keys = stat.keys,
                                           .bytes = stat.bytes,
@@ -225,6 +228,7 @@ static enum pyr_err read_check_ready(struct table_host *table,
         return err_set(reterr, PYR_ERR_BUSY, "table '%s' is still applying its log", hosted->name);
     }
     if ((table->published.raw < status.cleaned->end ||
+         table->published.raw < table->consistent_from ||
          table->published.raw < table->readable_from) &&
         !MUTANT(table_reads_compacted_prefix)) { /* TBL-1 */
         return err_set(reterr, PYR_ERR_BUSY,
@@ -345,8 +349,12 @@ bool table_reads_poll(struct table_host *table)
     return table->reading.first != NULL;
 }
 
-void table_reads_drop(struct hosted_partition *hosted, const struct pyr_error *error)
+void table_drop_waiting(struct hosted_partition *hosted, const struct pyr_error *error)
 {
+    if (hosted->table) {
+        queue_fail_all(hosted->broker, &hosted->table->blocked, status_of(error->code),
+                       error->message, (struct node_id){0});
+    }
     while (hosted->table && hosted->table->reading.first) {
         read_complete(hosted, (struct table_read_op *)queue_pop(&hosted->table->reading), error);
     }

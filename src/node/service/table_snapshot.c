@@ -10,9 +10,13 @@
  * A snapshot relies on the log up to the position at which its last block was copied. It is used
  * once that position is committed, and only if the log has the same leader epoch there. If
  * compaction has purged tombstones that follow the snapshot, the applier starts over (CMP-1).
+ *
+ * A snapshot has no pending writes. It ends where the oldest open transaction starts, so that the
+ * replay finds them again.
  */
 #include <inttypes.h>
 
+#include "base/mutant.h"
 #include "kv/snapshot_format.h"
 #include "node/service/table_host.h"
 
@@ -168,6 +172,7 @@ void table_snapshot_save_if_due(struct table_host *table)
     const struct replica_status status = replica_status(table->hosted->replica);
     if (table->snapshot || !table->engine.table || status.is_inline ||
         table->published.raw < status.cleaned->end ||
+        table->published.raw < table->consistent_from ||
         table->unsaved_bytes < table->snapshot_bytes ||
         (table->unsaved_bytes < STATE_SAVE_BYTES &&
          table->unsaved_bytes < table->memory.bytes_max / 2)) {
@@ -181,13 +186,17 @@ void table_snapshot_save_if_due(struct table_host *table)
     struct kv_table_stat stat;
     kv_table_stat(table->engine.table, &stat);
     save->bytes = stat.bytes;
+    struct table_position end = MUTANT(table_snapshot_passes_open)
+                                    ? table->published
+                                    : kv_pending_stable(&table->engine, table->published);
     save->position = (struct kv_snapshot_position){
         .log = table->hosted->id,
         .offset_start = partition_record_bounds(table->hosted->partition).start.value,
-        .offset = table->published.version,
-        .internal_count = (uint32_t)(table->published.raw - table->published.version)};
+        .offset = end.version,
+        .internal_count = (uint32_t)(end.raw - end.version)};
     (void)!kv_snapshot_writer_open(&save->writer, table->engine.table, table->slot, save->path,
                                    &save->error);
+    save->writer.offset = end.version;
     save->writer.block_bytes = COPY_BYTES;
     save_next(save);
 }
@@ -258,6 +267,8 @@ bool table_snapshot_is_loading(struct table_host *table)
         load->engine = (struct kv_engine){0};
         table->applied = (struct table_position){raw, position->offset};
         table->published = table->applied;
+        table->consistent_from = position->offset_end;
+        table->history_version = position->offset;
         table->memory.accepted_bytes = UINT64_MAX;
         table->applier.cleaned_to = 0;
         table->snapshot_bytes = load->bytes;

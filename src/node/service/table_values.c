@@ -35,7 +35,7 @@ struct bytes table_value_defer(struct table_read_op *read, const struct kv_entry
             read->loads->items = items;
         }
     }
-    const struct kv_value_read item = {.version = kv_entry_version(entry),
+    const struct kv_value_read item = {.version = kv_entry_offset(entry),
                                        .key = region_copy(region, kv_entry_key(entry)),
                                        .value = {region_alloc(region, bytes, 1), bytes}};
     if (!read->loads || !item.value.data || item.key.count != entry->key_bytes) {

@@ -25,6 +25,7 @@ enum {
     /* While any key has a TTL, the leader runs SWEEP_STEPS sweeps every SWEEP_INTERVAL_MS. */
     SWEEP_STEPS = 64,
     SWEEP_INTERVAL_MS = 100,
+    KEY_PRINT_BYTES_MAX = 40,
 };
 
 /* -- Evaluating -- */
@@ -49,6 +50,11 @@ static enum pyr_err check_read_set(struct table_host *table,
             return err_set(reterr, PYR_ERR_TOO_LARGE,
                            "a transaction on a served table may scan at most %d keys",
                            SEEN_KEYS_MAX);
+        }
+        if (seen->version_end < table->history_version) {
+            return err_set(reterr, PYR_ERR_CONDITION,
+                           "transaction conflict: the leader has reloaded the table since the "
+                           "transaction scanned it; start again");
         }
         keys_left -= seen->key_count;
         table->work_left -= (int64_t)seen->key_count;
@@ -160,6 +166,60 @@ static enum pyr_err evaluate(struct table_host *table,
     return PYR_OK;
 }
 
+/* -- Waiting for Kafka transactions -- */
+
+/* Fail with PYR_ERR_BUSY if an open transaction has written a key that @write changes. The write
+ * would follow that record in the log, so its result depends on whether the record commits. A key
+ * that @write has only read needs no wait: the write is then serialized before the transaction. */
+static enum pyr_err check_pending_keys(struct table_host *table,
+                                       struct table_write_op *write,
+                                       struct pyr_error *reterr)
+{
+    for (uint32_t index = 0; table->engine.pending && index < write->args.change_count; index++) {
+        const struct wire_table_change *row = &write->args.changes[index];
+        table->work_left--;
+        if (row->kind != WIRE_CHANGE_EVENT && kv_pending_has_key(&table->engine, row->key)) {
+            write->is_blocked = true;
+            return err_set(reterr, PYR_ERR_BUSY,
+                           "an open Kafka transaction has written key '%.*s' of table '%s'; retry, "
+                           "or see 'pyralog txn list'",
+                           (int)MIN(row->key.count, KEY_PRINT_BYTES_MAX),
+                           (const char *)data_of(row->key), table->hosted->name);
+        }
+    }
+    return PYR_OK;
+}
+
+bool table_write_set_aside(struct hosted_partition *hosted, struct op *op)
+{
+    struct table_write_op *write = (struct table_write_op *)op;
+
+    if (op->kind != OP_TABLE_WRITE || !write->is_blocked) {
+        return false;
+    }
+    write->is_blocked = false;
+    queue_remove(op);
+    queue_push(&hosted->table->blocked, op);
+    return true;
+}
+
+bool table_writes_poll(struct table_host *table)
+{
+    struct hosted_partition *hosted = table->hosted;
+    const struct op *last = table->blocked.last;
+
+    for (bool is_over = !last; !is_over;) {
+        struct op *op = queue_pop(&table->blocked);
+        bool is_due = table->has_new_marker || op->deadline_ns <= hosted->broker->now_ns ||
+                      !table->settings.is_enabled || !replica_leads(hosted->replica, NULL);
+        is_over = op == last;
+        queue_push(is_due ? &hosted->awaiting_space : &table->blocked, op);
+        hosted->broker->service.needs_step |= is_due;
+    }
+    table->has_new_marker = false;
+    return last != NULL;
+}
+
 /* -- Appending -- */
 
 /* Append @batch for @write. Unless @is_accepted, the log appends a rejection entry in its place. */
@@ -223,6 +283,7 @@ static enum pyr_err evaluate_and_append(struct table_host *table,
     if (table->work_left <= 0) {
         return table_fail_busy(table, reterr);
     }
+    TRY(check_pending_keys(table, write, reterr));
     TRY(kv_engine_begin(engine, write->args.change_count, io_now_wall_ms(engine->io), reterr));
     bool is_accepted = evaluate(table, write, &batch, &verdict) == PYR_OK && batch.data;
     enum pyr_err err;

@@ -194,6 +194,20 @@ void tracing_on_complete(struct broker_shard *broker, struct op *op)
     }
 }
 
+void tracing_set_partition(struct broker_shard *broker,
+                           const struct log_id *log,
+                           struct trace *trace)
+{
+    int32_t number = 0;
+    const struct topic_id id = cluster_log_topic(log, &number);
+    const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &id);
+
+    if (topic) {
+        (void)snprintf(trace->partition, sizeof trace->partition, "%s-%d", topic->topic.name,
+                       number);
+    }
+}
+
 static void report(struct broker_shard *broker, const struct op *op)
 {
     const struct produce_op *produce = (const struct produce_op *)op;
@@ -201,13 +215,8 @@ static void report(struct broker_shard *broker, const struct op *op)
                           .error = status_error(op->status) ? status_text(op->status) : NULL,
                           .timer = op->timer,
                           .context = op->trace};
-    int32_t number = 0;
-    const struct topic_id id = cluster_log_topic(&op->log, &number);
-    const struct view_topic *topic = view_topic_by_id(service_metadata(broker), &id);
 
-    if (topic) {
-        (void)snprintf(trace.partition, sizeof trace.partition, "%s-%d", topic->topic.name, number);
-    }
+    tracing_set_partition(broker, &op->log, &trace);
     string_copy(bytes_of_text(op->session->address), trace.client, sizeof trace.client);
     if (op->kind == OP_FETCH) {
         trace.bytes = ((const struct fetch_op *)op)->bytes;

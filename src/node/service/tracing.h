@@ -51,5 +51,10 @@ void tracing_on_ack(struct hosted_partition *hosted,
 /** Begin the response stage of @op, whose status is set, and decide whether to sample it. */
 void tracing_on_complete(struct broker_shard *broker, struct op *op);
 
+/** Put the name of the partition @log into @trace, unless its topic is unknown. */
+void tracing_set_partition(struct broker_shard *broker,
+                           const struct log_id *log,
+                           struct trace *trace);
+
 /** Report @op, whose response has been sent, if it was slow or is sampled. */
 void tracing_on_release(struct op *op);

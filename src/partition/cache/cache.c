@@ -10,6 +10,7 @@
 #include "base/limits.h"
 #include "io/usage.h"
 #include "record/batch.h"
+#include "segment/aborted.h"
 
 /* -- Allocation and eviction -- */
 
@@ -587,12 +588,18 @@ void cache_commit(struct cache *cache,
     if (chunk->bytes_used == 0) {
         chunk->offset_first = offset_first;
         chunk->internal_first = log->internal_count;
+        chunk->abort_first = INT64_MAX;
     } else {
         mark_add(chunk);
     }
     if (bytes >= BATCH_HEADER_BYTES && batch_internal_count(chunk->data + chunk->bytes_used) > 0) {
         log->internal_count += offset_end - offset_first;
         chunk->internal_end = offset_end;
+    }
+    int64_t aborted = aborted_offset_first((struct bytes){chunk->data + chunk->bytes_used, bytes});
+    if (aborted >= 0) {
+        chunk->abort_first = MIN(chunk->abort_first, aborted);
+        log->abort_end = offset_end;
     }
     chunk->bytes_used += bytes;
     chunk->offset_end = offset_end;

@@ -89,6 +89,8 @@ struct cache_chunk {
     /* Number of log entries below offset_first that consumers never see (internal entries). */
     int64_t internal_first;
     int64_t internal_end; /* Entries that consumers never see all lie below this offset. */
+    /* No marker in this chunk aborts a transaction that begins below this offset. */
+    int64_t abort_first;
     struct cache_log *log;
     uint32_t mark_count;
     struct cache_mark marks[CACHE_MARKS_MAX]; /* In offset order. */
@@ -114,6 +116,7 @@ struct cache_log {
      * start of a leader epoch. The cache updates this count on appends; the partition sets it when
      * it is opened, truncated or reset. */
     int64_t internal_count;
+    int64_t abort_end;     /* All cached abort markers lie below this offset. */
     int64_t evicted_first; /* The offsets that were evicted to free memory, to explain misses. */
     int64_t evicted_end;
 };

@@ -35,6 +35,7 @@
 #include "partition/cleanup/internal.h"
 #include "partition/log/internal.h"
 #include "partition/replica/replica.h"
+#include "partition/replica/transactions.h"
 #include "segment/compact.h"
 
 enum {
@@ -54,12 +55,18 @@ void shard_hurry_compaction(struct shard *shard)
     shard->needs_check = true;
 }
 
-/* Return the offset up to which the log is committed and at least as old as the minimum lag. */
+/* Return the offset up to which the log is stable and at least as old as the minimum lag. */
 static int64_t cleanable_end(struct partition *partition)
 {
     uint64_t lag_ms = partition->options.compaction.min_lag_ms;
     int64_t end = atomic_load_explicit(&partition->compaction_end, memory_order_relaxed);
     end = end > 0 && end < partition->offset_committed ? end : partition->offset_committed;
+    /* While the last stable offset is unknown, replica_compaction_limit() allows nothing. */
+    struct offset_pair stable;
+    if (partition->replica && replica_stable_offset(partition->replica, &stable) &&
+        !MUTANT(compaction_past_stable)) {
+        end = MIN(end, stable.raw);
+    }
     if (lag_ms == 0 || MUTANT(compaction_ignores_min_lag)) {
         return end;
     }
@@ -224,6 +231,7 @@ static void compaction_start(struct partition *partition)
     partition->compaction.charged_bytes = 0;
     partition->compaction.start_ns = io_now_mono_ns(partition->shard->io);
     if (compact) {
+        partition_search_cached_aborts(partition, segment_compact_aborts(compact));
         partition->shard->cleaner.logs[partition->shard->cleaner.running++] = partition;
     }
     partition->shard->needs_check |= err != PYR_OK;

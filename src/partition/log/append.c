@@ -111,6 +111,9 @@ enum pyr_err append_to_wal(struct partition *partition,
     }
     if (err == PYR_ERR_UNSUPPORTED && first->bytes == batches.count) {
         struct wal_need need = append_durability(partition, entry.epoch, since_ns);
+        if (batch_is_transactional(first)) { /* Its response waits for fsync under any policy. */
+            need = (struct wal_need){.kind = WAL_NEED_DURABLE_NOW};
+        }
         err = partition_wal_append(partition, &entry, need, reterr);
     }
     if (err == PYR_OK) {

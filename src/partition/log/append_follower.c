@@ -82,7 +82,7 @@ enum pyr_err partition_check_leader_batches(const struct partition *partition,
 
 /* Return the size of the leading @batches that can share a WAL entry with the @first, and store
  * their end in *@ret_offset_end. They must be committed, because a truncation inside the run would
- * rewrite a block that is the only copy of earlier batches. The run ends before a control batch,
+ * rewrite a block that is the only copy of earlier batches. The run ends before an internal batch,
  * which may roll the segment. */
 static size_t run_bytes(const struct partition *partition,
                         struct bytes batches,
@@ -94,7 +94,8 @@ static size_t run_bytes(const struct partition *partition,
     *ret_offset_end = first->base_offset;
     while (batch_iter_try_next(&iter)) {
         if (header->base_offset != *ret_offset_end || header->epoch != first->epoch ||
-            batch_is_control(header) || batch_offset_end(header) > partition->offset_awaited ||
+            batch_kind(header) == BATCH_INTERNAL ||
+            batch_offset_end(header) > partition->offset_awaited ||
             iter.position + header->bytes > WAL_FLUSH_BYTES_TARGET_DEFAULT) {
             break;
         }
@@ -204,7 +205,7 @@ enum pyr_err partition_append_follower(struct partition *partition,
         TRY(check_next_batch(partition, rest, &header, reterr));
         struct bytes batch = {rest.data, header.bytes};
         TRY(append_batches(partition, batch, &header, batch_offset_end(&header), since_ns, reterr));
-        tries_run = batch_is_control(&header);
+        tries_run = batch_kind(&header) == BATCH_INTERNAL;
         *ret_bytes += header.bytes;
     }
     return PYR_OK;

@@ -18,8 +18,8 @@
  * An unreplicated log has no internal entries, so its two kinds of offset are equal.
  *
  * Invariants:
- *   OFS-1  the records of a log have consecutive record offsets that start at 0, and a record has
- *          the same record offset on every replica
+ *   OFS-1  the records and transaction markers of a log have consecutive record offsets that start
+ *          at 0, and each has the same record offset on every replica
  *   OFS-2  no internal entry is sent to a consumer
  *
  * Threads: only the thread that owns the shard. See

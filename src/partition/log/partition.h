@@ -231,6 +231,12 @@ MUST_CHECK bool compaction_marks_accept(struct compaction_marks marks,
 /** Return cached batches from @offset on, committed or not; see cache_slice(). */
 struct bytes partition_cached_batches(const struct partition *partition, int64_t offset);
 
+struct abort_search;
+
+/** Add the abort markers in the write cache to @search, and leave it only the part of the log that
+ * is not cached. */
+void partition_search_cached_aborts(const struct partition *partition, struct abort_search *search);
+
 /** Count a lookup of @offset in the write cache that found @bytes, or 0 for a miss. */
 void partition_count_lookup(const struct partition *partition,
                             bool is_for_follower,

@@ -13,6 +13,7 @@
 #include "io/usage.h"
 #include "partition/log/partition.h"
 #include "partition/shard/internal.h"
+#include "segment/aborted.h"
 
 void partition_count_lookup(const struct partition *partition,
                             bool is_for_follower,
@@ -39,6 +40,26 @@ void partition_count_lookup(const struct partition *partition,
 struct bytes partition_cached_batches(const struct partition *partition, int64_t offset)
 {
     return cache_slice(&partition->cached, offset, INT64_MAX, &(struct cache_cursor){0});
+}
+
+void partition_search_cached_aborts(const struct partition *partition, struct abort_search *search)
+{
+    const struct cache_log *log = &partition->cached;
+    int64_t end = MIN(log->abort_end, partition->offset_committed);
+
+    search->offset_end = cache_first(log) >= 0 ? cache_first(log) : partition->offset_written;
+    if (search->offset >= end || MUTANT(abort_search_skips_cache)) {
+        return;
+    }
+    for (const struct cache_chunk *chunk = log->first;
+         chunk && chunk->bytes_used > 0 && chunk->offset_first < end; chunk = chunk->next) {
+        struct cache_cursor cursor = {0};
+        int64_t offset = MAX(search->offset, chunk->offset_first);
+        if (offset < chunk->offset_end && chunk->abort_first < search->range_end &&
+            !abort_search_add(search, cache_chunk_slice(chunk, offset, end, &cursor))) {
+            return;
+        }
+    }
 }
 
 enum pyr_err partition_view_acquire(struct partition *partition,

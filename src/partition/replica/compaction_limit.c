@@ -24,6 +24,7 @@
 #include "base/time_units.h"
 #include "partition/log/offsets.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/transactions.h"
 
 enum {
     SILENT_TIMEOUTS = 8, /* A follower that is silent for this many election timeouts is down. */
@@ -75,7 +76,8 @@ int64_t replica_compaction_limit(struct replica *replica, int64_t wanted)
         return 0;
     }
     struct partition *partition = replica->partition;
-    bool is_ready = replica_accepts_events(replica) && replica->state.is_known &&
+    struct offset_pair stable;
+    bool is_ready = replica_accepts_events(replica) && replica_stable_offset(replica, &stable) &&
                     replica->damage < 0 && !partition->is_compaction_paused;
     int64_t limit = is_ready ? wanted : 0;
     if (is_ready && !MUTANT(compaction_without_snapshot) &&

@@ -325,6 +325,8 @@ struct replica_request {
     bool is_strict;
     bool is_restored; /* The batch has passed batch_validate_restored(), and may have gaps. */
     int64_t resume_position;
+    int64_t txn_number;         /* See struct batch_sequence. */
+    int64_t txn_dropped_number; /* See struct batch_sequence. */
 };
 
 enum replica_append_result {
@@ -340,6 +342,8 @@ enum replica_append_result {
     REPLICA_FENCED,
     REPLICA_UNKNOWN,
     REPLICA_FULL,
+    REPLICA_UNVERIFIED,
+    REPLICA_WRONG_TXN,
 };
 
 struct replica_response {
@@ -360,6 +364,9 @@ struct replica_response {
     /* The response must wait until a quorum confirms, after validated_ns, that this replica still
      * leads. */
     bool needs_barrier;
+    /* COMMIT_STATUS_ACKNOWLEDGED is not enough, because losing the batch would break up a
+     * transaction that other logs commit. */
+    bool needs_commit;
     int32_t epoch;
     uint64_t validated_ns;
 };

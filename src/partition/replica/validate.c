@@ -20,6 +20,7 @@
 #include <inttypes.h>
 
 #include "partition/replica/internal.h"
+#include "partition/replica/transactions.h"
 #include "record/control.h"
 
 static enum pyr_err check_can_validate(const struct replica *replica, struct pyr_error *reterr)
@@ -61,10 +62,15 @@ static struct replica_proposal batch_before(const struct replica *replica, int64
 }
 
 static const enum replica_append_result append_results[] = {
-    [PRODUCER_ACCEPTED] = REPLICA_APPENDED, [PRODUCER_DUPLICATE] = REPLICA_REPEATED,
-    [PRODUCER_OLD] = REPLICA_OLD,           [PRODUCER_GAP] = REPLICA_GAP,
-    [PRODUCER_FENCED] = REPLICA_FENCED,     [PRODUCER_UNKNOWN] = REPLICA_UNKNOWN,
+    [PRODUCER_ACCEPTED] = REPLICA_APPENDED,
+    [PRODUCER_DUPLICATE] = REPLICA_REPEATED,
+    [PRODUCER_OLD] = REPLICA_OLD,
+    [PRODUCER_GAP] = REPLICA_GAP,
+    [PRODUCER_FENCED] = REPLICA_FENCED,
+    [PRODUCER_UNKNOWN] = REPLICA_UNKNOWN,
     [PRODUCER_FULL] = REPLICA_FULL,
+    [PRODUCER_UNVERIFIED] = REPLICA_UNVERIFIED,
+    [PRODUCER_WRONG_TXN] = REPLICA_WRONG_TXN,
 };
 
 /* Build the response to an append that is not written to the log. @result is the outcome of its
@@ -156,6 +162,15 @@ static enum pyr_err check_header(struct bytes batch,
     return PYR_OK;
 }
 
+static enum pyr_err reserve_producer(struct replica *replica, int64_t id, struct pyr_error *reterr)
+{
+    if (partition_state_reserve(&replica->state, id) != PYR_OK) {
+        return err_set(reterr, PYR_ERR_NO_MEMORY, "log '%s': out of memory for producer state",
+                       replica->partition->name);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err validate_batch(struct replica *replica,
                                    const struct batch_sequence *batch,
                                    const struct replica_request *request,
@@ -171,11 +186,7 @@ static enum pyr_err validate_batch(struct replica *replica,
                        "log '%s': the fencing token and expected end offset must be at least -1",
                        replica->partition->name);
     }
-    enum pyr_err err = partition_state_reserve(state, batch->id);
-    if (err != PYR_OK) {
-        return err_set(reterr, err, "log '%s': out of memory for producer state",
-                       replica->partition->name);
-    }
+    TRY(reserve_producer(replica, batch->id, reterr));
     const struct condition_request asked = {.token = request->token,
                                             .expected_end = request->expected_end};
     ASSERT(state->conditions.committed == replica->partition->offset_committed);
@@ -207,11 +218,14 @@ enum pyr_err replica_append_if(struct replica *replica,
     (void)partition_state_parse_producer(&header, &batch);
     batch.is_strict = request->is_strict;
     batch.resume_position = request->resume_position;
+    batch.txn_number = request->txn_number;
+    batch.txn_dropped_number = request->txn_dropped_number;
     TRY(validate_batch(replica, &batch, request, &result, reterr));
     switch (result.action) {
     case CONDITION_RESPONSE:
         replica_unreserve(replica);
         *ret_response = response_of(replica, &result);
+        ret_response->needs_commit = batch.is_transactional;
         /* Reserving space may have appended a clock record, which must be replicated. */
         replica_schedule(replica);
         return PYR_OK;
@@ -222,7 +236,51 @@ enum pyr_err replica_append_if(struct replica *replica,
     }
     TRY(replica_append(replica, data.count, request->since_ns, &proposal, reterr));
     *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
+    ret_response->needs_commit = batch.is_transactional;
     return PYR_OK;
+}
+
+/* Validate @marker, and append it in the reserved @space if it is new. */
+static enum pyr_err append_marker(struct replica *replica,
+                                  struct marker marker,
+                                  struct bytes_mut space,
+                                  struct replica_response *ret_response,
+                                  struct pyr_error *reterr)
+{
+    struct partition *partition = replica->partition;
+    struct partition_state *state = &replica->state;
+    struct replica_proposal proposal;
+
+    TRY(check_can_validate(replica, reterr));
+    TRY(reserve_producer(replica, marker.producer_id, reterr));
+    const struct condition_response result = {
+        .producer = producers_check_marker(&state->producers, &marker)};
+    if (result.producer.result == PRODUCER_ACCEPTED) {
+        int64_t end = partition->offset_end + 1;
+        producers_fill_marker(
+            &state->producers, &marker,
+            (struct offset_pair){end, record_offset_of(end, state->conditions.internal_count)});
+        size_t bytes = marker_build(space, &marker, io_now_wall_ms(state->io)).count;
+        TRY(replica_append(replica, bytes, 0, &proposal, reterr));
+        *ret_response = response_appended(replica, &proposal, CONDITION_HOLDS);
+    } else {
+        *ret_response = response_of(replica, &result);
+        replica_schedule(replica); /* Reserving space may have appended a clock record. */
+    }
+    ret_response->needs_commit = true;
+    return PYR_OK;
+}
+
+enum pyr_err replica_append_marker(struct replica *replica,
+                                   const struct marker *marker,
+                                   struct replica_response *ret_response,
+                                   struct pyr_error *reterr)
+{
+    struct bytes_mut space;
+    TRY(replica_reserve(replica, MARKER_BYTES_MAX, &space, reterr));
+    enum pyr_err err = append_marker(replica, *marker, space, ret_response, reterr);
+    replica_unreserve(replica);
+    return err;
 }
 
 enum pyr_err replica_check_producer(struct replica *replica,
@@ -285,6 +343,10 @@ enum replica_commit_status replica_response_status(struct replica *replica,
     enum replica_commit_status status = COMMIT_STATUS_COMMITTED;
     if (response->depends_on.offset_end > 0) {
         status = replica_commit_status(replica, &response->depends_on); /* PRD-4 */
+    }
+    if (status == COMMIT_STATUS_ACKNOWLEDGED && response->needs_commit &&
+        !MUTANT(txn_relaxed_ack)) {
+        return COMMIT_STATUS_PENDING;
     }
     bool is_told = status == COMMIT_STATUS_COMMITTED || status == COMMIT_STATUS_ACKNOWLEDGED;
     if (!is_told || !response->needs_barrier) {

@@ -94,8 +94,8 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
 {
     int64_t offset_end = batch->offset_end;
     ASSERT(offset_end > conditions->offset_end);
-    ASSERT(batch->is_control || batch->token == CONDITION_NONE);
-    ASSERT(batch->is_control || batch->start == CONDITION_NONE);
+    ASSERT(batch->is_internal || batch->token == CONDITION_NONE);
+    ASSERT(batch->is_internal || batch->start == CONDITION_NONE);
 
     if (offset_end <= conditions->committed) {
         conditions->undo_start = offset_end;
@@ -116,9 +116,9 @@ void conditions_append(struct conditions *conditions, const struct condition_bat
                                     .internal_count = conditions->internal_count};
         conditions->undo_count++;
     }
-    conditions->internal_count += batch->is_control ? offset_end - conditions->offset_end : 0;
+    conditions->internal_count += batch->is_internal ? offset_end - conditions->offset_end : 0;
     conditions->offset_end = offset_end;
-    conditions->last_data_offset = batch->is_control ? conditions->last_data_offset : offset_end;
+    conditions->last_data_offset = batch->is_internal ? conditions->last_data_offset : offset_end;
     conditions->token = MAX(batch->token, conditions->token);
     conditions->start = MAX(batch->start, conditions->start);
     conditions->record_start = record_offset_max(batch->record_start, conditions->record_start);

@@ -112,7 +112,7 @@ struct condition_response conditions_validate(const struct conditions *condition
 
 /* The fields of a batch that affect the state for conditional appends. */
 struct condition_batch {
-    bool is_control;
+    bool is_internal;
     int64_t token; /* The fencing token that a control batch sets, or CONDITION_NONE. */
     int64_t start; /* Log start offset set by the batch, or CONDITION_NONE. */
     int64_t offset_end;

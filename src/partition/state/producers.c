@@ -5,30 +5,12 @@
  */
 #include "partition/state/producers.h"
 
-#include "base/endian.h"
 #include "base/mutant.h"
-
-/* Sequences count modulo this: INT32_MAX is followed by 0. */
-#define SEQUENCE_MASK ((uint32_t)INT32_MAX)
+#include "partition/state/producers_internal.h"
 
 /* A sequence number at most this far behind the expected one is PRODUCER_OLD. Sequence numbers
  * wrap, so any other mismatch is PRODUCER_GAP. */
 #define SEQUENCES_BEHIND_MAX (INT32_MAX / 2)
-
-enum {
-    STATE_VERSION = 1,
-    STATE_HEADER_BYTES = 56,
-    STATE_ROW_BYTES = 24,
-    STATE_ENTRY_BYTES = 40,
-    REFUSAL_MAX = 2,
-};
-
-static int32_t sequence_after(int32_t sequence, int32_t count)
-{
-    ASSERT(sequence >= 0);
-    ASSERT(count >= 0);
-    return (int32_t)(((uint32_t)sequence + (uint32_t)count) & SEQUENCE_MASK);
-}
 
 /* -- Rows and chains -- */
 
@@ -53,9 +35,7 @@ static int32_t row_find(const struct producers *producers, int64_t id)
     return row;
 }
 
-/* Give entry @row of the producer table to the producer @id, and update the hash chains. The old or
- * the new id may be PRODUCER_NO_ID. */
-static void row_assign(struct producers *producers, int32_t row, int64_t id)
+void producers_assign_row(struct producers *producers, int32_t row, int64_t id)
 {
     ASSERT(row >= 0);
     ASSERT(row < producers->row_count);
@@ -83,25 +63,52 @@ static const struct producer_entry *entry_newest(const struct producer_row *row)
                          PRODUCER_BATCHES_REMEMBERED];
 }
 
-/* Return the @index-th oldest batch of @row. */
-static const struct producer_entry *entry_at(const struct producer_row *row, int index)
+const struct producer_row *producers_find(const struct producers *producers, int64_t id)
 {
-    ASSERT(index < row->count);
-    ASSERT(row->count <= PRODUCER_BATCHES_REMEMBERED);
-    return &row->entries[(row->next_slot + PRODUCER_BATCHES_REMEMBERED - row->count + index) %
-                         PRODUCER_BATCHES_REMEMBERED];
+    int32_t row = row_find(producers, id);
+    ASSERT(row == PRODUCER_NO_ROW || producers->rows);
+    return row == PRODUCER_NO_ROW ? NULL : &producers->rows[row];
+}
+
+int32_t producers_last_sequence(const struct producer_row *row)
+{
+    if (row->count == 0) {
+        return -1;
+    }
+    return sequence_after(entry_newest(row)->sequence_first, entry_newest(row)->sequence_count - 1);
+}
+
+/* Return the row with the oldest open transaction of any producer but @except_id. */
+static int32_t row_oldest_open(const struct producers *producers, int64_t except_id)
+{
+    int32_t oldest = PRODUCER_NO_ROW;
+    int64_t first = INT64_MAX;
+    for (int32_t row = 0; row < producers->row_count; row++) {
+        const struct producer_row *seen = &producers->rows[row];
+        if (seen->txn.is_open && seen->id != except_id && seen->txn.first.raw < first) {
+            oldest = row;
+            first = seen->txn.first.raw;
+        }
+    }
+    ASSERT(oldest != PRODUCER_NO_ROW);
+    return oldest;
+}
+
+static bool is_pinned(const struct producer_row *row)
+{
+    return row->txn.is_open && !MUTANT(txn_open_evicted); /* PRD-9 */
 }
 
 static bool is_expired(const struct producers *producers, const struct producer_row *row)
 {
     ASSERT(row->stamp_ms <= producers->clock.stamp_ms);
     return producers->expiry_ms > 0 && row->stamp_ms >= 0 &&
-           producers->clock.stamp_ms - row->stamp_ms > producers->expiry_ms;
+           producers->clock.stamp_ms - row->stamp_ms > producers->expiry_ms && !is_pinned(row);
 }
 
 /* Choose where in the producer table to store a new producer. Replace the least recently used
  * producer if it has expired or the table is full; otherwise use an empty entry. That producer is
- * always the first to expire, so no other needs checking. */
+ * always the first to expire, so no other needs checking. Open transactions are chosen last. */
 static int32_t row_for_new_producer(const struct producers *producers)
 {
     ASSERT(producers->row_count > 0);
@@ -110,11 +117,12 @@ static int32_t row_for_new_producer(const struct producers *producers)
     int64_t idle_end = INT64_MAX;
     for (int32_t row = 0; row < producers->row_count; row++) {
         const struct producer_row *seen = &producers->rows[row];
+        int64_t end = is_pinned(seen) ? INT64_MAX - 1 : seen->offset_end;
         if (seen->id == PRODUCER_NO_ID) {
             empty = empty == PRODUCER_NO_ROW ? row : empty;
-        } else if (entry_newest(seen)->offset_end < idle_end) {
+        } else if (end < idle_end) {
             idle = row;
-            idle_end = entry_newest(seen)->offset_end;
+            idle_end = end;
         }
     }
     ASSERT(idle != PRODUCER_NO_ROW || empty != PRODUCER_NO_ROW);
@@ -160,6 +168,7 @@ void producers_reset(struct producers *producers, int64_t offset_start)
     producers->offset_end = offset_start;
     producers->evicted = (struct producer_evicted){.id = PRODUCER_NO_ID};
     producers->clock = (struct producer_clock){.stamp_ms = -1};
+    producers->txns = (struct producer_txns){0};
 }
 
 void producers_init(struct producers *producers,
@@ -255,6 +264,20 @@ void producers_copy(const struct producers *producers,
 
 /* -- Validation -- */
 
+/* Check that the table can take a new producer. */
+static struct producer_response check_space(const struct producers *producers)
+{
+    if (producers->row_count == 0) {
+        return (struct producer_response){.result = PRODUCER_FULL};
+    }
+    const struct producer_row *row = &producers->rows[row_for_new_producer(producers)];
+    if (row->id != PRODUCER_NO_ID && !is_expired(producers, row) &&
+        (row->offset_end > producers->committed || is_pinned(row))) {
+        return (struct producer_response){.result = PRODUCER_FULL};
+    }
+    return (struct producer_response){.result = PRODUCER_ACCEPTED};
+}
+
 /* Validate a batch whose producer is not in the producer table. */
 static struct producer_response check_unknown(const struct producers *producers,
                                               const struct batch_sequence *batch)
@@ -266,15 +289,12 @@ static struct producer_response check_unknown(const struct producers *producers,
     if (batch->is_strict && (may_repeat || may_overtake)) { /* PRD-5, PRD-6 */
         return (struct producer_response){.result = PRODUCER_UNKNOWN};
     }
-    if (producers->row_count == 0) {
-        return (struct producer_response){.result = PRODUCER_FULL};
+    /* The producer's first batch may have failed only because the coordinator was unavailable. */
+    bool may_be_forgotten = producers->txns.is_used && batch->id <= producers->txns.forgotten_id;
+    if (batch->is_transactional && batch->sequence_first != 0 && !may_be_forgotten) {
+        return (struct producer_response){.result = PRODUCER_UNKNOWN};
     }
-    const struct producer_row *row = &producers->rows[row_for_new_producer(producers)];
-    if (row->id != PRODUCER_NO_ID && !is_expired(producers, row) &&
-        entry_newest(row)->offset_end > producers->committed) {
-        return (struct producer_response){.result = PRODUCER_FULL};
-    }
-    return (struct producer_response){.result = PRODUCER_ACCEPTED};
+    return check_space(producers);
 }
 
 /* Return the producer's recent batch that has the same sequence numbers as @batch, or NULL. */
@@ -312,9 +332,66 @@ static struct producer_response check_known(const struct producer_row *row,
     }
     uint32_t behind = ((uint32_t)next - (uint32_t)batch->sequence_first) & SEQUENCE_MASK;
     ASSERT(behind > 0);
-    return (struct producer_response){.result = behind <= SEQUENCES_BEHIND_MAX ? PRODUCER_OLD
-                                                                               : PRODUCER_GAP,
+    /* PRODUCER_OLD counts as success, but a transaction must not commit without this batch. */
+    bool is_old = behind <= SEQUENCES_BEHIND_MAX && !batch->is_transactional;
+    return (struct producer_response){.result = is_old ? PRODUCER_OLD : PRODUCER_GAP,
                                       .offset_end = newest->offset_end};
+}
+
+/* Validate the epoch and sequence of a batch whose producer has the state @row. */
+static struct producer_response check_sequence(const struct producers *producers,
+                                               const struct producer_row *row,
+                                               const struct batch_sequence *batch)
+{
+    /* An expired producer may start at any sequence number, like an unknown one. But a strict or
+     * transactional batch is still checked against the stored epoch and sequence. */
+    if (is_expired(producers, row) && !batch->is_strict && !batch->is_transactional) {
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
+    }
+    if (batch->epoch == row->epoch && row->count > 0) {
+        return check_known(row, batch);
+    }
+    if (batch->epoch >= row->epoch && batch->sequence_first == 0) {
+        return (struct producer_response){.result = PRODUCER_ACCEPTED};
+    }
+    /* A leader's own marker for a producer that it did not know says nothing about sequences. */
+    if (batch->is_transactional && batch->epoch == row->epoch && row->txn.coordinator_epoch < 0) {
+        return check_unknown(producers, batch);
+    }
+    if (batch->is_transactional && batch->epoch == row->epoch) { /* The log has only a marker. */
+        return (struct producer_response){.result = PRODUCER_UNKNOWN,
+                                          .offset_end = row->offset_end};
+    }
+    return (struct producer_response){.result = batch->epoch < row->epoch ? PRODUCER_FENCED
+                                                                          : PRODUCER_GAP,
+                                      .offset_end = row->offset_end};
+}
+
+/* Validate @batch against the transaction of its producer, whose @row may be NULL. */
+static enum producer_result check_txn(const struct producers *producers,
+                                      const struct producer_row *row,
+                                      const struct batch_sequence *batch)
+{
+    bool is_open = row && row->txn.is_open;
+    if (!batch->is_transactional) {
+        return is_open ? PRODUCER_WRONG_TXN : PRODUCER_ACCEPTED;
+    }
+    bool has_ended = row && batch->txn_number > 0 && batch->txn_number <= row->txn.number;
+    if (has_ended && !MUTANT(txn_void_ignored)) { /* PRD-7 */
+        return PRODUCER_WRONG_TXN;
+    }
+    /* That marker was truncated or evicted, so the transaction would be taken for a stale one. */
+    if (batch->txn_dropped_number > (row ? row->txn.number : 0)) {
+        return PRODUCER_WRONG_TXN;
+    }
+    if (is_open && batch->epoch == row->epoch) {
+        return PRODUCER_ACCEPTED;
+    }
+    if (batch->txn_number <= 0 && !MUTANT(txn_unverified)) { /* PRD-7 */
+        return PRODUCER_UNVERIFIED;
+    }
+    bool must_wait = is_open || producers->txns.open_count >= STATE_TRANSACTIONS_MAX;
+    return must_wait ? PRODUCER_FULL : PRODUCER_ACCEPTED;
 }
 
 struct producer_response producers_check(const struct producers *producers,
@@ -324,26 +401,67 @@ struct producer_response producers_check(const struct producers *producers,
     ASSERT(batch->epoch >= 0);
     ASSERT(batch->sequence_first >= 0);
 
-    int32_t index = row_find(producers, batch->id);
-    if (index == PRODUCER_NO_ROW) {
-        return check_unknown(producers, batch);
+    const struct producer_row *row = producers_find(producers, batch->id);
+    struct producer_response response =
+        row ? check_sequence(producers, row, batch) : check_unknown(producers, batch);
+    enum producer_result result = check_txn(producers, row, batch);
+    if (result == PRODUCER_ACCEPTED || response.result == PRODUCER_DUPLICATE ||
+        response.result == PRODUCER_FENCED) {
+        return response;
     }
-    const struct producer_row *row = &producers->rows[index];
-    /* An expired producer may start at any sequence number, like an unknown one. But if it asked
-     * for strict duplicate detection, the batch is still checked against its stored epoch and
-     * sequence. */
-    if (is_expired(producers, row) && !batch->is_strict) {
-        return (struct producer_response){.result = PRODUCER_ACCEPTED};
+    return (struct producer_response){.result = result, .offset_end = row ? row->offset_end : 0};
+}
+
+struct producer_response producers_check_marker(const struct producers *producers,
+                                                const struct marker *marker)
+{
+    const struct producer_row *row = producers_find(producers, marker->producer_id);
+    if (!row) {
+        return check_space(producers);
     }
-    if (batch->epoch == row->epoch) {
-        return check_known(row, batch);
+    struct producer_response response = {.offset_end = row->offset_end};
+    bool is_fenced = marker->producer_epoch < row->epoch;
+    if (marker->number > 0) {
+        /* The coordinator epoch does not matter: every coordinator sends the same outcome. */
+        bool is_repeat = marker->number <= row->txn.number && !MUTANT(txn_marker_repeated);
+        response.result =
+            is_repeat || is_fenced ? PRODUCER_DUPLICATE : PRODUCER_ACCEPTED; /* PRD-8 */
+    } else if (is_fenced) {
+        response.result = PRODUCER_FENCED;
+    } else if (row->txn.is_used && marker->coordinator_epoch < row->txn.coordinator_epoch) {
+        response.result = PRODUCER_OLD;
     }
-    if (batch->epoch > row->epoch && batch->sequence_first == 0) {
-        return (struct producer_response){.result = PRODUCER_ACCEPTED};
+    return response;
+}
+
+void producers_fill_marker(const struct producers *producers,
+                           struct marker *marker,
+                           struct offset_pair end)
+{
+    const struct producer_txns *txns = &producers->txns;
+    const struct producer_row *row = producers_find(producers, marker->producer_id);
+    bool is_open = row && row->txn.is_open;
+
+    marker->first = is_open ? row->txn.first : (struct offset_pair){-1, {-1}};
+    if (txns->open_count == (is_open ? 1 : 0)) {
+        marker->stable = end;
+    } else if (marker->first.raw == txns->oldest.raw) {
+        marker->stable = producers->rows[row_oldest_open(producers, marker->producer_id)].txn.first;
+    } else {
+        marker->stable = txns->oldest;
     }
-    return (struct producer_response){.result = batch->epoch < row->epoch ? PRODUCER_FENCED
-                                                                          : PRODUCER_GAP,
-                                      .offset_end = entry_newest(row)->offset_end};
+}
+
+const struct producer_txns *producers_committed_txns(const struct producers *producers)
+{
+    if (!producers->txns.is_used || MUTANT(txn_stable_early)) {
+        return &producers->txns;
+    }
+    if (producers->undo_start > producers->committed) {
+        return NULL;
+    }
+    return producers->undo_count > 0 ? &producers->undos[producers->undo_first].txns
+                                     : &producers->txns;
 }
 
 /* -- Applying batches -- */
@@ -375,6 +493,7 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
     *undo = (struct producer_undo){.offset_end = offset_end,
                                    .before = producers->offset_end,
                                    .row = row,
+                                   .txns = producers->txns,
                                    .evicted = producers->evicted,
                                    .clock = producers->clock};
     if (row != PRODUCER_NO_ROW) {
@@ -383,14 +502,59 @@ static void undo_push(struct producers *producers, int32_t row, int64_t offset_e
         undo->stamp_ms = changed->stamp_ms;
         undo->epoch = changed->epoch;
         undo->count = changed->count;
+        undo->next_slot = changed->next_slot;
+        undo->row_end = changed->offset_end;
+        undo->txn = changed->txn;
         undo->entry = changed->entries[changed->next_slot];
     }
     producers->undo_count++;
 }
 
-/* Record the eviction of the producer in @row, unless it has expired. */
-static void row_evict(struct producers *producers, const struct producer_row *row)
+/* Note that the producer in @row uses transactions. */
+static void txn_use(struct producers *producers, struct producer_row *row)
 {
+    if (!producers->txns.is_used) {
+        producers->txns = (struct producer_txns){.is_used = true, .forgotten_id = PRODUCER_NO_ID};
+    }
+    if (!row->txn.is_used) {
+        row->txn = (struct producer_txn){.is_used = true, .coordinator_epoch = -1};
+    }
+}
+
+void producers_open_txn(struct producers *producers, struct producer_row *row)
+{
+    struct producer_txns *txns = &producers->txns;
+
+    row->txn.is_open = true;
+    txns->open_count++;
+    if (txns->open_count == 1 || row->txn.first.raw < txns->oldest.raw) {
+        txns->oldest = row->txn.first;
+        txns->oldest_row = (int32_t)(row - producers->rows);
+    }
+}
+
+static void txn_close(struct producers *producers, struct producer_row *row)
+{
+    struct producer_txns *txns = &producers->txns;
+    if (!row->txn.is_open) {
+        return;
+    }
+    row->txn.is_open = false;
+    txns->open_count--;
+    if (txns->open_count > 0 && row == &producers->rows[txns->oldest_row]) {
+        txns->oldest_row = row_oldest_open(producers, PRODUCER_NO_ID);
+        txns->oldest = producers->rows[txns->oldest_row].txn.first;
+    }
+}
+
+/* Record the eviction of the producer in @row, unless it has expired. */
+static void row_evict(struct producers *producers, struct producer_row *row)
+{
+    if (row->txn.is_used) {
+        txn_close(producers, row); /* It is open only if the leader did not validate the batch. */
+        producers->txns.forgotten_id = MAX(row->id, producers->txns.forgotten_id);
+        row->txn = (struct producer_txn){0};
+    }
     if (row->id == PRODUCER_NO_ID || is_expired(producers, row)) {
         return;
     }
@@ -398,7 +562,35 @@ static void row_evict(struct producers *producers, const struct producer_row *ro
     evicted->id = MAX(row->id, evicted->id);
     /* This assignment never lowers evicted->offset_end: producers are evicted in the order of their
      * last writes, so this producer's last batch is newer than those of any evicted before. */
-    evicted->offset_end = entry_newest(row)->offset_end;
+    evicted->offset_end = row->offset_end;
+}
+
+/* Find or add the row of producer @id, for a batch or marker that ends at @offset_end. */
+static struct producer_row *row_advance(struct producers *producers,
+                                        int64_t id,
+                                        int16_t epoch,
+                                        int64_t offset_end)
+{
+    int32_t index = row_find(producers, id);
+    bool is_new = index == PRODUCER_NO_ROW;
+    if (is_new) {
+        index = row_for_new_producer(producers);
+    }
+    undo_push(producers, index, offset_end);
+
+    struct producer_row *row = &producers->rows[index];
+    if (is_new) {
+        row_evict(producers, row);
+        producers_assign_row(producers, index, id);
+        row->count = 0;
+    } else if (row->epoch != epoch || (is_expired(producers, row) && !row->txn.is_used)) {
+        row->count = 0;
+    }
+    row->epoch = epoch;
+    row->stamp_ms = producers->clock.stamp_ms;
+    row->offset_end = offset_end;
+    producers->offset_end = offset_end;
+    return row;
 }
 
 void producers_append(struct producers *producers, const struct batch_sequence *batch)
@@ -411,27 +603,18 @@ void producers_append(struct producers *producers, const struct batch_sequence *
     if (MUTANT(producers_not_rebuilt) && batch->offset_end <= producers->committed) {
         return;
     }
-    int32_t index = row_find(producers, batch->id);
-    bool is_new = index == PRODUCER_NO_ROW;
-    if (is_new) {
-        index = row_for_new_producer(producers);
-    }
-    undo_push(producers, index, batch->offset_end);
-
-    struct producer_row *row = &producers->rows[index];
-    if (is_new) {
-        row_evict(producers, row);
-        row_assign(producers, index, batch->id);
-        row->count = 0;
-    } else if (row->epoch != batch->epoch || is_expired(producers, row)) {
-        row->count = 0;
-    } else {
+    struct producer_row *row = row_advance(producers, batch->id, batch->epoch, batch->offset_end);
+    if (row->count > 0) {
         const struct producer_entry *newest = entry_newest(row);
         int32_t next = sequence_after(newest->sequence_first, newest->sequence_count);
         row->count = batch->sequence_first == next ? row->count : 0; /* PRD-2 */
     }
-    row->epoch = batch->epoch;
-    row->stamp_ms = producers->clock.stamp_ms;
+    if (batch->is_transactional && !row->txn.is_open) {
+        txn_use(producers, row);
+        row->txn.first = (struct offset_pair){batch->offset_first, batch->record_offset};
+        row->txn.start_ms = MAX(row->stamp_ms, 0);
+        producers_open_txn(producers, row);
+    }
     row->entries[row->next_slot] = (struct producer_entry){.offset_first = batch->offset_first,
                                                            .record_offset = batch->record_offset,
                                                            .offset_end = batch->offset_end,
@@ -440,7 +623,19 @@ void producers_append(struct producers *producers, const struct batch_sequence *
                                                            .refusal = batch->refusal};
     row->next_slot = (uint8_t)((row->next_slot + 1) % PRODUCER_BATCHES_REMEMBERED);
     row->count = (uint8_t)MIN(row->count + 1, PRODUCER_BATCHES_REMEMBERED);
-    producers->offset_end = batch->offset_end;
+}
+
+void producers_apply_marker(struct producers *producers,
+                            const struct marker *marker,
+                            int64_t offset_end)
+{
+    struct producer_row *row =
+        row_advance(producers, marker->producer_id, marker->producer_epoch, offset_end);
+
+    txn_use(producers, row);
+    txn_close(producers, row);
+    row->txn.number = MAX(marker->number, row->txn.number);
+    row->txn.coordinator_epoch = marker->coordinator_epoch;
 }
 
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end)
@@ -473,19 +668,21 @@ static void undo_apply(struct producers *producers, const struct producer_undo *
 
     producers->evicted = undo->evicted;
     producers->clock = undo->clock;
+    producers->txns = undo->txns;
     producers->offset_end = undo->before;
     if (undo->row == PRODUCER_NO_ROW) {
         return;
     }
     struct producer_row *row = &producers->rows[undo->row];
     if (row->id != undo->id) {
-        row_assign(producers, undo->row, undo->id);
+        producers_assign_row(producers, undo->row, undo->id);
     }
     row->stamp_ms = undo->stamp_ms;
     row->epoch = undo->epoch;
     row->count = undo->count;
-    row->next_slot =
-        (uint8_t)((row->next_slot + PRODUCER_BATCHES_REMEMBERED - 1) % PRODUCER_BATCHES_REMEMBERED);
+    row->offset_end = undo->row_end;
+    row->txn = undo->txn;
+    row->next_slot = undo->next_slot;
     row->entries[row->next_slot] = undo->entry;
 }
 
@@ -516,10 +713,27 @@ static bool entry_equal(const struct producer_entry *left, const struct producer
            left->sequence_count == right->sequence_count && left->refusal == right->refusal;
 }
 
+static bool txn_equal(const struct producer_txn *left, const struct producer_txn *right)
+{
+    return left->first.raw == right->first.raw &&
+           left->first.record.value == right->first.record.value &&
+           left->start_ms == right->start_ms && left->number == right->number &&
+           left->coordinator_epoch == right->coordinator_epoch && left->is_used == right->is_used &&
+           left->is_open == right->is_open;
+}
+
+static bool txns_equal(const struct producer_txns *left, const struct producer_txns *right)
+{
+    return left->is_used == right->is_used && left->forgotten_id == right->forgotten_id &&
+           left->open_count == right->open_count &&
+           (left->open_count == 0 || left->oldest.raw == right->oldest.raw);
+}
+
 static bool row_equal(const struct producer_row *left, const struct producer_row *right)
 {
     bool is_equal = left->epoch == right->epoch && left->stamp_ms == right->stamp_ms &&
-                    left->count == right->count;
+                    left->count == right->count && left->offset_end == right->offset_end &&
+                    txn_equal(&left->txn, &right->txn);
     for (int index = 0; is_equal && index < left->count; index++) {
         is_equal = entry_equal(entry_at(left, index), entry_at(right, index));
     }
@@ -542,7 +756,7 @@ bool producers_equal(const struct producers *left, const struct producers *right
                     left->clock.offset_end == right->clock.offset_end &&
                     left->evicted.id == right->evicted.id &&
                     left->evicted.offset_end == right->evicted.offset_end &&
-                    rows_used(left) == rows_used(right);
+                    txns_equal(&left->txns, &right->txns) && rows_used(left) == rows_used(right);
     for (int32_t row = 0; is_equal && row < left->row_count; row++) {
         const struct producer_row *mine = &left->rows[row];
         int32_t other = mine->id == PRODUCER_NO_ID ? row : row_find(right, mine->id);
@@ -550,189 +764,4 @@ bool producers_equal(const struct producers *left, const struct producers *right
                    (other != PRODUCER_NO_ROW && row_equal(mine, &right->rows[other]));
     }
     return is_equal;
-}
-
-/* -- Encoding -- */
-
-int32_t producers_encoded_rows(struct bytes data)
-{
-    if (data.count < STATE_HEADER_BYTES) {
-        return -1;
-    }
-    uint64_t count = get_le32(data.data + 4);
-    bool is_there = count * (STATE_ROW_BYTES + STATE_ENTRY_BYTES) <= data.count;
-    return is_there ? (int32_t)count : -1;
-}
-
-size_t producers_encoded_bytes(const struct producers *producers)
-{
-    size_t bytes = STATE_HEADER_BYTES;
-    for (int32_t row = 0; row < producers->row_count; row++) {
-        const struct producer_row *counted = &producers->rows[row];
-        if (counted->id != PRODUCER_NO_ID) {
-            bytes += STATE_ROW_BYTES + (size_t)counted->count * STATE_ENTRY_BYTES;
-        }
-    }
-    return bytes;
-}
-
-static uint8_t *row_encode(const struct producer_row *row, uint8_t *to)
-{
-    ASSERT(row->id > PRODUCER_NO_ID);
-    ASSERT(row->count > 0);
-
-    memset(to, 0, STATE_ROW_BYTES);
-    put_le64(to, (uint64_t)row->id);
-    put_le64(to + 8, (uint64_t)row->stamp_ms);
-    put_le16(to + 16, (uint16_t)row->epoch);
-    put_le16(to + 18, row->count);
-    to += STATE_ROW_BYTES;
-    for (int index = 0; index < row->count; index++) {
-        const struct producer_entry *entry = entry_at(row, index);
-        put_le64(to, (uint64_t)entry->offset_first);
-        put_le64(to + 8, (uint64_t)entry->offset_end);
-        put_le32(to + 16, (uint32_t)entry->sequence_first);
-        put_le32(to + 20, (uint32_t)entry->sequence_count);
-        put_le64(to + 24, entry->refusal);
-        put_le64(to + 32, (uint64_t)entry->record_offset.value);
-        to += STATE_ENTRY_BYTES;
-    }
-    return to;
-}
-
-void producers_encode(const struct producers *producers, struct bytes_mut data)
-{
-    ASSERT(data.count == producers_encoded_bytes(producers));
-
-    uint32_t count = 0;
-    uint8_t *to = data.data + STATE_HEADER_BYTES;
-    for (int32_t row = 0; row < producers->row_count; row++) {
-        if (producers->rows[row].id != PRODUCER_NO_ID) {
-            to = row_encode(&producers->rows[row], to);
-            count++;
-        }
-    }
-    ASSERT(to == data.data + data.count);
-    memset(data.data, 0, STATE_HEADER_BYTES);
-    put_le32(data.data, STATE_VERSION);
-    put_le32(data.data + 4, count);
-    put_le64(data.data + 8, (uint64_t)producers->offset_end);
-    put_le64(data.data + 16, (uint64_t)producers->clock.stamp_ms);
-    put_le64(data.data + 24, (uint64_t)producers->clock.offset_end);
-    put_le64(data.data + 32, (uint64_t)producers->evicted.id);
-    put_le64(data.data + 40, (uint64_t)producers->evicted.offset_end);
-}
-
-static enum pyr_err header_decode(struct producers *producers, const uint8_t *from)
-{
-    if (get_le32(from) != STATE_VERSION) {
-        return get_le32(from) > STATE_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
-    }
-    if (get_le32(from + 4) > (uint32_t)producers->row_count) {
-        return PYR_ERR_TOO_LARGE;
-    }
-    producers->offset_end = (int64_t)get_le64(from + 8);
-    struct producer_clock clock = {(int64_t)get_le64(from + 16), (int64_t)get_le64(from + 24)};
-    struct producer_evicted evicted = {(int64_t)get_le64(from + 32), (int64_t)get_le64(from + 40)};
-    bool is_clock = clock.offset_end >= 0 && clock.offset_end <= producers->offset_end &&
-                    clock.stamp_ms >= -1 && (clock.stamp_ms >= 0) == (clock.offset_end > 0);
-    bool is_evicted = evicted.offset_end >= 0 && evicted.offset_end <= producers->offset_end &&
-                      evicted.id >= PRODUCER_NO_ID && (evicted.id >= 0) == (evicted.offset_end > 0);
-    if (!is_clock || !is_evicted || get_le64(from + 48) != 0) {
-        return PYR_ERR_CORRUPT;
-    }
-    producers->clock = clock;
-    producers->evicted = evicted;
-    producers->undo_start = producers->offset_end;
-    return PYR_OK;
-}
-
-/* Decode one entry and add it to @row. */
-static bool entry_decode(struct producer_row *row, int64_t offset_end, const uint8_t *from)
-{
-    ASSERT(row->count < PRODUCER_BATCHES_REMEMBERED);
-
-    struct producer_entry entry = {.offset_first = (int64_t)get_le64(from),
-                                   .offset_end = (int64_t)get_le64(from + 8),
-                                   .sequence_first = (int32_t)get_le32(from + 16),
-                                   .sequence_count = (int32_t)get_le32(from + 20),
-                                   .refusal = from[24],
-                                   .record_offset = {(int64_t)get_le64(from + 32)}};
-    if (entry.offset_first < 0 || entry.offset_end <= entry.offset_first ||
-        entry.offset_end > offset_end || entry.sequence_first < 0 || entry.sequence_count < 1 ||
-        entry.record_offset.value < 0 || entry.record_offset.value > entry.offset_first ||
-        get_le64(from + 24) > REFUSAL_MAX) {
-        return false;
-    }
-    if (row->count > 0) {
-        const struct producer_entry *before = &row->entries[row->count - 1];
-        int32_t next = sequence_after(before->sequence_first, before->sequence_count);
-        if (entry.offset_first < before->offset_end || entry.sequence_first != next) { /* PRD-2 */
-            return false;
-        }
-    }
-    row->entries[row->count++] = entry;
-    return true;
-}
-
-/* Decode one producer's state from the front of @data into element @index of the producer table.
- * Returns the bytes consumed, or 0 if the data is invalid. */
-static size_t row_decode(struct producers *producers, int32_t index, struct bytes data)
-{
-    ASSERT(index < producers->row_count);
-    if (data.count < STATE_ROW_BYTES) {
-        return 0;
-    }
-    int64_t id = (int64_t)get_le64(data.data);
-    int64_t stamp_ms = (int64_t)get_le64(data.data + 8);
-    int16_t epoch = (int16_t)get_le16(data.data + 16);
-    size_t count = get_le16(data.data + 18);
-    size_t bytes = STATE_ROW_BYTES + count * STATE_ENTRY_BYTES;
-    if (id < 0 || row_find(producers, id) != PRODUCER_NO_ROW || stamp_ms < -1 ||
-        stamp_ms > producers->clock.stamp_ms || epoch < 0 || count < 1 ||
-        count > PRODUCER_BATCHES_REMEMBERED || bytes > data.count ||
-        get_le32(data.data + 20) != 0) {
-        return 0;
-    }
-    struct producer_row *row = &producers->rows[index];
-    row_assign(producers, index, id);
-    row->stamp_ms = stamp_ms;
-    row->epoch = epoch;
-    for (size_t entry = 0; entry < count; entry++) {
-        const uint8_t *from = data.data + STATE_ROW_BYTES + entry * STATE_ENTRY_BYTES;
-        if (!entry_decode(row, producers->offset_end, from)) {
-            return 0;
-        }
-    }
-    row->next_slot = (uint8_t)(row->count % PRODUCER_BATCHES_REMEMBERED);
-    ASSERT(row->count == count);
-    return bytes;
-}
-
-static enum pyr_err table_decode(struct producers *producers, struct bytes data)
-{
-    if (data.count < STATE_HEADER_BYTES) {
-        return PYR_ERR_CORRUPT;
-    }
-    TRY(header_decode(producers, data.data));
-    int32_t count = (int32_t)get_le32(data.data + 4);
-    data = bytes_after(data, STATE_HEADER_BYTES);
-    for (int32_t row = 0; row < count; row++) {
-        size_t bytes = row_decode(producers, row, data);
-        if (bytes == 0) {
-            return PYR_ERR_CORRUPT;
-        }
-        data = bytes_after(data, bytes);
-    }
-    return data.count == 0 ? PYR_OK : PYR_ERR_CORRUPT;
-}
-
-enum pyr_err producers_decode(struct producers *producers, struct bytes data)
-{
-    producers_reset(producers, 0);
-    enum pyr_err err = table_decode(producers, data);
-    if (err != PYR_OK) {
-        producers_reset(producers, 0);
-    }
-    return err;
 }

@@ -25,6 +25,10 @@
  * offset (the resume position). It thereby confirms that none of its earlier batches is pending,
  * and that the log has no copy of this batch below that offset.
  *
+ * A producer's first transactional batch opens a transaction, and its next marker ends it. Under
+ * Kafka's original protocol, consecutive transactions have the same producer epoch. They are told
+ * apart by a number that the coordinator assigns, and that the log remembers from the last marker.
+ *
  * Invariants:
  *   PRD-1  if a producer resends one of the recent batches that the log remembers for it, the
  *          producer gets the original offsets and the batch is not appended again
@@ -37,6 +41,10 @@
  *          table between two attempts
  *   PRD-6  a strict batch of a producer that the log does not know is appended only if it has
  *          sequence number 0, or if the producer has confirmed that no earlier batch is pending
+ *   PRD-7  a batch opens a transaction only if the coordinator has confirmed that transaction, and
+ *          the log does not have its marker yet
+ *   PRD-8  a repeated marker is not appended, so it cannot end the producer's next transaction
+ *   PRD-9  a producer with an open transaction neither expires nor is evicted
  *
  * Not thread-safe. The caller provides all memory. See docs/internals/replication.md.
  */
@@ -49,7 +57,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "partition/partition_limits.h"
-#include "record/offset.h"
+#include "record/marker.h"
 
 enum { PRODUCER_NO_ROW = -1, PRODUCER_NO_ID = -1, PRODUCER_ANY_COUNT = 0 };
 
@@ -60,6 +68,7 @@ struct batch_sequence {
     /* If the batch records a rejected conditional append, the enum condition_reason; otherwise
      * 0. */
     uint8_t refusal;
+    bool is_transactional;
     int32_t sequence_first;
     /* At least 1. With PRODUCER_ANY_COUNT, producers_check() recognizes a duplicate by its first
      * sequence number alone. */
@@ -78,6 +87,10 @@ struct batch_sequence {
      * that the batch is not in the log below that offset, and that none of its earlier batches is
      * pending. */
     int64_t resume_position;
+    /* For producers_check(): the transaction that the coordinator has confirmed, or 0. */
+    int64_t txn_number;
+    /* With txn_number: the log must have a marker of the producer with at least this number. */
+    int64_t txn_dropped_number;
 };
 
 /* A remembered batch. */
@@ -90,6 +103,25 @@ struct producer_entry {
     uint8_t refusal;
 };
 
+/* The transactions of one producer. All fields are 0 if it has had none. */
+struct producer_txn {
+    struct offset_pair first;  /* Where the latest transaction starts. */
+    int64_t start_ms;          /* The log's clock at that offset. */
+    int64_t number;            /* The highest transaction number in the producer's markers. */
+    int32_t coordinator_epoch; /* That of its last marker, or -1. */
+    bool is_used;
+    bool is_open;
+};
+
+/* The transactions of all producers. All fields are 0 if the log has had none. */
+struct producer_txns {
+    struct offset_pair oldest; /* Where the oldest open transaction starts, if there is one. */
+    int64_t forgotten_id;      /* Highest transactional producer that lost its row, or -1. */
+    int32_t oldest_row;
+    int16_t open_count;
+    bool is_used;
+};
+
 /* The state of one producer. */
 struct producer_row {
     int64_t id; /* PRODUCER_NO_ID: the row is empty. */
@@ -97,9 +129,12 @@ struct producer_row {
      * batches, and this is the latest such time before the producer's last batch. If there was
      * none, this is -1 and the producer never expires. */
     int64_t stamp_ms;
+    int64_t offset_end; /* End offset of its last batch or marker. */
+    struct producer_txn txn;
     int32_t chain; /* Index of the next producer in the same hash bucket. */
-    int16_t epoch; /* Producer epoch of its last batch. */
-    /* Number of recent batches in `entries`, all from the producer's latest epoch. */
+    int16_t epoch; /* Producer epoch of its last batch or marker. */
+    /* Number of recent batches in `entries`, all from the producer's latest epoch. It is 0 if
+     * a marker started that epoch. */
     uint8_t count;
     uint8_t next_slot; /* Index in the `entries` ring for the producer's next batch. */
     struct producer_entry entries[PRODUCER_BATCHES_REMEMBERED];
@@ -130,6 +165,10 @@ struct producer_undo {
     int64_t stamp_ms;
     int16_t epoch;
     uint8_t count;
+    uint8_t next_slot;
+    int64_t row_end;
+    struct producer_txn txn;
+    struct producer_txns txns;
     struct producer_entry entry;
     struct producer_evicted evicted;
     struct producer_clock clock;
@@ -148,6 +187,7 @@ struct producers {
     int64_t expiry_ms;  /* 0 disables expiry. */
     int64_t offset_end; /* End offset of the last batch applied. */
     int64_t committed;
+    struct producer_txns txns;
     struct producer_evicted evicted;
     struct producer_clock clock;
 };
@@ -204,8 +244,11 @@ enum producer_result {
     PRODUCER_FENCED,    /* The producer has a higher epoch. */
     PRODUCER_UNKNOWN,   /* Cannot rule out a duplicate or reordered batch (PRD-5, PRD-6). */
     /* The producer table is full, and every producer in it has uncommitted batches, so none can be
-     * evicted. */
+     * evicted. Or the batch cannot open a transaction until another one has ended. */
     PRODUCER_FULL,
+    PRODUCER_UNVERIFIED, /* The batch would open a transaction, but has no txn_number. */
+    /* The batch's transaction has ended, or a plain batch was sent during a transaction. */
+    PRODUCER_WRONG_TXN,
 };
 
 struct producer_response {
@@ -231,6 +274,29 @@ struct producer_response producers_check(const struct producers *producers,
 /** Apply @batch, which is now in the log, without validating it. */
 void producers_append(struct producers *producers, const struct batch_sequence *batch);
 
+/** Return the state of producer @id, or NULL. */
+const struct producer_row *producers_find(const struct producers *producers, int64_t id);
+
+/** Return the last sequence number of @row in its current epoch, or -1. */
+int32_t producers_last_sequence(const struct producer_row *row);
+
+/** Decide whether @marker may be appended now. PRODUCER_OLD refers to its coordinator epoch. */
+struct producer_response producers_check_marker(const struct producers *producers,
+                                                const struct marker *marker);
+
+/** Set `first` and `stable` of @marker, which will be the next batch and will end at @end. */
+void producers_fill_marker(const struct producers *producers,
+                           struct marker *marker,
+                           struct offset_pair end);
+
+/** Apply @marker, which is now in the log and ends at @offset_end, without validating it. */
+void producers_apply_marker(struct producers *producers,
+                            const struct marker *marker,
+                            int64_t offset_end);
+
+/** Return the transactions as of the commit offset, or NULL if the undo records do not reach it. */
+const struct producer_txns *producers_committed_txns(const struct producers *producers);
+
 /** Apply a control batch that ends at @offset_end and sets the time used for producer expiry to
  * @stamp_ms. */
 void producers_apply_clock(struct producers *producers, int64_t stamp_ms, int64_t offset_end);
@@ -250,18 +316,21 @@ MUST_CHECK bool producers_truncate(struct producers *producers, int64_t offset_e
  * -- Encoding for snapshots --
  *
  *   position  bytes  contents, little-endian
- *   0         4      version, 1
+ *   0         4      version: 1, or 2 if the log has had transactions
  *   4         4      number of producers
  *   8         8      end offset of the last batch applied
  *   16        8      newest time recorded in the log
  *   24        8      end offset of the batch that recorded that time
  *   32        8      highest id of any evicted producer, or -1
  *   40        8      end offset of the newest batch of any evicted producer
- *   48        8      zero
+ *   48        8      version 1: zero; version 2: producer_txns.forgotten_id
  *   56        ...    each producer: id (8 bytes), time (8), epoch (2), batch count (2), zero (4);
  *                    then each of its recent batches, oldest first: first offset (8), end offset
  *                    (8), first sequence (4), sequence count (4), reason if a conditional append
- *                    was rejected (1), zero (7), first offset not counting internal entries (8)
+ *                    was rejected (1), zero (7), first offset not counting internal entries (8).
+ *                    Version 2 adds after the batches: end offset (8), first offset of the latest
+ *                    transaction as a raw (8) and a record offset (8), its start time (8), marker
+ *                    number (8), coordinator epoch (4), 0 for plain, 1 for ended or 2 for open (4)
  *
  * The enclosing snapshot provides the checksum.
  */

@@ -14,17 +14,18 @@ static const uint8_t magic[4] = {'P', 'F', 'L', 'D'};
 
 enum {
     SNAPSHOT_VERSION = 3,
+    SNAPSHOT_VERSION_TXNS = 4,
     HEAD_BYTES = 80,
     CRC_BYTES = 4,
     PRODUCERS_BYTES_MIN = 56,  /* Size of the producer state's header. */
-    PRODUCERS_BYTES_ROW = 664, /* Maximum size of one producer row. */
+    PRODUCERS_BYTES_ROW = 712, /* Maximum size of one producer row. */
     MEMBERS_BYTES_MAX = 8 + CONTROL_CONFIG_BYTES_MAX,
     PRODUCERS_CLOCK_POSITION = 16,
 };
 
 size_t partition_state_encoded_bytes_max(void)
 {
-    ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 40, "producers.h");
+    ASSERT_STATIC(PRODUCERS_BYTES_ROW == 24 + PRODUCER_BATCHES_REMEMBERED * 40 + 48, "producers.h");
 
     return HEAD_BYTES + CRC_BYTES + PRODUCERS_BYTES_MIN +
            (size_t)STATE_PRODUCERS_MAX * PRODUCERS_BYTES_ROW + MEMBERS_BYTES_MAX;
@@ -60,7 +61,7 @@ static uint8_t *encode_state(struct io *io,
         return NULL;
     }
     memcpy(data, magic, sizeof magic);
-    put_le16(data + 4, SNAPSHOT_VERSION);
+    put_le16(data + 4, producers->txns.is_used ? SNAPSHOT_VERSION_TXNS : SNAPSHOT_VERSION);
     put_le16(data + 6, (uint16_t)members_bytes);
     put_le64(data + 24, (uint64_t)conditions->offset_end);
     put_le32(data + 36, (uint32_t)bytes);
@@ -123,7 +124,7 @@ static enum pyr_err header_check(struct bytes data, const struct log_id *log)
         return PYR_ERR_CORRUPT;
     }
     uint16_t version = get_le16(data.data + 4);
-    if (version != SNAPSHOT_VERSION) {
+    if (version != SNAPSHOT_VERSION && version != SNAPSHOT_VERSION_TXNS) {
         return version > SNAPSHOT_VERSION ? PYR_ERR_VERSION : PYR_ERR_CORRUPT;
     }
     size_t checked = data.count - CRC_BYTES;

@@ -149,6 +149,7 @@ bool partition_state_parse_producer(const struct batch_header *header,
     }
     *ret_batch = (struct batch_sequence){.id = header->producer_id,
                                          .epoch = header->producer_epoch,
+                                         .is_transactional = batch_is_transactional(header),
                                          .sequence_first = header->base_sequence,
                                          .sequence_count = header->last_offset_delta + 1,
                                          .offset_first = header->base_offset,
@@ -222,7 +223,9 @@ void partition_state_append(struct partition_state *state,
     struct step step = step_read(batch, header);
     int64_t id = step.has_producer ? step.producer.id : PRODUCER_NO_ID;
     int64_t offset_end = batch_offset_end(header);
-    if (partition_state_reserve(state, id) != PYR_OK) {
+    struct marker marker;
+    bool is_marker = batch_kind(header) == BATCH_MARKER && marker_read(batch, header, &marker);
+    if (partition_state_reserve(state, is_marker ? marker.producer_id : id) != PYR_OK) {
         partition_state_clear(state);
         return;
     }
@@ -231,12 +234,15 @@ void partition_state_append(struct partition_state *state,
             record_offset_of(header->base_offset, state->conditions.internal_count);
         producers_append(&state->producers, &step.producer);
     }
+    if (is_marker) {
+        producers_apply_marker(&state->producers, &marker, offset_end);
+    }
     if (step.stamp_ms >= 0) {
         producers_apply_clock(&state->producers, step.stamp_ms, offset_end);
     }
     ASSERT(state->producers.offset_end <= offset_end);
     conditions_append(&state->conditions,
-                      &(struct condition_batch){.is_control = batch_is_control(header),
+                      &(struct condition_batch){.is_internal = batch_kind(header) == BATCH_INTERNAL,
                                                 .token = step.token,
                                                 .start = step.start,
                                                 .record_start = step.record_start,

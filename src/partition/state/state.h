@@ -16,7 +16,7 @@
  *
  *   position  bytes  contents, little-endian
  *   0         4      "PFLD"
- *   4         2      version, 3
+ *   4         2      version: 3, or 4 if the log has had transactions
  *   6         2      size of the membership configuration, or 0
  *   8         16     log id
  *   24        8      offset below which all batches are applied

@@ -8,6 +8,7 @@
 #include "admin/describe.h"
 #include "admin/doctor.h"
 #include "admin/http_auth.h"
+#include "admin/transactions.h"
 #include "base/assert.h"
 #include "base/embedded.h"
 #include "base/json.h"
@@ -23,6 +24,7 @@
 enum {
     TIMEOUT_MS = 15000, /* For a call to the cluster. */
     LAG_MS = 1000,      /* The list of groups has their lag only as far as this time allows. */
+    TRANSACTIONS_LISTED_MAX = 10000,
 };
 
 extern const struct embedded_file http_api_files[];
@@ -400,6 +402,36 @@ static enum pyr_err delete_group(struct http_request *request, struct pyr_error 
     return pyr_group_delete(request->client, request->args[0], reterr);
 }
 
+/* -- Transactions -- */
+
+static enum pyr_err get_transactions(struct http_request *request, struct pyr_error *reterr)
+{
+    struct transaction_list list = {0};
+    int64_t all = 0;
+    TRY(http_query_int(request, "all", 0, 1, &all, reterr));
+    const struct transaction_query query = {.filter.only_open = !all,
+                                            .count_max = TRANSACTIONS_LISTED_MAX};
+    enum pyr_err err = transactions_read(request->client->client, &query, &list, reterr);
+    if (err == PYR_OK) {
+        transactions_print(request->out, true, &list);
+    }
+    transactions_release(&list);
+    return err;
+}
+
+static enum pyr_err get_transaction(struct http_request *request, struct pyr_error *reterr)
+{
+    return transaction_describe(request->client->client, request->args[0], request->out, true,
+                                reterr);
+}
+
+static enum pyr_err abort_transaction(struct http_request *request, struct pyr_error *reterr)
+{
+    TRY(body_finish(request->state, reterr));
+    json_print_one(request->out, "aborted", request->args[0]);
+    return transaction_abort(request->client->client, request->args[0], reterr);
+}
+
 /* -- Any operation of wire/ops.def -- */
 
 static enum pyr_err run_operation(struct http_request *request, struct pyr_error *reterr)
@@ -466,6 +498,9 @@ const struct http_route http_api_routes[] = {
     {"GET", "/api/v1/groups/{group}", HTTP_JSON, get_group, HTTP_ROUTE_NORMAL},
     {"DELETE", "/api/v1/groups/{group}", HTTP_JSON, delete_group, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/groups/{group}/offsets", HTTP_JSON, reset_group, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/transactions", HTTP_JSON, get_transactions, HTTP_ROUTE_NORMAL},
+    {"GET", "/api/v1/transactions/{id}", HTTP_JSON, get_transaction, HTTP_ROUTE_NORMAL},
+    {"POST", "/api/v1/transactions/{id}/abort", HTTP_JSON, abort_transaction, HTTP_ROUTE_NORMAL},
     {"POST", "/api/v1/admin/{operation}", HTTP_JSON, run_operation, HTTP_ROUTE_NORMAL},
     {.pattern = NULL},
 };

@@ -192,9 +192,12 @@ static enum pyr_err consumer_seek(struct http_request *request,
         return pyr_consumer_assign_time(request->state, request->args[0], number, time_ms, reterr);
     }
     if (offset < 0 && http_query(request, "offset")) {
+        const struct pyr_consumer *consumer = request->state;
         int64_t end = 0;
-        TRY(client_find_offset(client, client_topic_partition(client, topic, (uint32_t)number),
-                               CLIENT_POSITION_END, 0, &end, reterr));
+        TRY(client_find_offset(
+            client, client_topic_partition(client, topic, (uint32_t)number),
+            client_position_for(CLIENT_POSITION_END, consumer->options.reads_uncommitted), 0, &end,
+            reterr));
         offset = MAX(end + offset, 0);
     }
     return pyr_consumer_assign(request->state, request->args[0], number, offset, reterr);
@@ -221,6 +224,11 @@ static enum pyr_err consumer_open(struct http_request *request,
     struct pyr_consumer_options options;
     pyr_consumer_options_init(&options);
     options.fetch_bytes = is_tail ? TAIL_FETCH_BYTES : options.fetch_bytes;
+    const char *uncommitted = http_query(request, "uncommitted");
+    options.reads_uncommitted = uncommitted && strcmp(uncommitted, "true") == 0;
+    if (uncommitted && !options.reads_uncommitted && strcmp(uncommitted, "false") != 0) {
+        return err_set(reterr, PYR_ERR_INVALID, "uncommitted must be true or false");
+    }
     struct pyr_consumer *consumer = NULL;
     TRY(pyr_consumer_open(request->client, &options, &consumer, reterr));
     consumer->budget = *request->budget;

@@ -16,10 +16,9 @@ enum {
     METADATA_POLL_MS = 2,
     /* One Kafka request may split into many internal operations; at most this many run at once.
      * Otherwise a single request could reach REQUESTS_MAX, at which its shard stops reading from
-     * all clients. Consumer group operations have a lower limit, because each may have a very large
-     * result. */
+     * all clients. Operations that may have a very large result have a lower limit. */
     WINDOW_OPS = 1024,
-    WINDOW_GROUP_OPS = 16,
+    WINDOW_LARGE_OPS = 16,
     /* How long an operation without a timeout may wait for its turn. */
     QUEUED_MS_DEFAULT = 20000,
 };
@@ -189,10 +188,11 @@ static uint64_t now_ns(const struct call_state *state)
  * because it must wait for all of its partitions at once. */
 static bool is_in_window(const struct call_state *state, const struct op *op)
 {
-    bool is_group_op = wire_ops[op->kind].target == WIRE_TO_COORDINATOR;
+    bool is_large = wire_ops[op->kind].target == WIRE_TO_COORDINATOR ||
+                    op->kind == OP_TXN_DESCRIBE || op->kind == OP_PRODUCER_LIST;
 
     return state->header.key == KAFKA_API_Produce || state->header.key == KAFKA_API_Fetch ||
-           state->pending_count < (is_group_op ? WINDOW_GROUP_OPS : WINDOW_OPS);
+           state->pending_count < (is_large ? WINDOW_LARGE_OPS : WINDOW_OPS);
 }
 
 /* Submit this request's queued operations until it reaches its limit on operations in flight. Each

@@ -43,6 +43,9 @@
 struct cluster_node;
 struct view_partition;
 
+/* The isolation level in Fetch and ListOffsets that hides open and aborted transactions. */
+enum { KAFKA_READ_COMMITTED = 1 };
+
 struct kafka_call {
     int16_t version;
     struct bytes client_id;  /* Empty if the client sent null. */

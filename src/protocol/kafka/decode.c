@@ -166,6 +166,9 @@ static void take_array(struct decoder *decoder,
 static void take_tagged_rows(struct decoder *decoder, const struct kafka_field *field, void *value)
 {
     take_array(decoder, field, false, value);
+    if (field->type != KAFKA_TYPE_ROW) {
+        return;
+    }
     struct kafka_array rows = kafka_array_get(value);
     for (size_t index = 0; index < rows.count && decoder->err == PYR_OK; index++) {
         struct kafka_walk walk;
@@ -179,15 +182,19 @@ static void take_tagged_rows(struct decoder *decoder, const struct kafka_field *
     }
 }
 
-/* Decode the tagged @field into @value if it is present, and skip all other tags. */
-static void take_tags(struct decoder *decoder, const struct kafka_field *field, void *value)
+/* Decode the tagged fields of the struct at whose end @walk is, and skip unknown tags. */
+static void take_tags(struct decoder *decoder, const struct kafka_walk *walk)
 {
     for (uint64_t left = take_varint(decoder); left > 0 && decoder->err == PYR_OK; left--) {
         uint64_t tag = take_varint(decoder);
         uint64_t bytes = take_varint(decoder);
         size_t start = decoder->at;
+        const struct kafka_field *field = walk->tagged;
+        while (field->tag != tag && field + 1 < walk->tagged + walk->tagged_count) {
+            field++;
+        }
         if (tag == field->tag) {
-            take_tagged_rows(decoder, field, value);
+            take_tagged_rows(decoder, field, (uint8_t *)walk->value + field->at);
         } else {
             take(decoder, bytes);
         }
@@ -216,8 +223,8 @@ static enum pyr_err take_message(struct decoder *decoder,
     kafka_walk_start(&walk, type, decoder->version, message);
     while (decoder->err == PYR_OK && kafka_walk_next(&walk)) {
         const struct kafka_field *field = walk.field;
-        if (walk.tagged) {
-            take_tags(decoder, walk.tagged, walk.value);
+        if (walk.tagged_count > 0) {
+            take_tags(decoder, &walk);
         } else if (!field) {
             skip_tags(decoder);
         } else if (field->is_array) {

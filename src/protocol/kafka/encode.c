@@ -142,9 +142,13 @@ static void put_tagged_rows(struct encoder *encoder,
         put_length(encoder, rows.count, false);
     }
     for (size_t index = 0; index < rows.count; index++) {
+        void *element = bytes_unconst((const uint8_t *)rows.elements + index * field->bytes);
+        if (field->type != KAFKA_TYPE_ROW) {
+            put_value(encoder, field, false, element);
+            continue;
+        }
         struct kafka_walk walk;
-        kafka_walk_start(&walk, field->row, encoder->header->version,
-                         bytes_unconst((const uint8_t *)rows.elements + index * field->bytes));
+        kafka_walk_start(&walk, field->row, encoder->header->version, element);
         while (kafka_walk_next(&walk) && walk.field) {
             put_value(encoder, walk.field, kafka_is_nullable(walk.field, walk.version), walk.value);
         }
@@ -155,16 +159,24 @@ static void put_tagged_rows(struct encoder *encoder,
 /* Write the tagged fields of the struct at whose end @walk is. */
 static void put_tags(struct encoder *encoder, const struct kafka_walk *walk)
 {
-    if (!walk->tagged || kafka_array_get(walk->value).count == 0) {
-        put_no_tags(encoder);
-        return;
+    const uint8_t *row = walk->value;
+    int64_t count = 0;
+
+    for (uint32_t index = 0; index < walk->tagged_count; index++) {
+        count += kafka_array_get(row + walk->tagged[index].at).count > 0;
     }
-    struct encoder counted = {.header = encoder->header, .is_flexible = true};
-    put_tagged_rows(&counted, walk->tagged, kafka_array_get(walk->value));
-    put_number(encoder, 1, 1);
-    put_number(encoder, walk->tagged->tag, 1);
-    put_length(encoder, (int64_t)counted.at - 1, false); /* Unlike a length, a size has no bias. */
-    put_tagged_rows(encoder, walk->tagged, kafka_array_get(walk->value));
+    put_number(encoder, count, encoder->is_flexible ? 1 : 0);
+    for (const struct kafka_field *field = walk->tagged; count > 0; field++) {
+        struct kafka_array rows = kafka_array_get(row + field->at);
+        if (rows.count > 0) {
+            struct encoder counted = {.header = encoder->header, .is_flexible = true};
+            put_tagged_rows(&counted, field, rows);
+            put_number(encoder, field->tag, 1);
+            put_length(encoder, (int64_t)counted.at - 1, false); /* A size has no bias. */
+            put_tagged_rows(encoder, field, rows);
+            count--;
+        }
+    }
 }
 
 static void put_header(struct encoder *encoder, const struct kafka_api *api)

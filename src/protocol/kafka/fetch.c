@@ -15,6 +15,8 @@
  * An incremental fetch reads the active partitions of its session (fetch_session.h) instead of
  * those in the request, and any partition that becomes active while it waits.
  */
+#include <stdlib.h>
+
 #include "base/limits.h"
 #include "config/config_limits.h"
 #include "node/broker_shard.h"
@@ -23,7 +25,7 @@
 #include "protocol/kafka/fetch_session.h"
 #include "record/batch.h"
 
-enum { READ_COMMITTED = 1, VERSION_STORAGE_ERROR = 6 };
+enum { VERSION_STORAGE_ERROR = 6 };
 
 /* A Fetch that is short of min_bytes reads again as each new batch arrives, and each read takes
  * memory. After this many extra reads, a read waits for all the missing bytes instead, so that tiny
@@ -129,15 +131,53 @@ static void collect_records(struct kafka_call *call,
     }
 }
 
+static int compare_aborted(const void *left, const void *right)
+{
+    const struct kafka_aborted_transaction *one = left;
+    const struct kafka_aborted_transaction *other = right;
+
+    return (one->first_offset > other->first_offset) - (one->first_offset < other->first_offset);
+}
+
+/* Like collect_records, for the aborted transactions. One that overlaps several reads must be
+ * listed only once, or a client would also drop the producer's next transaction. */
+static void collect_aborted(struct kafka_call *call,
+                            const struct partition_read *last,
+                            struct kafka_fetch_response_partition *row)
+{
+    uint32_t count = 0;
+    for (const struct partition_read *read = last; read; read = read->previous) {
+        count += read->fetch.aborted_count;
+    }
+    struct kafka_aborted_transaction *rows = KAFKA_RESERVE(call, row, aborted_transactions, count);
+    if (count == 0) {
+        return;
+    }
+    struct kafka_aborted_transaction *next = rows;
+    for (const struct partition_read *read = last; read; read = read->previous) {
+        for (uint32_t index = 0; index < read->fetch.aborted_count; index++, next++) {
+            next->producer_id = read->fetch.aborted[index].producer_id;
+            next->first_offset = read->fetch.aborted[index].offset_first;
+        }
+    }
+    qsort(rows, count, sizeof *rows, compare_aborted);
+    for (uint32_t index = 0; index < count; index++) {
+        if (index == 0 || rows[index].first_offset != rows[index - 1].first_offset) {
+            rows[row->aborted_transactions_count++] = rows[index];
+        }
+    }
+}
+
 static void fill_row(struct kafka_call *call,
                      const struct partition_read *read,
                      struct kafka_fetch_response_partition *row)
 {
-    row->high_watermark = row->last_stable_offset = read->fetch.bounds.committed.value;
+    row->high_watermark = read->fetch.bounds.committed.value;
+    row->last_stable_offset = read->fetch.stable.value;
     row->log_start_offset = read->fetch.bounds.start.value;
     row->preferred_read_replica = read->nearer.value > 0 ? read->nearer.value : -1;
-    if (call->request.fetch.isolation_level == READ_COMMITTED) {
-        KAFKA_ROWS(call, row, aborted_transactions, 0);
+    if (read->fetch.isolation == ISOLATION_COMMITTED) {
+        collect_aborted(call, read, row);
     }
     collect_records(call, read, row);
 }
@@ -166,6 +206,7 @@ static struct partition_read *read_after(struct kafka_call *call, const struct f
                                            .has_leader_epoch = done->op.has_leader_epoch},
                                     .offset = done->offset_next,
                                     .level = done->level,
+                                    .isolation = done->isolation,
                                     .cleaned_to = INT64_MAX};
     return next;
 }
@@ -232,12 +273,12 @@ static void on_read(struct kafka_call *call, struct op *op, void *ctx)
     bool has_skipped =
         read->fetch.bytes == 0 && read->fetch.offset_next.value > read->fetch.offset.value;
     if (has_skipped && !read->previous &&
-        read->fetch.offset_next.value < read->fetch.bounds.committed.value) {
+        read->fetch.offset_next.value < fetch_readable_end(&read->fetch)) {
         skip_gap(call, read, row);
         return;
     }
     if (!read->previous && read->nearer.value == 0 &&
-        read->fetch.offset.value < read->fetch.bounds.committed.value &&
+        read->fetch.offset.value < fetch_readable_end(&read->fetch) &&
         (!fetch->first || read->position < fetch->first->position)) {
         fetch->first = read;
         fetch->first_row = row;
@@ -461,6 +502,8 @@ static void start_read(struct kafka_call *call,
     fetch->op.has_leader_epoch = wanted->current_leader_epoch != -1;
     fetch->offset.value = wanted->fetch_offset;
     fetch->level = READ_LEADER;
+    fetch->isolation = request->isolation_level == KAFKA_READ_COMMITTED ? ISOLATION_COMMITTED
+                                                                        : ISOLATION_UNCOMMITTED;
     fetch->bytes_min = 1;
     fetch->bytes_max = wanted->partition_max_bytes > 0 ? (uint32_t)wanted->partition_max_bytes : 0;
     fetch->budget = &shared->budget;

@@ -94,7 +94,9 @@ static void start_watch(struct fetch_entry *entry, const struct fetch_op *read)
                                             .leader_epoch = read->op.leader_epoch,
                                             .has_leader_epoch = read->op.has_leader_epoch},
                                      .level = read->level,
+                                     .isolation = read->isolation,
                                      .is_watch = true,
+                                     .stable = read->stable,
                                      .bounds = read->bounds};
     move_to_back(entry, true);
     entry->connection->watch_count++;
@@ -108,18 +110,20 @@ bool fetch_session_record(struct fetch_entry *entry,
     bool has_records = row->records.piece_count > 0;
     bool is_refused = row->error_code != KAFKA_NONE || row->preferred_read_replica >= 0;
     bool has_moved = row->high_watermark != entry->high_watermark ||
+                     row->last_stable_offset != entry->last_stable_offset ||
                      row->log_start_offset != entry->log_start_offset;
 
     if (!is_refused && row->high_watermark < 0) { /* The read was cut short. */
         return false;
     }
     entry->high_watermark = row->high_watermark;
+    entry->last_stable_offset = row->last_stable_offset;
     entry->log_start_offset = row->log_start_offset;
     /* Watches start only after the first incremental fetch, which some clients never send. */
     bool may_watch = entry->connection->fetch_session->epoch > 1 && !entry->watch.op.done;
     if (has_records) {
         move_to_back(entry, false);
-    } else if (may_watch && !is_refused && entry->wanted.fetch_offset >= row->high_watermark) {
+    } else if (may_watch && !is_refused && entry->wanted.fetch_offset >= fetch_readable_end(read)) {
         start_watch(entry, read);
     }
     return has_records || is_refused || has_moved;
@@ -222,7 +226,7 @@ static bool put_entry(struct fetch_session *session,
     }
     entry->connection = session->connection;
     entry->wanted = *wanted;
-    entry->high_watermark = entry->log_start_offset = -1;
+    entry->high_watermark = entry->last_stable_offset = entry->log_start_offset = -1;
     entry->topic = (struct bytes){memcpy(entry + 1, topic.data, topic.count), topic.count};
     *place_of(session, topic, wanted->partition) = entry;
     list_push_back(&session->active, &entry->link);

@@ -36,7 +36,8 @@ struct fetch_entry {
     struct list_node link;
     struct fetch_entry *bucket_next;
     struct kafka_fetch_request_partition wanted;
-    int64_t high_watermark; /* This and the next field: as last sent to the client, or -1. */
+    int64_t high_watermark; /* This and the next two fields: as last sent to the client, or -1. */
+    int64_t last_stable_offset;
     int64_t log_start_offset;
     bool is_idle;
     struct bytes topic; /* See fetch_topic_key. The bytes follow this struct. */
@@ -75,6 +76,13 @@ static inline struct bytes fetch_topic_key(const struct kafka_call *call,
 static inline bool fetch_is_incremental(const struct kafka_fetch_request *request)
 {
     return request->session_epoch != 0 && request->session_epoch != -1;
+}
+
+/** Return the offset up to which the completed @read could see its partition. */
+static inline int64_t fetch_readable_end(const struct fetch_op *read)
+{
+    return read->isolation == ISOLATION_COMMITTED ? read->stable.value
+                                                  : read->bounds.committed.value;
 }
 
 /** Open, update or close the connection's session as the Fetch request @call asks, and set the

@@ -2,11 +2,14 @@
 #include "protocol/kafka/groups.h"
 
 #include "node/service/admin_ops.h"
+#include "protocol/kafka/session.h"
+#include "protocol/kafka/transactions.h"
+#include "record/partitioner.h"
 
 enum {
     KEY_TYPE_GROUP = 0,
     KEY_TYPE_TRANSACTION = 1,
-    /* How long FindCoordinator waits for `__offsets` to be created and for a leader to be elected.
+    /* How long FindCoordinator waits for its topic to be created and for a leader to be elected.
      * The client's later requests on the same connection wait too. */
     CREATE_WAIT_MS = 5000,
     ELECTION_WAIT_MS = 1000,
@@ -20,14 +23,30 @@ const struct view_topic *kafka_offsets_topic(const struct metadata_view *view)
     return view_topic_by_name(view, bytes_of_text(OFFSETS_TOPIC));
 }
 
-/* Return the partition of `__offsets` that stores @group, or NULL if the topic does not exist. */
-static const struct view_partition *partition_of(const struct metadata_view *view,
-                                                 struct bytes group)
+const struct view_partition *kafka_coordinator_partition(const struct metadata_view *view,
+                                                         const char *topic,
+                                                         struct bytes key)
 {
-    const struct view_topic *topic = kafka_offsets_topic(view);
+    const struct view_topic *known = view_topic_by_name(view, bytes_of_text(topic));
 
-    return topic ? view_partition(topic, offsets_partition(group, topic->topic.partition_count))
+    return known ? view_partition(known, partitioner_partition(key, known->topic.partition_count))
                  : NULL;
+}
+
+struct op *kafka_create_internal_topic(struct kafka_call *call, const char *topic)
+{
+    const struct metadata_view *view = service_metadata(call->broker);
+
+    if (!view_is_ready(view) || view_topic_by_name(view, bytes_of_text(topic))) {
+        return NULL;
+    }
+    /* The controller supplies the settings of the topic. */
+    struct topic_op *creation = KAFKA_NEW(call, struct topic_op, 1);
+    creation->op.kind = OP_TOPIC_CREATE;
+    creation->op.timeout_ms = CREATE_WAIT_MS;
+    creation->args.name = bytes_of_text(topic);
+    kafka_submit(call, &creation->op, NULL, NULL);
+    return &creation->op;
 }
 
 struct group_op *kafka_group_op(struct kafka_call *call,
@@ -36,7 +55,8 @@ struct group_op *kafka_group_op(struct kafka_call *call,
                                 int16_t *ret_error)
 {
     const struct metadata_view *view = service_metadata(call->broker);
-    const struct view_partition *partition = partition_of(view, group);
+    const struct view_partition *partition =
+        kafka_coordinator_partition(view, OFFSETS_TOPIC, group);
 
     /* Every permission on a group implies this one. The service checks the operation's own. */
     *ret_error = kafka_authorize(call, ACL_DESCRIBE, ACL_GROUP, group);
@@ -81,67 +101,88 @@ int16_t kafka_group_error(const struct op *op)
 
 /* -- FindCoordinator -- */
 
-/* Return the coordinator of @group if Kafka's clients can reach it, or else NULL. */
-static const struct cluster_node *coordinator_of(const struct metadata_view *view,
-                                                 struct bytes group)
+/* Return the topic whose leaders are the coordinators that @call asks for, or NULL. */
+static const char *topic_of(struct kafka_call *call)
 {
-    const struct view_partition *partition = view_is_ready(view) ? partition_of(view, group) : NULL;
+    int8_t key_type = call->request.find_coordinator.key_type;
+
+    if (key_type == KEY_TYPE_TRANSACTION && !kafka_txn_is_disabled(call)) {
+        return TXN_TOPIC;
+    }
+    return key_type == KEY_TYPE_GROUP ? OFFSETS_TOPIC : NULL;
+}
+
+/* Return the coordinator of @key in @topic if Kafka's clients can reach it, or else NULL. */
+static const struct cluster_node *coordinator_of(const struct metadata_view *view,
+                                                 const char *topic,
+                                                 struct bytes key)
+{
+    const struct view_partition *partition =
+        topic && view_is_ready(view) ? kafka_coordinator_partition(view, topic, key) : NULL;
     const struct cluster_node *node =
         partition ? view_node(view, view_leader(partition).node) : NULL;
 
     return node && node->kafka_address[0] && view_node_is_alive(view, node->id) ? node : NULL;
 }
 
-/* Return why the coordinator of @group is not available. */
-static struct bytes explain_absence(struct kafka_call *call, struct bytes group)
+/* Return why the coordinator of @key in @topic is not available. */
+static struct bytes explain_absence(struct kafka_call *call, const char *topic, struct bytes key)
 {
     const struct metadata_view *view = service_metadata(call->broker);
-    const struct view_partition *partition = partition_of(view, group);
-    const struct topic_op *creation = call->state;
+    const struct view_partition *partition = kafka_coordinator_partition(view, topic, key);
+    const struct op *creation = call->state;
 
     if (!view_is_ready(view)) {
         return kafka_copy(call, bytes_of_text(view->not_ready));
     }
     if (!partition) {
-        bool has_failed = creation && creation->op.status != STATUS_OK;
-        return kafka_format(call, "the topic " OFFSETS_TOPIC " does not exist yet: %s",
-                            has_failed ? creation->op.message : "it is being created");
+        bool has_failed = creation && creation->status != STATUS_OK;
+        return kafka_format(call, "the topic %s does not exist yet: %s", topic,
+                            has_failed ? creation->message : "it is being created");
     }
     const struct cluster_node *node = view_node(view, view_leader(partition).node);
-    return bytes_of_text(node && !node->kafka_address[0]
-                             ? "the group's coordinator has no Kafka listener; enable the "
-                               "listener on all nodes"
-                             : "the group's partition of " OFFSETS_TOPIC " has no leader; retry");
+    if (node && !node->kafka_address[0]) {
+        return bytes_of_text(
+            "the coordinator has no Kafka listener; enable the listener on all nodes");
+    }
+    return kafka_format(call, "the coordinator's partition of %s has no leader; retry", topic);
 }
 
 static void fill_coordinator(struct kafka_call *call, struct kafka_find_coordinator_result *result)
 {
     int8_t key_type = call->request.find_coordinator.key_type;
-    const struct cluster_node *node = coordinator_of(service_metadata(call->broker), result->key);
+    bool is_txn = key_type == KEY_TYPE_TRANSACTION;
+    enum status denial = is_txn ? STATUS_TXN_DENIED : STATUS_GROUP_DENIED;
+    const char *topic = topic_of(call);
+    const struct cluster_node *node =
+        coordinator_of(service_metadata(call->broker), topic, result->key);
 
-    if (key_type == KEY_TYPE_TRANSACTION) {
-        /* Clients give up at once on this code. They would retry most others for a long time. */
-        result->error_code = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-        result->error_message = bytes_of_text("Pyralog does not support transactions; remove "
-                                              "transactional.id from the client's configuration");
-    } else if (key_type != KEY_TYPE_GROUP) {
+    if (is_txn && !topic) {
+        /* With these codes, each client gives up at once and shows the message. */
+        result->error_code = kafka_is_librdkafka(call_state_of(call)->session)
+                                 ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                                 : KAFKA_UNSUPPORTED_VERSION;
+        result->error_message =
+            bytes_of_text("transactions are not enabled in this cluster yet; upgrade all nodes, "
+                          "and then run 'pyralog cluster upgrade'");
+    } else if (!topic) {
         result->error_code = KAFKA_INVALID_REQUEST;
         result->error_message =
             kafka_format(call, "Pyralog has no coordinators for key type %d", key_type);
-    } else if (kafka_authorize(call, ACL_DESCRIBE, ACL_GROUP, result->key) ==
-               KAFKA_GROUP_AUTHORIZATION_FAILED) {
-        result->error_code = KAFKA_GROUP_AUTHORIZATION_FAILED;
-        result->error_message = bytes_of_text(status_text(STATUS_GROUP_DENIED));
+    } else if (kafka_authorize(call, ACL_DESCRIBE, is_txn ? ACL_TRANSACTIONAL_ID : ACL_GROUP,
+                               result->key) == kafka_error_of(denial)) {
+        result->error_code = kafka_error_of(denial);
+        result->error_message = bytes_of_text(status_text(denial));
     } else if (node) {
         result->node_id = (int32_t)node->id.value;
         kafka_node_address(call, node, &result->host, &result->port);
     } else {
         result->error_code = KAFKA_COORDINATOR_NOT_AVAILABLE;
-        result->error_message = explain_absence(call, result->key);
+        result->error_message = explain_absence(call, topic, result->key);
     }
 }
 
-/* Respond once all requested groups have a coordinator, or the wait is over. */
+/* Respond once all requested keys have a coordinator, or the wait is over. */
 static void find_coordinators(struct kafka_call *call)
 {
     const struct kafka_find_coordinator_request *request = &call->request.find_coordinator;
@@ -150,11 +191,12 @@ static void find_coordinators(struct kafka_call *call)
     bool is_single = call->version < 4;
     const struct bytes *keys = is_single ? &request->key : request->coordinator_keys;
     uint32_t count = is_single ? 1 : request->coordinator_keys_count;
-    bool may_wait = request->key_type == KEY_TYPE_GROUP &&
-                    kafka_remaining_ms(call, call->state ? CREATE_WAIT_MS : ELECTION_WAIT_MS) > 0;
+    const char *topic = topic_of(call);
+    bool may_wait =
+        topic && kafka_remaining_ms(call, call->state ? CREATE_WAIT_MS : ELECTION_WAIT_MS) > 0;
 
     for (uint32_t index = 0; index < count && may_wait; index++) {
-        if (!coordinator_of(view, keys[index])) {
+        if (!coordinator_of(view, topic, keys[index])) {
             kafka_sleep(call, POLL_MS, find_coordinators);
             return;
         }
@@ -175,17 +217,8 @@ static void find_coordinators(struct kafka_call *call)
 
 void kafka_handle_find_coordinator(struct kafka_call *call)
 {
-    const struct metadata_view *view = service_metadata(call->broker);
+    const char *topic = topic_of(call);
 
-    if (call->request.find_coordinator.key_type == KEY_TYPE_GROUP && view_is_ready(view) &&
-        !kafka_offsets_topic(view)) {
-        /* The controller supplies the settings of this topic. */
-        struct topic_op *creation = KAFKA_NEW(call, struct topic_op, 1);
-        creation->op.kind = OP_TOPIC_CREATE;
-        creation->op.timeout_ms = CREATE_WAIT_MS;
-        creation->args.name = bytes_of_text(OFFSETS_TOPIC);
-        call->state = creation;
-        kafka_submit(call, &creation->op, NULL, NULL);
-    }
+    call->state = topic ? kafka_create_internal_topic(call, topic) : NULL;
     kafka_then(call, find_coordinators);
 }

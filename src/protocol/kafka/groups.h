@@ -12,6 +12,16 @@
 /** Return the topic `__offsets` in @view, or NULL if it has not been created. */
 const struct view_topic *kafka_offsets_topic(const struct metadata_view *view);
 
+/** Return the partition of the internal @topic whose leader coordinates @key, a group's name or a
+ * transactional id. Return NULL if the topic has not been created. */
+const struct view_partition *kafka_coordinator_partition(const struct metadata_view *view,
+                                                         const char *topic,
+                                                         struct bytes key);
+
+/** If this node finds the internal @topic missing, submit its creation and return that operation.
+ * Otherwise return NULL. */
+struct op *kafka_create_internal_topic(struct kafka_call *call, const char *topic);
+
 /** Return a new operation of @kind for the coordinator of @group, and set @ret_error to KAFKA_NONE.
  * If the group name is invalid or this node cannot be the coordinator, set @ret_error and return
  * NULL. If a request names many groups, the caller must bound its memory use: as each operation

@@ -1,18 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * OffsetCommit, OffsetDelete and OffsetFetch. Kafka's clients name topics, but offsets are stored
- * by topic id. The offsets of a deleted topic therefore disappear at once, a new topic with the
- * same name starts without offsets, and a restored topic gets its offsets back.
+ * OffsetCommit, TxnOffsetCommit, OffsetDelete and OffsetFetch. Kafka's clients name topics, but
+ * offsets are stored by topic id. The offsets of a deleted topic therefore disappear at once, a new
+ * topic with the same name starts without offsets, and a restored topic gets its offsets back.
  */
 #include <string.h>
 
 #include "node/service/admin_ops.h"
 #include "protocol/kafka/groups.h"
+#include "protocol/kafka/transactions.h"
 
 /* How long OffsetFetch waits for the controller to confirm this node's metadata. */
 enum { CONFIRM_MS = 2000 };
 
-/* -- OffsetCommit and OffsetDelete -- */
+enum { VERSION_TXN_V2 = 5 };
+
+/* -- OffsetCommit, TxnOffsetCommit and OffsetDelete -- */
 
 /* Initialize @row, a group's offset entry, for partition @number of the topic @name. Return
  * KAFKA_NONE, or an error code if the client may not read the topic or there is no such
@@ -38,7 +41,7 @@ static int16_t row_init(struct kafka_call *call,
 /* Report @error for all partitions of an OffsetCommit, except those whose error is @kept. */
 static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
 {
-    const struct kafka_offset_commit_response *response = &call->response.offset_commit;
+    const struct kafka_offset_commit_response *response = call->state;
 
     for (uint32_t topic = 0; topic < response->topics_count; topic++) {
         struct kafka_partition_error *rows = response->topics[topic].partitions;
@@ -51,7 +54,7 @@ static void fail_commit(struct kafka_call *call, int16_t error, int16_t kept)
 static void on_committed(struct kafka_call *call, struct op *op, void *ctx)
 {
     const struct group_op *commit = ctx;
-    int16_t error = kafka_group_error(op);
+    int16_t error = kafka_txn_error(call, op);
 
     if (op->status == STATUS_GROUP_NOT_EMPTY) {
         error = KAFKA_UNKNOWN_MEMBER_ID;
@@ -94,11 +97,13 @@ static uint32_t add_commits(struct kafka_call *call,
     return count;
 }
 
-void kafka_handle_offset_commit(struct kafka_call *call)
+/* Serve @request, as a part of the transaction @txn unless that is NULL. */
+static void commit_offsets(struct kafka_call *call,
+                           const struct kafka_offset_commit_request *request,
+                           const struct txn_write *txn,
+                           struct kafka_offset_commit_response *response)
 {
-    const struct kafka_offset_commit_request *request = &call->request.offset_commit;
-    struct kafka_topic_errors *results =
-        KAFKA_ROWS(call, &call->response.offset_commit, topics, request->topics_count);
+    struct kafka_topic_errors *results = KAFKA_ROWS(call, response, topics, request->topics_count);
     size_t count_max = 0;
     uint32_t count = 0;
 
@@ -111,7 +116,13 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     }
     int16_t error = KAFKA_NONE;
     struct group_op *commit = kafka_group_op(call, OP_OFFSETS_COMMIT, request->group_id, &error);
-    if (!commit) {
+    if (commit && txn) {
+        bool is_valid = txn->id.count > 0 && txn->id.count <= WIRE_TXN_ID_BYTES_MAX;
+        error = is_valid ? KAFKA_NONE : KAFKA_INVALID_REQUEST;
+        commit->txn = *txn;
+    }
+    call->state = response;
+    if (!commit || error != KAFKA_NONE) {
         fail_commit(call, error, error);
         return;
     }
@@ -121,6 +132,44 @@ void kafka_handle_offset_commit(struct kafka_call *call)
     commit->args.offsets.offsets = rows;
     commit->args.offsets.offset_count = count;
     kafka_submit(call, &commit->op, on_committed, commit);
+}
+
+void kafka_handle_offset_commit(struct kafka_call *call)
+{
+    commit_offsets(call, &call->request.offset_commit, NULL, &call->response.offset_commit);
+}
+
+void kafka_handle_txn_offset_commit(struct kafka_call *call)
+{
+    const struct kafka_txn_offset_commit_request *request = &call->request.txn_offset_commit;
+    const struct txn_write txn = {.id = request->transactional_id,
+                                  .producer_id = request->producer_id,
+                                  .producer_epoch = request->producer_epoch,
+                                  .adds_partition = call->version >= VERSION_TXN_V2};
+    struct kafka_offset_commit_request plain = {.group_id = request->group_id,
+                                                .generation_id_or_member_epoch =
+                                                    request->generation_id,
+                                                .member_id = request->member_id,
+                                                .group_instance_id = request->group_instance_id};
+    struct kafka_offset_commit_response *response =
+        kafka_alloc_rows(call, KAFKA_STRUCT_offset_commit_response, 1);
+
+    KAFKA_ROWS(call, &plain, topics, request->topics_count);
+    for (uint32_t at = 0; at < request->topics_count; at++) {
+        const struct kafka_txn_offset_commit_request_topic *topic = &request->topics[at];
+        struct kafka_offset_commit_request_partition *rows =
+            KAFKA_ROWS(call, &plain.topics[at], partitions, topic->partitions_count);
+        plain.topics[at].name = topic->name;
+        for (uint32_t index = 0; index < topic->partitions_count; index++) {
+            rows[index].partition_index = topic->partitions[index].partition_index;
+            rows[index].committed_offset = topic->partitions[index].committed_offset;
+            rows[index].committed_leader_epoch = topic->partitions[index].committed_leader_epoch;
+            rows[index].committed_metadata = topic->partitions[index].committed_metadata;
+        }
+    }
+    commit_offsets(call, &plain, &txn, response);
+    call->response.txn_offset_commit.topics = response->topics;
+    call->response.txn_offset_commit.topics_count = response->topics_count;
 }
 
 /* Set the error GROUP_SUBSCRIBED_TO_TOPIC on each partition of @topic whose offset was kept because
@@ -191,6 +240,10 @@ static void fill_offset(struct kafka_call *call,
 {
     result->metadata = bytes_of_text("");
     if (!row) {
+        return;
+    }
+    if (row->offset == GROUP_OFFSET_UNSTABLE) {
+        result->error_code = KAFKA_UNSTABLE_OFFSET_COMMIT;
         return;
     }
     result->committed_offset = row->offset;
@@ -370,6 +423,7 @@ static void submit_fetch(struct kafka_call *call, struct group_fetch *group)
         return;
     }
     (void)resolve_topics(call, group);
+    fetch->requires_stable = call->request.offset_fetch.require_stable;
     fetch->args.offsets.offsets = group->rows;
     fetch->args.offsets.offset_count = group->row_count;
     kafka_submit(call, &fetch->op, on_offsets_fetched, group);

@@ -4,6 +4,7 @@
  * of KIP-848 is not available.
  */
 #include "base/strbuf.h"
+#include "node/feature_level.h"
 #include "protocol/kafka/session.h"
 
 /* Kafka's rule: alphanumeric characters, with dots and hyphens between them. */
@@ -21,6 +22,11 @@ static bool is_software_name(struct bytes name)
     return name.count > 0;
 }
 
+bool kafka_is_librdkafka(const struct kafka_session *session)
+{
+    return strstr(session->software, "rdkafka") || strstr(session->software, "confluent-kafka");
+}
+
 /* Return whether ApiVersions lists the API @key. ConsumerGroupHeartbeat (KIP-848) is unsupported,
  * but is listed for librdkafka and its confluent-kafka bindings. With group.protocol=consumer, they
  * hang silently if it is not listed. Listing it makes them send the request and report our
@@ -28,8 +34,22 @@ static bool is_software_name(struct bytes name)
 static bool is_advertised(const struct kafka_session *session, int32_t key)
 {
     return kafka_handler_of(key) &&
-           (key != KAFKA_API_ConsumerGroupHeartbeat || strstr(session->software, "rdkafka") ||
-            strstr(session->software, "confluent-kafka"));
+           (key != KAFKA_API_ConsumerGroupHeartbeat || kafka_is_librdkafka(session));
+}
+
+/* Offer version 2 of the transaction protocol (KIP-890). */
+static void list_features(struct kafka_call *call)
+{
+    static const int64_t epoch = FEATURE_LEVEL_TRANSACTIONS;
+    struct kafka_api_versions_response *response = &call->response.api_versions;
+    const struct bytes name = bytes_of_text("transaction.version");
+
+    *KAFKA_ROWS(call, response, supported_features, 1) =
+        (struct kafka_supported_feature){name, .min_version = 1, .max_version = 2};
+    *KAFKA_ROWS(call, response, finalized_features, 1) =
+        (struct kafka_finalized_feature){name, .max_version_level = 2, .min_version_level = 2};
+    response->finalized_features_epoch = &epoch;
+    response->finalized_features_epoch_count = 1;
 }
 
 void kafka_handle_api_versions(struct kafka_call *call)
@@ -47,6 +67,9 @@ void kafka_handle_api_versions(struct kafka_call *call)
         strbuf_put_bytes(&text, request->client_software_name);
         strbuf_put(&text, " ");
         strbuf_put_bytes(&text, request->client_software_version);
+    }
+    if (service_has_feature(call->broker, FEATURE_LEVEL_TRANSACTIONS)) {
+        list_features(call);
     }
     /* After UNSUPPORTED_VERSION, list only ApiVersions itself. Otherwise franz-go does not
      * retry. */

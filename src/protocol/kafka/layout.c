@@ -9,7 +9,7 @@
 #define NULLABLE_SINCE(version) .is_nullable = true, .nullable_since = (version)
 #define DEFAULT(value)          .default_value = (value)
 #define TAGGED_ARRAY(number)    .is_tagged = true, .tag = (number)
-#define TAGGED_STRUCT(number)   TAGGED_ARRAY(number), .is_single = true
+#define TAGGED_SINGLE(number)   TAGGED_ARRAY(number), .is_single = true
 
 /* Each table stands in a function of its own, where `self` can name the struct for offsetof. */
 #define STRUCT(name, ...)                                                                   \
@@ -165,7 +165,7 @@ bool kafka_walk_next(struct kafka_walk *walk)
         return false;
     }
     struct kafka_walk_level *level = &walk->levels[walk->depth - 1];
-    walk->tagged = NULL;
+    walk->tagged_count = 0;
     while (level->field_next < level->layout->field_count) {
         const struct kafka_field *field = &level->layout->fields[level->field_next++];
         if (walk->version < field->version_first || walk->version > field->version_last) {
@@ -176,9 +176,10 @@ bool kafka_walk_next(struct kafka_walk *walk)
         if (!field->is_tagged) {
             return true;
         }
-        walk->tagged = field;
+        walk->tagged = field - walk->tagged_count++;
     }
     walk->field = NULL;
+    walk->value = level->row;
     level->field_next = 0;
     level->row += level->layout->bytes;
     if (--level->rows_left == 0) {

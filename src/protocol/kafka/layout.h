@@ -38,7 +38,7 @@ struct kafka_field {
     bool is_nullable;
     bool is_array;
     bool is_tagged;
-    bool is_single; /* A tagged array that is sent as one struct, without a count. */
+    bool is_single; /* A tagged array that is sent as one element, without a count. */
     uint8_t tag;
 };
 
@@ -70,8 +70,9 @@ struct kafka_walk {
     /* The current field and its place in the message. `field` is NULL at the end of a struct. */
     const struct kafka_field *field;
     void *value;
-    /* At the end of a struct: its tagged field, which is at `value`, or NULL. */
+    /* At the end of a struct, which is then at `value`: its tagged fields. */
     const struct kafka_field *tagged;
+    uint32_t tagged_count;
 
     int16_t version;
     uint32_t depth;

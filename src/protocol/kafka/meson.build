@@ -29,6 +29,10 @@ kafka_lib = static_library('kafka',
   'groups_members.c',
   'groups_offsets.c',
 
+  # Transactions.
+  'transactions.c',
+  'transactions_admin.c',
+
   # Administration.
   'access.c',
   'admin.c',

@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "group/offsets.h"
 #include "kv/entry.h"
 #include "metadata/topics.h"
 #include "node/broker_shard.h"
@@ -223,7 +222,7 @@ static void topic_fill(struct kafka_call *call,
 
     row->name = kafka_copy(call, topic->name);
     memcpy(row->topic_id.value, topic->topic.id.value, TOPIC_ID_BYTES);
-    row->is_internal = strcmp(topic->topic.name, OFFSETS_TOPIC) == 0;
+    row->is_internal = cluster_topic_is_internal(topic->name);
     if (call->request.metadata.include_topic_authorized_operations) {
         row->topic_authorized_operations =
             (int32_t)session_operations(call->session, ACL_TOPIC, topic->name);

@@ -85,6 +85,9 @@ static void list_offset(struct kafka_call *call,
                                              wanted->current_leader_epoch, &row->error_code);
     if (find) {
         find->query = query;
+        find->isolation = call->request.list_offsets.isolation_level == KAFKA_READ_COMMITTED
+                              ? ISOLATION_COMMITTED
+                              : ISOLATION_UNCOMMITTED;
         find->timestamp_ms = wanted->timestamp;
         find->needs_leader = call->request.list_offsets.replica_id != REPLICA_ID_DEBUGGING;
         kafka_submit(call, &find->op, on_offset, row);

@@ -19,9 +19,10 @@
 #include "config/config_limits.h"
 #include "node/service/partition_ops.h"
 #include "protocol/kafka/session.h"
+#include "protocol/kafka/transactions.h"
 #include "record/batch.h"
 
-enum { VERSION_RECORD_BATCH = 3, VERSION_STORAGE_ERROR = 4, VERSION_ZSTD = 7 };
+enum { VERSION_RECORD_BATCH = 3, VERSION_STORAGE_ERROR = 4, VERSION_ZSTD = 7, VERSION_TXN_V2 = 12 };
 
 /* How long InitProducerId waits for a node that has just started to get its block of ids. */
 enum { PRODUCER_ID_WAIT_MS = 2000, PRODUCER_ID_RETRY_MS = 20 };
@@ -70,7 +71,7 @@ static bool is_retriable(int16_t code)
 {
     return code == KAFKA_NOT_LEADER_OR_FOLLOWER || code == KAFKA_UNKNOWN_TOPIC_OR_PARTITION ||
            code == KAFKA_REQUEST_TIMED_OUT || code == KAFKA_NOT_ENOUGH_REPLICAS ||
-           code == KAFKA_KAFKA_STORAGE_ERROR;
+           code == KAFKA_KAFKA_STORAGE_ERROR || code == KAFKA_CONCURRENT_TRANSACTIONS;
 }
 
 static void fail_partition(struct kafka_call *call,
@@ -107,6 +108,15 @@ static void fail_partition(struct kafka_call *call,
     }
 }
 
+/* A V1 producer's sequence numbers continue across transactions, even if the topic was recreated.
+ * UNKNOWN_PRODUCER_ID makes it abort and restart at 0 in a new epoch, whereas librdkafka treats
+ * OUT_OF_ORDER_SEQUENCE_NUMBER as fatal. */
+static bool must_restart_sequence(const struct produce_op *produce)
+{
+    return produce->op.status == STATUS_UNKNOWN_PRODUCER && produce->txn.id.count > 0 &&
+           !produce->txn.adds_partition && !produce->is_strict;
+}
+
 static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
 {
     struct partition_write *write = container_of(op, struct partition_write, produce.op);
@@ -120,10 +130,19 @@ static void on_produced(struct kafka_call *call, struct op *op, void *ctx)
         (op->status == STATUS_OK && write->produce.is_old_duplicate)) {
         row->error_code = KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER;
     }
+    if (must_restart_sequence(&write->produce)) {
+        row->error_code = KAFKA_UNKNOWN_PRODUCER_ID;
+        /* Java would retry after -1, and renumber its batches after an offset past its last one. */
+        row->log_start_offset = 0;
+    }
     if (row->error_code == KAFKA_KAFKA_STORAGE_ERROR && call->version < VERSION_STORAGE_ERROR) {
         row->error_code = KAFKA_NOT_LEADER_OR_FOLLOWER;
     }
+    if (row->error_code == KAFKA_COORDINATOR_NOT_AVAILABLE) { /* Old clients do not retry this. */
+        row->error_code = KAFKA_NOT_ENOUGH_REPLICAS;
+    }
     if (row->error_code != KAFKA_NONE) {
+        row->error_code = kafka_txn_downgrade(call, row->error_code);
         fail_partition(call, write, row, kafka_message_of(op));
         return;
     }
@@ -160,8 +179,10 @@ static int16_t check_request(const struct kafka_call *call,
         *ret_message = "message formats before Kafka 0.11 are not supported; upgrade the client";
         return KAFKA_INVALID_RECORD;
     }
-    if (attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) {
-        *ret_message = "Pyralog does not support transactions; unset transactional.id";
+    if ((attributes & BATCH_ATTRIBUTE_TRANSACTIONAL) &&
+        (request->transactional_id.count == 0 ||
+         request->transactional_id.count > WIRE_TXN_ID_BYTES_MAX)) {
+        *ret_message = "the batch is transactional, but the request has no valid transactional id";
         return KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
     }
     if ((attributes & BATCH_ATTRIBUTE_CODEC_MASK) == BATCH_CODEC_ZSTD &&
@@ -203,6 +224,10 @@ static void produce_partition(struct kafka_call *call,
         request->acks == -1 ? kafka_remaining_ms(call, request->timeout_ms) : REQUEST_MS_MAX;
     produce->acks = acks[request->acks + 1];
     produce->token = produce->expected_end.value = -1;
+    if (get_be16(batch.data + BATCH_ATTRIBUTES_POSITION) & BATCH_ATTRIBUTE_TRANSACTIONAL) {
+        produce->txn.id = request->transactional_id;
+        produce->txn.adds_partition = call->version >= VERSION_TXN_V2;
+    }
     kafka_submit(call, &produce->op, on_produced, row);
 }
 
@@ -249,13 +274,10 @@ void kafka_handle_init_producer_id(struct kafka_call *call)
     struct kafka_init_producer_id_response *response = &call->response.init_producer_id;
 
     response->producer_epoch = -1;
-    if ((request->producer_id == -1) != (request->producer_epoch == -1) ||
-        (request->transactional_id.data && request->transactional_id.count == 0)) {
+    if ((request->producer_id == -1) != (request->producer_epoch == -1)) {
         response->error_code = KAFKA_INVALID_REQUEST;
     } else if (request->transactional_id.data) {
-        /* Transactions are not supported. Return this error code because clients give up on it at
-         * once, whereas they would retry most other codes forever. */
-        response->error_code = KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+        kafka_txn_init_producer(call);
     } else {
         struct message_op *id = KAFKA_NEW(call, struct message_op, 1);
         id->op.kind = OP_PRODUCER_ID;

@@ -17,8 +17,9 @@ int16_t kafka_authorize(struct kafka_call *call,
 {
     enum status status =
         session_check(call->session, (struct acl_action){operation, resource, name}, NULL);
-    return (int16_t)(status == STATUS_BUSY && resource == ACL_GROUP ? KAFKA_NOT_COORDINATOR
-                                                                    : kafka_error_of(status));
+    bool has_coordinator = resource == ACL_GROUP || resource == ACL_TRANSACTIONAL_ID;
+    return (int16_t)(status == STATUS_BUSY && has_coordinator ? KAFKA_NOT_COORDINATOR
+                                                              : kafka_error_of(status));
 }
 
 int16_t kafka_route(struct kafka_call *call, struct op *op, struct bytes topic, int32_t index)

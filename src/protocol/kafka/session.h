@@ -103,6 +103,11 @@ kafka_step_fn *kafka_handler_of(int32_t key);
  * This may free any request of @session, and @session itself if its connection has closed. */
 void kafka_session_advance(struct kafka_session *session);
 
+/* -- handshake.c -- */
+
+/** Return whether the client of @session is librdkafka or one of its bindings. */
+bool kafka_is_librdkafka(const struct kafka_session *session);
+
 /* -- call.c -- */
 
 /** Update the node's memory accounting with what the request @state uses now, and limit the

@@ -74,6 +74,9 @@ static enum pyr_err fetch_in(struct fetch_op *fetch,
     fetch->offset.value = args->offset;
     fetch->op.timeout_ms = args->wait_ms;
     fetch->level = (enum read_level)args->level;
+    bool asks_high_watermark = args->offset == INT64_MAX && args->bytes_max == 0;
+    fetch->isolation =
+        args->reads_uncommitted || asks_high_watermark ? ISOLATION_UNCOMMITTED : ISOLATION_FILTERED;
     fetch->bytes_min = args->bytes_min;
     fetch->bytes_max = args->bytes_max;
     fetch->last_epoch = args->epoch;
@@ -91,6 +94,7 @@ static enum pyr_err find_offset_in(struct find_offset_op *find,
                        args->at);
     }
     find->query = (enum offset_query)args->at;
+    find->isolation = args->reads_uncommitted ? ISOLATION_UNCOMMITTED : ISOLATION_FILTERED;
     find->timestamp_ms = args->timestamp_ms;
     return PYR_OK;
 }

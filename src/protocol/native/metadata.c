@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "kv/entry.h"
+#include "node/service/coordinator_host.h"
 #include "node/service/metadata_view.h"
 #include "protocol/native/request.h"
 #include "wire/topic_fields.h"
@@ -79,11 +80,10 @@ static void topic_fill(struct region *rows,
     }
 }
 
-/* Every consumer needs to find its group's coordinator, which leads a part of `__offsets`. */
+/* Every client needs to find the coordinators of its groups and transactions. */
 static bool is_visible(const struct op *op, struct broker_shard *broker, struct bytes name)
 {
-    return bytes_equal(name, bytes_of_text(OFFSETS_TOPIC)) ||
-           session_sees_topic(op->session, broker, name);
+    return coordinator_is_topic(name) || session_sees_topic(op->session, broker, name);
 }
 
 /* Return the topic called @name. If it is missing or hidden, describe that in @row. */

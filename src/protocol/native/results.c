@@ -50,10 +50,11 @@ static struct wire_produce_response produce_out(const struct produce_op *produce
 static struct wire_fetch_response fetch_out(const struct fetch_op *fetch)
 {
     bool is_ok = fetch->op.status == STATUS_OK;
+    bool is_limited = fetch->isolation != ISOLATION_UNCOMMITTED && fetch->stable.value >= 0;
 
     return (struct wire_fetch_response){
         .offset_start = fetch->bounds.start.value,
-        .offset_committed = fetch->bounds.committed.value,
+        .offset_committed = is_limited ? fetch->stable.value : fetch->bounds.committed.value,
         .offset_end = fetch->bounds.end.value,
         .offset_next = is_ok ? fetch->offset_next.value : 0,
         .has_diverged = fetch->has_diverged,

@@ -9,6 +9,7 @@
  *   - Records: every replica passes the checks of check_records.c, and the replicas of an
  *     uncompacted log are identical.
  *   - The table: see check_table.c.
+ *   - Transactions: none is open on any replica. See also check_txn.c.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +18,7 @@
 #include "base/strbuf.h"
 #include "node/controller/metadata_manager.h"
 #include "partition/replica/internal.h"
+#include "partition/replica/transactions.h"
 #include "sim/cluster/fuzz_internal.h"
 
 enum { READ_BYTES = 1024 * 1024, LOG_BYTES_MAX = 64 * 1024 * 1024 };
@@ -108,6 +110,10 @@ static const char *replica_pending(const struct hosted_partition *hosted,
         return NULL;
     }
     const struct partition *log = hosted->partition;
+    struct offset_pair stable;
+    if (replica_stable_offset(hosted->replica, &stable) && stable.raw < log->offset_committed) {
+        return "a replica's last stable offset is stuck";
+    }
     *offset_end = *offset_end < 0 ? log->offset_end : *offset_end;
     return log->offset_end != *offset_end || log->offset_committed != *offset_end
                ? "a replica's log end or high watermark lags"
@@ -182,7 +188,7 @@ static const char *leftovers_pending(struct fuzz *fuzz)
 
 const char *checker_why_not_converged(struct fuzz *fuzz, bool is_late)
 {
-    const char *reason = NULL;
+    const char *reason = txn_readers_pending(fuzz);
     for (int32_t number = 0; number < fuzz->options->nodes && !reason; number++) {
         reason = node_pending(fuzz, number);
     }
@@ -407,6 +413,7 @@ void checker_verify_all(struct fuzz *fuzz)
     checker_verify_metadata(fuzz);
     if (!fuzz->result->is_violated) {
         checker_verify_table(fuzz);
+        checker_verify_transactions(fuzz);
     }
     for (uint32_t number = 0; number < fuzz->stream_count; number++) {
         bool is_first = true;

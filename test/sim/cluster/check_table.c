@@ -222,8 +222,10 @@ void checker_verify_table(struct fuzz *fuzz)
                          WORKLOAD_INDEX_SCAN);
         }
     }
-    if (history_check(&fuzz->table.history, fuzz->options->table_segment_bytes > 0, &error) !=
-        PYR_OK) {
+    /* A node whose disk is full rolls and compacts even large segments. */
+    bool is_compacted =
+        fuzz->options->table_segment_bytes > 0 || fuzz->result->faults[FUZZ_FAULT_full_disk] > 0;
+    if (history_check(&fuzz->table.history, is_compacted, &error) != PYR_OK) {
         fuzz_violate(fuzz, "table: %s", error.message);
     }
 }

@@ -134,6 +134,28 @@ void fuzz_options_add_table(struct fuzz_options *options)
     memset(options->versions, 0, sizeof options->versions); /* Older nodes have no tables. */
 }
 
+void fuzz_options_add_transactions(struct fuzz_options *options)
+{
+    struct prng prng = prng_of(options->seed, 18);
+    options->txn_producers = 2 + (uint32_t)prng_below(&prng, FUZZ_TXN_PRODUCERS_MAX - 1);
+    options->txn_think_ms = 50 + (uint32_t)prng_below(&prng, 500);
+    options->txn_segment_bytes = (is_chosen(&prng, 8) ? 4 + prng_below(&prng, 8) : 1024) * KIB;
+    options->txn_tombstone_ms = 200 + prng_below(&prng, 3000);
+    memset(options->versions, 0, sizeof options->versions); /* Older nodes have no transactions. */
+}
+
+/* Add a table to a fifth of the runs, and likewise transactions. */
+static void workloads_draw(struct fuzz_options *options)
+{
+    struct prng prng = prng_of(options->seed, 16);
+    if (is_chosen(&prng, 2) && options->versions[0] == 0) {
+        fuzz_options_add_table(options);
+    }
+    if (is_chosen(&prng, 2) && options->versions[0] == 0) {
+        fuzz_options_add_transactions(options);
+    }
+}
+
 void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
 {
     static const int32_t sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5};
@@ -180,10 +202,7 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options)
     struct prng kafka = prng_of(seed, 15);
     options.kafka_writers =
         options.is_relaxed ? 0 : (uint32_t)prng_below(&kafka, KAFKA_WRITERS_MAX + 1);
-    struct prng table = prng_of(seed, 16);
-    if (is_chosen(&table, 2) && options.versions[0] == 0) {
-        fuzz_options_add_table(&options);
-    }
+    workloads_draw(&options);
     *ret_options = options;
 }
 
@@ -283,6 +302,8 @@ static void on_response(void *ctx, const struct wire_message *response)
         committer_on_response(fuzz, response);
     } else if (client == CLIENT_TABLE_WATCH) {
         table_watch_on_response(fuzz, response);
+    } else if (client == CLIENT_TXN_READER) {
+        txn_readers_on_response(fuzz, response);
     } else if (client >= CLIENT_TABLE_FIRST) {
         table_on_response(fuzz, client - CLIENT_TABLE_FIRST, response);
     } else {
@@ -534,6 +555,7 @@ static void fuzz_tick(struct fuzz *fuzz)
     mover_step(fuzz);
     committer_step(fuzz);
     table_clients_step(fuzz);
+    txn_workload_step(fuzz);
     relaxed_ack_step(fuzz);
     quorum_loss_step(fuzz);
     cluster_sim_run(fuzz->cluster, TICK_NS);
@@ -600,6 +622,7 @@ static void fuzz_begin(struct fuzz *fuzz)
     kafka_writers_init(fuzz);
     mover_init(fuzz);
     table_clients_init(fuzz);
+    txn_workload_init(fuzz);
 }
 
 /* Inject faults until @end_ns, or until damage is due. */
@@ -725,6 +748,7 @@ void fuzz_run(const struct fuzz_options *options, struct fuzz_result *ret_result
     ret_result->events = cluster_sim_event_count(fuzz->cluster);
     cluster_sim_destroy(fuzz->cluster);
     kafka_writers_deinit(fuzz);
+    txn_workload_deinit(fuzz);
     history_deinit(&fuzz->table.history);
     for (int32_t number = 0; number < options->nodes; number++) {
         sim_disk_destroy(fuzz->disks.backups[number]);

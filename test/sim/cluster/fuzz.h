@@ -7,7 +7,7 @@
  *
  * Admin clients create, alter, delete and restore topics. Writers produce, fetch and transfer
  * leadership, and one client commits offsets. Further writers use Kafka's protocol, and in some
- * runs clients read, write and watch a served table. A run has three phases:
+ * runs clients read, write and watch a served table, or use transactions. A run has three phases:
  *
  *   1. Faults are injected, most often on the controller: crashes, restarts, cut or slow links, and
  *      disk faults. Clients retry on other nodes, and some requests arrive twice.
@@ -25,7 +25,12 @@
 #include <stdint.h>
 #include <stdio.h>
 
-enum { FUZZ_NODES_MAX = 7, FUZZ_SHARDS_MAX = 4, FUZZ_VIOLATION_BYTES = 512 };
+enum {
+    FUZZ_NODES_MAX = 7,
+    FUZZ_SHARDS_MAX = 4,
+    FUZZ_TXN_PRODUCERS_MAX = 4,
+    FUZZ_VIOLATION_BYTES = 512
+};
 
 /* The injectable faults: X(name, description). Those from bit_flip on are disk damage. */
 #define FUZZ_FAULTS(X)                                                         \
@@ -95,6 +100,14 @@ enum fuzz_fault {
     X(table_abandoned) /* Writes whose outcome is unknown. */                                   \
     X(table_changes)   /* Delivered to the watcher. */                                          \
     X(table_watch_restarts)                                                                     \
+    X(txn_commits_v1)                                                                           \
+    X(txn_commits_v2)                                                                           \
+    X(txn_aborts)                                                                               \
+    X(txn_fenced) /* Requests rejected after a timeout, or because of a newer producer. */      \
+    X(txn_offsets)                                                                              \
+    X(txn_late_requests)                                                                        \
+    X(txn_records_read)                                                                         \
+    X(txn_table_scans)                                                                          \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \
@@ -146,10 +159,14 @@ struct fuzz_options {
     uint32_t table_groups;  /* See history/history.h. */
     uint32_t table_fillers; /* Large values that are written first. */
     uint64_t table_think_ns;
-    uint64_t table_segment_bytes; /* 0: large, so that nothing is compacted. */
+    uint64_t table_segment_bytes; /* 0: large, so that only a full disk causes compaction. */
     uint64_t table_tombstone_ms;
     uint64_t table_memory_bytes; /* 0: ample. */
     bool table_reads_back;       /* Clients often read a write at once, from any replica. */
+    uint32_t txn_producers;      /* 0: there are no transactions. */
+    uint32_t txn_think_ms;
+    uint64_t txn_segment_bytes;
+    uint64_t txn_tombstone_ms; /* Also the retention of markers. */
     uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */
@@ -171,6 +188,9 @@ void fuzz_options_draw(uint64_t seed, struct fuzz_options *ret_options);
 
 /** Add a table and its clients, as determined by the seed, to @options. */
 void fuzz_options_add_table(struct fuzz_options *options);
+
+/** Add transactional producers and their readers, as determined by the seed, to @options. */
+void fuzz_options_add_transactions(struct fuzz_options *options);
 
 /** Return the name of @fault. */
 const char *fuzz_fault_name(enum fuzz_fault fault);

@@ -40,6 +40,7 @@ enum {
     TABLE_PARTITIONS_MAX = 3,
     CLIENT_TABLE_WATCH = CLIENT_COMMITTER + 1,
     CLIENT_TABLE_FIRST = CLIENT_TABLE_WATCH + 1,
+    CLIENT_TXN_READER = CLIENT_TABLE_FIRST + TABLE_CLIENTS_MAX,
     NAME_BYTES = 24,
     NO_NODE = -1,
 };
@@ -324,6 +325,7 @@ struct fuzz {
     struct fuzz_mover mover;
     struct fuzz_committer committer;
     struct fuzz_table table;
+    struct fuzz_txns *txns; /* NULL in a run without transactions. */
     uint32_t request_count;
     struct fuzz_request requests[REQUESTS_MADE_MAX];
     uint32_t stream_count;
@@ -450,6 +452,22 @@ bool table_is_settled(const struct fuzz *fuzz);
 
 /** Read every replica of the table, and check the history. */
 void checker_verify_table(struct fuzz *fuzz);
+
+/* -- workload_txn.c -- */
+
+void txn_workload_init(struct fuzz *fuzz);
+void txn_workload_deinit(struct fuzz *fuzz);
+void txn_workload_step(struct fuzz *fuzz);
+
+/* -- check_txn.c -- */
+
+void txn_readers_on_response(struct fuzz *fuzz, const struct wire_message *message);
+
+/** Return why the transactions have not all ended and been read, or NULL. */
+const char *txn_readers_pending(const struct fuzz *fuzz);
+
+/** Check every replica that transactions have written to. */
+void checker_verify_transactions(struct fuzz *fuzz);
 
 /* -- check_records.c -- */
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # The cluster simulator (complete nodes in one process) and its fuzzer.
-cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'connection.c', 'kafka_client.c', 'network.c',
+cluster_sim_lib = static_library('cluster_sim', 'check_views.c', 'cluster.c', 'connection.c', 'kafka_client.c', 'network.c', 'txn_client.c',
   implicit_include_directories: false, dependencies: [kafka_dep, native_dep, sim_dep])
 cluster_sim_dep = declare_dependency(link_with: cluster_sim_lib, dependencies: [kafka_dep, native_dep, sim_dep])
 cluster_fuzz_lib = static_library('cluster_fuzz',
@@ -19,6 +19,9 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'workload_kafka.c',
   'workload_table.c',
   'check_table.c',
+  'workload_txn.c',
+  'model_txn.c',
+  'check_txn.c',
   implicit_include_directories: false, dependencies: [cluster_sim_dep, history_dep])
 cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, history_dep])
 if dep_cmocka.found()
@@ -53,15 +56,16 @@ if dep_cmocka.found()
     link_args: counts_copies ? ['-Wl,--wrap=memcpy'] : [],
     dependencies: [cluster_clients_dep, optimized_case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('admin', executable('test_admin', 'test_admin.c', 'test_kafka_admin.c',
+  test('admin', executable('test_admin', 'test_admin.c', 'test_feature_level.c', 'test_leader_call.c', 'test_kafka_admin.c',
     dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('access', executable('test_access', 'test_access.c',
     dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('service', executable('test_service', 'test_service.c', 'test_background.c', dependencies: [cluster_clients_dep, case_dep]),
+  test('service', executable('test_service', 'test_service.c', 'test_isolation.c', 'test_background.c', 'test_txn_host.c', 'test_txn_partition.c', dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
-  test('table_host', executable('test_table_host', 'test_table_host.c', 'test_table_sharing.c', dependencies: [cluster_clients_dep, case_dep]),
+  test('table_host', executable('test_table_host', 'test_table_host.c', 'test_table_sharing.c', 'test_table_transactions.c',
+    dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_metadata', executable('test_kafka_metadata', 'test_kafka_metadata.c',
     dependencies: [cluster_clients_dep, case_dep]),
@@ -69,7 +73,13 @@ if dep_cmocka.found()
   test('kafka_records', executable('test_kafka_records', 'test_kafka_records.c',
     dependencies: [cluster_clients_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
+  test('kafka_transactions', executable('test_kafka_transactions', 'test_kafka_transactions.c',
+    dependencies: [cluster_clients_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
   test('kafka_fuzz', executable('test_kafka_fuzz', 'test_kafka_fuzz.c',
+    dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
+    protocol: 'tap', suite: 'sim', timeout: 600)
+  test('transactions_sim', executable('test_transactions', 'test_transactions.c',
     dependencies: [cluster_clients_dep, cluster_fuzz_dep, case_dep]),
     protocol: 'tap', suite: 'sim', timeout: 600)
   test('cluster_fuzz', executable('test_cluster_fuzz', 'test_fuzz.c', dependencies: [cluster_fuzz_dep, case_dep]),

@@ -285,6 +285,7 @@ static void on_kafka_response(void *ctx,
         peer->error = (int16_t)(number != 0 ? number : peer->error);
         peer->refusal_count += number >= KAFKA_TOPIC_AUTHORIZATION_FAILED &&
                                number <= KAFKA_CLUSTER_AUTHORIZATION_FAILED;
+        peer->refusal_count += number == KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
         if (strcmp(name, "throttle_time_ms") == 0) {
             peer->throttle_ms = (int32_t)kafka_number_get(walk.field, walk.value);
         }
@@ -339,7 +340,9 @@ static bool is_one_of(const char *name, const char *names)
 /* Make a generated request name the test's topic and pass the checks before authorization. */
 static void adjust(void *ctx, const struct kafka_field *field, void *value)
 {
-    static const uint8_t batch[BATCH_HEADER_BYTES] = {[BATCH_MAGIC_POSITION] = BATCH_MAGIC};
+    static const uint8_t batch[BATCH_HEADER_BYTES] = {[BATCH_MAGIC_POSITION] = BATCH_MAGIC,
+                                                      [BATCH_ATTRIBUTES_POSITION + 1] =
+                                                          BATCH_ATTRIBUTE_TRANSACTIONAL};
     bool is_creation = *(int16_t *)ctx == KAFKA_API_CreateTopics;
     if (field->type <= KAFKA_TYPE_INT64) {
         bool is_unset = is_one_of(field->name,
@@ -355,7 +358,7 @@ static void adjust(void *ctx, const struct kafka_field *field, void *value)
         if (*(int16_t *)ctx == KAFKA_API_Fetch) {
             memcpy(value, world.topic.value, TOPIC_ID_BYTES);
         }
-    } else if (strcmp(field->name, "transactional_id") == 0) {
+    } else if (*(int16_t *)ctx == KAFKA_API_InitProducerId) {
         *(struct bytes *)value = (struct bytes){0};
     } else if (field->type <= KAFKA_TYPE_BYTES) {
         *(struct bytes *)value = strcmp(field->name, "records") == 0
@@ -391,6 +394,9 @@ static void call_generated(struct kafka_peer *peer, const struct kafka_api *api,
     do {
         kafka_generate(&generator, api->request, version, &request);
     } while (!has_no_null_array(api, version, &request));
+    if (key == KAFKA_API_Produce) {
+        request.produce.transactional_id = bytes_of_text(ASK_TOPIC);
+    }
     kafka_call(peer, key, version, &request);
 }
 
@@ -404,8 +410,9 @@ static void check_refused(struct kafka_peer *peer,
                           const struct kafka_api *api,
                           int16_t version)
 {
-    /* These are open to every user. ListGroups shows only what the user may see. */
-    static const char after_login[] = " DescribeCluster ListGroups ConsumerGroupHeartbeat ";
+    /* These are open to every user. The listings show only what the user may see. */
+    static const char after_login[] =
+        " DescribeCluster ListGroups ListTransactions ConsumerGroupHeartbeat ";
     kafka_connect_as(peer, 0, NULL);
     call_generated(peer, api, version);
     CHECK(peer->is_closed && !peer->has_response);
@@ -534,6 +541,39 @@ TEST(access, refuses_every_kafka_request)
     kafka_client_deinit(&ann.client);
 }
 
+/* Send a request of each API that writes in a transaction, and return how many are refused. */
+static int count_transaction_refusals(struct kafka_peer *peer)
+{
+    static const int16_t keys[] = {KAFKA_API_Produce, KAFKA_API_TxnOffsetCommit,
+                                   KAFKA_API_AddPartitionsToTxn, KAFKA_API_AddOffsetsToTxn};
+    int count = 0;
+    for (size_t index = 0; index < COUNT_OF(keys); index++) {
+        call_generated(peer, kafka_api_of(keys[index]), 3);
+        count += peer->refusal_count;
+    }
+    return count;
+}
+
+TEST(access, a_transaction_needs_its_id_and_what_it_writes_to)
+{
+    struct kafka_peer ann = {0};
+    struct wire_access id = allow(ACL_WRITE, ACL_TRANSACTIONAL_ID, ASK_TOPIC);
+    kafka_connect_as(&ann, open_for_reading(), "ann");
+    alter(id, 0);
+    kafka_call(&ann, KAFKA_API_FindCoordinator, 3,
+               &(union kafka_request){.find_coordinator = {.key = id.name, .key_type = 1}});
+    CHECK_INT(ann.error, KAFKA_NONE);
+    CHECK_INT(count_transaction_refusals(&ann), 4);
+    alter(allow(ACL_WRITE, ACL_TOPIC, ASK_TOPIC), 0);
+    alter(allow(ACL_READ, ACL_GROUP, ASK_TOPIC), 0);
+    CHECK_INT(count_transaction_refusals(&ann), 0);
+    id.is_deletion = true;
+    alter(id, 0);
+    CHECK_INT(count_transaction_refusals(&ann), 4);
+    cluster_sim_destroy(world.cluster);
+    kafka_client_deinit(&ann.client);
+}
+
 /* -- Every native request -- */
 
 /* Point each field of @message that addresses a log, a topic or a group at a real one. */
@@ -575,7 +615,8 @@ TEST(access, refuses_every_native_request)
         address_fields(&request);
         CHECK_INT(call(connect_as(0, NULL), request), PYR_ERR_UNAUTHENTICATED);
         bool is_listing = kind == WIRE_METADATA || kind == WIRE_NODE_STATUS ||
-                          kind == WIRE_GROUP_LIST || kind == WIRE_QUERY_LOG;
+                          kind == WIRE_GROUP_LIST || kind == WIRE_QUERY_LOG ||
+                          kind == WIRE_TXN_LIST;
         bool is_denied = call(connect_as(0, "ann"), request) == PYR_ERR_DENIED;
         CHECK_TEXT(is_denied == is_listing ? wire_kind_name(kind) : "", "");
     }

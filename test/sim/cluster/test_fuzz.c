@@ -52,6 +52,7 @@ TEST(fuzz, kafka_clients_produce_and_fetch)
         fuzz_options_draw(seed, &options);
         options.is_relaxed = false;
         options.kafka_writers = 2;
+        options.txn_producers = 0;
 
         fuzz_run(&options, &result);
 
@@ -93,6 +94,7 @@ TEST(fuzz, table_history_is_linearizable)
         options.kafka_writers = 0;
         options.has_group = false;
         options.is_long = false;
+        options.txn_producers = 0;
 
         print_message("seed %" PRIu64 "\n", seed);
 
@@ -116,6 +118,7 @@ TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
     struct fuzz_options options;
     fuzz_options_draw(UINT64_C(1798373515001850), &options);
     options.table_clients = 0;
+    options.txn_producers = 0;
     run_fuzz(&options);
 }
 
@@ -143,6 +146,7 @@ TEST(fuzz, passes_regression_seeds)
         options.has_quorum_loss = false;
         options.kafka_writers = 0;
         options.table_clients = 0;
+        options.txn_producers = 0;
         memset(&options.weights[FUZZ_FAULT_io_error], 0,
                (FUZZ_FAULT_END - FUZZ_FAULT_io_error) * sizeof *options.weights);
         print_message("%s\n", rows[row].reason);
@@ -163,6 +167,7 @@ TEST(fuzz, controller_uses_complete_metadata)
         options.kafka_writers = 0;
         options.has_group = false;
         options.table_clients = 0;
+        options.txn_producers = 0;
         options.metadata_segment_bytes = 0; /* An uncompacted log takes longer to replay. */
         options.think_ns = 20 * MS;
         options.grace_ns = 3600 * S;

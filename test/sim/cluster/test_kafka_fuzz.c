@@ -43,6 +43,8 @@ struct client {
     int32_t session_id;
     int32_t session_epoch;
     int32_t generation;
+    int64_t producer_id; /* For transactions, whose id is the name of the group. */
+    int16_t producer_epoch;
     int32_t coordinator; /* Its node id, or 0. */
     struct kafka_uuid topic_id;
     int16_t next_key; /* The API that a real client would use next, or -1. */
@@ -103,6 +105,10 @@ static struct bytes any_batch(struct client *client)
         identity.producer_epoch = (int16_t)below(fuzzer, 2);
         identity.base_sequence = below(fuzzer, 8) ? (int32_t)below(fuzzer, 4) : INT32_MAX;
     }
+    if (below(fuzzer, 4) == 0) {
+        identity = (struct batch_identity){client->producer_id, client->producer_epoch,
+                                           .is_transactional = true};
+    }
     struct bytes_mut batch = builder_seal(&builder, &identity);
     if (below(fuzzer, 8) == 0) {
         batch.data[below(fuzzer, batch.count)] ^= (uint8_t)(1 << below(fuzzer, 8));
@@ -132,7 +138,8 @@ static void adjust_text(struct client *client, const struct kafka_field *field, 
         *text = any_word(fuzzer, "range range range sticky");
     } else if (is_one_of(field->name, " name topic topic_names resource_name ")) {
         *text = any_word(fuzzer, topics);
-    } else if (is_one_of(field->name, " group_id groups groups_names key coordinator_keys ")) {
+    } else if (is_one_of(field->name, " group_id groups groups_names key coordinator_keys "
+                                      "transactional_id transactional_ids ")) {
         *text = bytes_of_text(client->group);
     } else if (is_one_of(field->name, " member_id ")) {
         *text = bytes_of_text(
@@ -143,7 +150,7 @@ static void adjust_text(struct client *client, const struct kafka_field *field, 
         *text = any_word(fuzzer, values);
     } else if (is_one_of(field->name, " records ")) {
         *text = any_batch(client);
-    } else if (is_one_of(field->name, " transactional_id group_instance_id ")) {
+    } else if (is_one_of(field->name, " group_instance_id ")) {
         *text = (struct bytes){0};
     }
 }
@@ -157,13 +164,13 @@ static int64_t adjust_number(struct client *client, const char *name, int64_t nu
     } ranges[] = {
         {" index partition partition_index partition_indexes fetch_offset key_type ", 0, 1},
         {" session_epoch ", -1, 0},
-        {" current_leader_epoch producer_id producer_epoch acks ", -1, -1},
+        {" current_leader_epoch acks ", -1, -1},
         {" num_partitions replication_factor broker_ids replicas ", 1, NODES},
         {" count ", 2, 5},
         {" timestamp offset ", -2, 2},
-        {" session_timeout_ms rebalance_timeout_ms ", 6000, WAIT_MS_MAX},
+        {" session_timeout_ms rebalance_timeout_ms transaction_timeout_ms ", 6000, WAIT_MS_MAX},
         {" timeout_ms max_wait_ms max_bytes partition_max_bytes min_bytes ", 0, 1000},
-        {" validate_only election_type ", 0, 0},
+        {" validate_only election_type transaction_result ", 0, 0},
         {" endpoint_type ", 1, 1},
         {" resource_type ", 2, 2},
         {" config_operation ", 0, 3},
@@ -173,6 +180,9 @@ static int64_t adjust_number(struct client *client, const char *name, int64_t nu
         if (is_one_of(name, ranges[index].names)) {
             return prng_between(&client->fuzzer->prng, ranges[index].first, ranges[index].last);
         }
+    }
+    if (is_one_of(name, " producer_id producer_epoch ")) {
+        return strcmp(name, "producer_id") == 0 ? client->producer_id : client->producer_epoch;
     }
     return is_one_of(name, " generation_id generation_id_or_member_epoch ") ? client->generation
                                                                             : number;
@@ -215,11 +225,28 @@ static void learn(struct client *client, int16_t key, const union kafka_response
             response->fetch.session_id == client->session_id ? client->session_epoch + 1 : 1;
         client->session_id = response->fetch.session_id;
     } else if (key == KAFKA_API_SyncGroup) {
-        client->next_key = KAFKA_API_OffsetCommit;
+        client->next_key = below(client->fuzzer, 2) ? KAFKA_API_OffsetCommit : KAFKA_API_Heartbeat;
     } else if (key == KAFKA_API_FindCoordinator && response->find_coordinator.node_id > 0) {
         client->coordinator = response->find_coordinator.node_id;
     } else if (key == KAFKA_API_Metadata && response->metadata.topics_count > 0) {
         client->topic_id = response->metadata.topics[0].topic_id;
+    }
+}
+
+static void learn_transaction(struct client *client,
+                              int16_t key,
+                              const union kafka_response *response)
+{
+    if (key == KAFKA_API_InitProducerId) {
+        client->producer_id = response->init_producer_id.producer_id;
+        client->producer_epoch = response->init_producer_id.producer_epoch;
+        client->next_key = client->producer_id >= 0 ? KAFKA_API_AddPartitionsToTxn : -1;
+    } else if (key == KAFKA_API_AddPartitionsToTxn) {
+        client->next_key = KAFKA_API_AddOffsetsToTxn;
+    } else if (key == KAFKA_API_AddOffsetsToTxn && response->add_offsets_to_txn.error_code == 0) {
+        client->next_key = KAFKA_API_TxnOffsetCommit;
+    } else if (key == KAFKA_API_TxnOffsetCommit) {
+        client->next_key = KAFKA_API_EndTxn;
     }
 }
 
@@ -246,6 +273,7 @@ static void on_response(void *ctx,
     }
     client->fuzzer->successes[header->key] += code_count > 0 && error_count == 0;
     learn(client, header->key, response);
+    learn_transaction(client, header->key, response);
 }
 
 static void on_close(void *ctx)
@@ -259,7 +287,7 @@ static void on_log(void *ctx, int32_t number, const char *event, const char *tex
     /* The reasons of docs/reference/kafka-apis.md that apply to well-formed requests. */
     bool is_expected = strstr(text, "acks=0") || strstr(text, "SASL") ||
                        strstr(text, "has not loaded the cluster metadata") ||
-                       strstr(text, "not formed yet") ||
+                       strstr(text, "not formed yet") || strstr(text, "newer connection") ||
                        strstr(text, "not in contact with the controller") ||
                        (fuzzer->has_faults && (strstr(text, "memory") || strstr(text, "stopping")));
     if (strcmp(event, "client_rejected") == 0 && !is_expected) {
@@ -297,7 +325,7 @@ static int16_t any_key(struct fuzzer *fuzzer, struct client *client)
 
 static void send_any(struct fuzzer *fuzzer, struct client *client)
 {
-    fuzzer->is_plausible = below(fuzzer, 2) == 0;
+    fuzzer->is_plausible = below(fuzzer, client->next_key >= 0 ? 6 : 2) > 0;
     const struct kafka_generator generator = {&fuzzer->prng, &client->kafka.region, adjust, client,
                                               fuzzer->is_plausible};
     const struct kafka_api *api = kafka_api_of(any_key(fuzzer, client));
@@ -307,6 +335,15 @@ static void send_any(struct fuzzer *fuzzer, struct client *client)
     if (api->key == KAFKA_API_Fetch && client->session_id != 0 && below(fuzzer, 4) > 0) {
         request.fetch.session_id = client->session_id;
         request.fetch.session_epoch = client->session_epoch;
+    }
+    if (api->key == KAFKA_API_TxnOffsetCommit && below(fuzzer, 4) > 0) {
+        request.txn_offset_commit.generation_id = -1;
+        request.txn_offset_commit.member_id.count = 0;
+        request.txn_offset_commit.group_instance_id.count = 0;
+    }
+    if (fuzzer->is_plausible && api->key == KAFKA_API_WriteTxnMarkers) {
+        request.write_txn_markers.markers->producer_id &= INT64_MAX;
+        request.write_txn_markers.markers->producer_epoch &= INT16_MAX;
     }
     if (fuzzer->is_plausible && api->key == KAFKA_API_CreateTopics) {
         request.create_topics.topics[0].assignments_count = 0;
@@ -448,14 +485,15 @@ TEST(kafka_fuzz, responds_to_every_request_in_order)
         run_seed(&fuzzer, seed);
     }
 
-    /* The requests must get past the handlers' validation. */
+    /* The requests must get past the handlers' validation. TxnOffsetCommit needs two coordinators,
+     * and succeeds only in some runs. */
     bool have_all_succeeded = true;
     for (int16_t key = 0; key < KAFKA_API_KEY_END && last - first + 1 >= SEEDS; key++) {
         const char *name = kafka_handler_of(key) ? kafka_api_of(key)->name : NULL;
         if (name &&
-            !is_one_of(name,
-                       " SaslHandshake SaslAuthenticate DescribeAcls CreateAcls DeleteAcls "
-                       "AlterUserScramCredentials AlterClientQuotas ConsumerGroupHeartbeat ")) {
+            !is_one_of(name, " SaslHandshake SaslAuthenticate DescribeAcls CreateAcls DeleteAcls "
+                             "AlterUserScramCredentials AlterClientQuotas ConsumerGroupHeartbeat "
+                             "TxnOffsetCommit ")) {
             print_message("# %s succeeded %llu times\n", name, (unsigned long long)successes[key]);
             have_all_succeeded = have_all_succeeded && successes[key] > 0;
         }

@@ -441,10 +441,10 @@ TEST(kafka_groups, are_listed_and_described)
     }
     CHECK_INT(ASK(member, OffsetDelete, offset_delete, 0, .group_id = names[1])->error_code,
               KAFKA_NON_EMPTY_GROUP);
-    CHECK_INT(ASK(member, FindCoordinator, find_coordinator, 4, .key_type = 1,
+    CHECK_INT(ASK(member, FindCoordinator, find_coordinator, 4, .key_type = 2,
                   .coordinator_keys = names, .coordinator_keys_count = 2)
                   ->coordinators[1]
                   .error_code,
-              KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+              KAFKA_INVALID_REQUEST);
     stop();
 }

@@ -214,7 +214,7 @@ static struct wire_find_offset_response find(struct fixture *fixture,
                                              int64_t timestamp_ms)
 {
     const struct wire_message request = {.kind = WIRE_FIND_OFFSET,
-                                         .as.find_offset = {fixture->log, at, timestamp_ms}};
+                                         .as.find_offset = {fixture->log, at, timestamp_ms, false}};
     return ask(fixture, number, request).as.find_offset_response;
 }
 

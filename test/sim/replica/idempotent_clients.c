@@ -233,6 +233,8 @@ static bool is_allowed(const struct world_proposal *proposal)
     case REPLICA_FENCED:
         return offer->is_late_duplicate;
     case REPLICA_FULL:
+    case REPLICA_UNVERIFIED:
+    case REPLICA_WRONG_TXN:
         break;
     }
     return false;

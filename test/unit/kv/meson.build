@@ -4,6 +4,7 @@ test('kv', executable('test_kv', files(
   'test_field.c',
   'test_skiplist.c',
   'test_ordered_index.c',
+  'test_pending.c',
   'test_replay.c',
   'test_local_table.c',
   'test_table.c'),

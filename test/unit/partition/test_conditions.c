@@ -49,7 +49,7 @@ static void check_equal(const struct fixture *fixture)
     for (int index = 0; index < fixture->count; index++) {
         const struct condition_batch *batch = &fixture->batches[index];
         end = batch->offset_end;
-        users_end = batch->is_control ? users_end : end;
+        users_end = batch->is_internal ? users_end : end;
         token = batch->token > token ? batch->token : token;
         bool is_committed = end <= fixture->conditions.committed;
         start = is_committed && batch->start > start ? batch->start : start;
@@ -113,9 +113,9 @@ static void random_step(struct prng *prng, struct fixture *fixture)
         return;
     }
     struct condition_batch *batch = &fixture->batches[fixture->count++];
-    batch->is_control = prng_chance(prng, 1, 2);
-    batch->token = batch->is_control ? prng_between(prng, -1, 9) : CONDITION_NONE;
-    batch->start = batch->is_control ? prng_between(prng, -1, 99) : CONDITION_NONE;
+    batch->is_internal = prng_chance(prng, 1, 2);
+    batch->token = batch->is_internal ? prng_between(prng, -1, 9) : CONDITION_NONE;
+    batch->start = batch->is_internal ? prng_between(prng, -1, 99) : CONDITION_NONE;
     batch->offset_end = fixture->conditions.offset_end + prng_between(prng, 1, 3);
     conditions_append(&fixture->conditions, batch);
 }

@@ -699,7 +699,7 @@ TEST(producers, reject_damaged_encodings)
         }
         data[bit / 8] ^= (uint8_t)(1U << (bit % 8));
     }
-    data[0] = 2;
+    data[0] = 3;
     CHECK_INT(producers_decode(&other->producers, (struct bytes){data, count}), PYR_ERR_VERSION);
     data[0] = 1;
     data[4] = ROWS + 1;

@@ -25,6 +25,7 @@ struct model {
     int64_t committed;
     int32_t sequences[PRODUCERS];
     int64_t stamp_ms;
+    int64_t transactional_count; /* The producers with lower ids use transactions. */
     struct epoch_row rows[EPOCHS_MAX];
     struct epoch_table epochs;
 };
@@ -94,6 +95,7 @@ static void put_records(struct partition_state *state, int64_t id, int32_t count
     if (id != PRODUCER_NO_ID) {
         stamp.producer_id = id;
         stamp.producer_epoch = 1;
+        stamp.is_transactional = id < model.transactional_count;
         stamp.base_sequence = model.sequences[id];
         model.sequences[id] += count;
     }
@@ -110,7 +112,13 @@ static void put_random(struct partition_state *state, struct prng *prng, int32_t
     int64_t id = (int64_t)prng_below(prng, PRODUCERS);
     uint64_t draw = prng_below(prng, 10);
     struct control control = {.type = CONTROL_CLOCK};
-    if (draw < 4) {
+    if (id < model.transactional_count && draw >= 4) {
+        const struct marker marker = {.producer_id = id,
+                                      .producer_epoch = draw == 4 ? 2 : 1,
+                                      .coordinator_epoch = epoch,
+                                      .number = model.count};
+        model_put(state, marker_build(next_space(), &marker, 5), epoch);
+    } else if (draw < 4) {
         put_records(state, id, 1 + (int32_t)prng_below(prng, 3), epoch);
     } else if (draw < 6) {
         put_records(state, PRODUCER_NO_ID, 2, epoch);
@@ -203,6 +211,25 @@ static void check_snapshot(const struct partition_state *state)
     partition_state_clear(&other);
 }
 
+/* Check the oldest transaction without a committed marker, and the count of internal entries. */
+static void check_stable(const struct partition_state *state)
+{
+    bool has_marker[PRODUCERS] = {false};
+    int64_t oldest = -1;
+    int64_t internal_count = 0;
+    for (int index = model.count - 1; index >= 0; index--) {
+        const struct batch_header header = header_at(index);
+        internal_count += batch_internal_count(model.batches[index]);
+        if (batch_is_transactional(&header) && header.base_offset < model.committed) {
+            has_marker[header.producer_id] |= batch_is_control(&header);
+            oldest = has_marker[header.producer_id] ? oldest : header.base_offset;
+        }
+    }
+    const struct producer_txns *txns = producers_committed_txns(&state->producers);
+    CHECK_INT(txns->open_count > 0 ? txns->oldest.raw : -1, oldest);
+    CHECK_INT(state->conditions.internal_count, internal_count);
+}
+
 static void random_step(struct partition_state *state, struct prng *prng, int32_t epoch)
 {
     uint64_t draw = prng_below(prng, 40);
@@ -223,11 +250,13 @@ static void walk(uint64_t seed)
     model_begin();
     partition_state_init(&state, io);
     partition_state_start(&state, 0, 0);
+    model.transactional_count = (int64_t)(seed % 4) * 8;
     for (int step = 0; model.count < BATCHES_MAX - 1; step++) {
         random_step(&state, &prng, 1025 * (1 + step / 20));
         if (step % 7 == 0) {
             check_plain(&state, model.count);
             check_snapshot(&state);
+            check_stable(&state);
         }
     }
     check_plain(&state, model.count);

@@ -83,6 +83,19 @@ static void fill_array(const struct kafka_generator *generator,
     }
 }
 
+static void fill_tagged(const struct kafka_generator *generator,
+                        const struct kafka_field *field,
+                        uint8_t *row)
+{
+    if (prng_chance(generator->prng, 1, 2)) {
+        uint32_t count = field->is_single ? 1 : (uint32_t)prng_below(generator->prng, 20);
+        void *elements = field->type == KAFKA_TYPE_ROW
+                             ? kafka_rows_create(generator->region, field->row, count)
+                             : region_alloc(generator->region, count, field->bytes);
+        kafka_array_set(row + field->at, (struct kafka_array){elements, count});
+    }
+}
+
 void kafka_generate(const struct kafka_generator *generator,
                     enum kafka_struct type,
                     int16_t version,
@@ -94,12 +107,8 @@ void kafka_generate(const struct kafka_generator *generator,
     kafka_walk_start(&walk, type, version, message);
     while (kafka_walk_next(&walk)) {
         const struct kafka_field *field = walk.field;
-        if (walk.tagged && prng_chance(generator->prng, 1, 2)) {
-            uint32_t count = walk.tagged->is_single ? 1 : (uint32_t)prng_below(generator->prng, 20);
-            kafka_array_set(
-                walk.value,
-                (struct kafka_array){kafka_rows_create(generator->region, walk.tagged->row, count),
-                                     count});
+        for (uint32_t index = 0; index < walk.tagged_count; index++) {
+            fill_tagged(generator, &walk.tagged[index], walk.value);
         }
         if (!field || (kafka_is_nullable(field, version) && prng_chance(generator->prng, 1, 5))) {
             continue;

@@ -11,6 +11,7 @@
 #include "generate.h"
 #include "io/testing.h"
 #include "lib/case.h"
+#include "node/feature_level.h"
 #include "node/service/admin_ops.h"
 #include "node/service/metadata_view.h"
 #include "protocol/kafka/fetch_session.h"
@@ -57,6 +58,12 @@ uint32_t broker_index(const struct broker_shard *broker)
 {
     (void)broker;
     return 0;
+}
+
+bool service_has_feature(const struct broker_shard *broker, enum feature_level level)
+{
+    (void)broker;
+    return level <= FEATURE_LEVEL_TRANSACTIONS;
 }
 
 /* The handlers of this test do not use the metadata. */
@@ -674,7 +681,7 @@ TEST(kafka_api_versions, lists_the_apis_or_tells_the_client_which_version_to_use
 
     CHECK_INT(all.error_code, KAFKA_NONE);
     CHECK(all.api_keys_count > 20);
-    CHECK_BYTES(all.api_keys, (&(struct kafka_api_version){0, 0, 11}), sizeof *all.api_keys);
+    CHECK_BYTES(all.api_keys, (&(struct kafka_api_version){0, 0, 12}), sizeof *all.api_keys);
     CHECK_INT(take_response(1, 1).api_versions.error_code, KAFKA_INVALID_REQUEST);
     CHECK_INT(one.error_code, KAFKA_UNSUPPORTED_VERSION);
     CHECK_INT(one.api_keys_count, 1);

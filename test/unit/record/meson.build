@@ -9,7 +9,7 @@ record_test_sources = files(
 
 # The codec tests compare every codec with its reference library.
 if has_zstd and dep_snappy.found()
-  record_test_sources += files('pack.c', 'test_compress.c', 'test_validate.c')
+  record_test_sources += files('pack.c', 'test_compress.c', 'test_marker.c', 'test_validate.c')
 endif
 test('record', executable('test_record', record_test_sources,
   include_directories: include_directories('..'), implicit_include_directories: false,

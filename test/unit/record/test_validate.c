@@ -140,10 +140,10 @@ TEST(batch_validate, limits_the_decompressed_size_on_a_compacted_topic)
     }
 }
 
-TEST(batch_validate, rejects_transactions_and_unknown_codecs)
+TEST(batch_validate, rejects_transactions_without_a_producer_and_unknown_codecs)
 {
     struct sample sample = {RECORDS(FIRST), 1, 100, .attributes = BATCH_ATTRIBUTE_TRANSACTIONAL};
-    CHECK_INT(validate(&sample, UNCOMPRESSED, NULL), PYR_ERR_UNSUPPORTED);
+    CHECK_INT(validate(&sample, UNCOMPRESSED, NULL), PYR_ERR_INVALID);
     sample.attributes = BATCH_CODEC_ZSTD + 1;
     CHECK_INT(validate(&sample, UNCOMPRESSED, NULL), PYR_ERR_UNSUPPORTED);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Tests compaction against a model of the latest value per key, and with concurrent readers. Covers
- * segment/compact.c, segment/offset_map.c and segment/compact_filter.c.
+ * segment/compact.c, segment/aborted.c, segment/offset_map.c and segment/compact_filter.c.
  */
 #include <lz4frame.h>
 #include <stdio.h>
@@ -11,6 +11,8 @@
 #include "log_case.h"
 #include "record/compress.h"
 #include "record/iterator.h"
+#include "record/marker.h"
+#include "segment/aborted.h"
 #include "segment/compact.h"
 #include "segment/offset_map.h"
 #include "unit/io/backend.h"
@@ -443,7 +445,21 @@ static struct bytes one_record(struct builder *builder,
     return (struct bytes){batch.data, batch.count};
 }
 
-/* Undecodable batches are kept and counted, transactional records supersede nothing, and a
+static void append_abort(struct fixture *fixture,
+                         int64_t producer_id,
+                         int64_t first,
+                         int64_t stable)
+{
+    uint8_t memory[MARKER_BYTES_MAX];
+    const struct marker marker = {.producer_id = producer_id,
+                                  .first = {first, {first}},
+                                  .stable = {stable, {stable}}};
+    struct bytes_mut batch = marker_build((struct bytes_mut){memory, sizeof memory}, &marker, 5);
+    batch_set_offset_and_epoch(batch, log_case_end(&fixture->log), fixture->log.epoch);
+    append_bytes(fixture, (struct bytes){batch.data, batch.count});
+}
+
+/* Undecodable batches are kept and counted, aborted records supersede nothing, and a
  * producer's last batch keeps its header. */
 TEST(segment_compact, keeps_special_batches)
 {
@@ -481,6 +497,7 @@ TEST(segment_compact, keeps_special_batches)
     stamp.base_offset = 5;
     append_bytes(&fixture, one_record(&builder, space, &stamp, "b", "newest"));
     fixture.log.epoch = 1;
+    append_abort(&fixture, 77, 3, 7);
     fixture.log.options.segment_age_max_ms = 10;
     fixture.log.value_bytes = 3000;
     CHECK_INT(log_case_append(&fixture.log, 10), PYR_OK);
@@ -491,10 +508,10 @@ TEST(segment_compact, keeps_special_batches)
     struct segment_compact_report report = compact(&fixture, &options);
 
     CHECK_INT(report.batches_undecodable, 1);
-    CHECK_INT(report.records_dropped, 2);
+    CHECK_INT(report.records_dropped, 3);
     CHECK_INT(count_text(&fixture, "superseded"), 0);
     CHECK_INT(count_text(&fixture, "undecodable"), 1);
-    CHECK_INT(count_text(&fixture, "aborted"), 1);
+    CHECK_INT(count_text(&fixture, "aborted"), 0);
     CHECK_INT(count_text(&fixture, "newest"), 2);
     CHECK_INT(count_text(&fixture, "lastofproducer"), 0);
     size_t bytes = 0;
@@ -706,6 +723,57 @@ TEST(segment_compact, cleans_past_a_transactional_batch)
     CHECK_INT(report.records_dropped, 1);
     CHECK_INT(report.tombstones_dropped, 1);
     CHECK_INT(report.bytes_after, 0);
+    teardown(&fixture);
+}
+
+/* Append a transactional record whose key is "a", and return its offset. */
+static int64_t append_doomed(struct fixture *fixture, int64_t producer_id)
+{
+    uint8_t memory[256];
+    struct builder builder;
+    struct batch_identity stamp = {.producer_id = producer_id,
+                                   .base_offset = log_case_end(&fixture->log),
+                                   .epoch = fixture->log.epoch,
+                                   .is_transactional = true};
+    append_bytes(fixture, one_record(&builder, (struct bytes_mut){memory, sizeof memory}, &stamp,
+                                     "a", "doomed"));
+    return stamp.base_offset;
+}
+
+/* One long transaction spans many short ones, in segments whose first index had to be rebuilt. */
+TEST(segment_compact, drops_more_aborts_than_one_pass_can_list)
+{
+    static struct fixture fixture;
+    setup(&fixture, 1 << 16);
+    fixture.log.value_bytes = 1000;
+    (void)append_doomed(&fixture, 1);
+    for (uint32_t index = 0; index < 20; index++) {
+        int64_t first = append_doomed(&fixture, 2);
+        CHECK_INT(log_case_append(&fixture.log, index % 7), PYR_OK);
+        append_abort(&fixture, 2, first, 0);
+    }
+    append_abort(&fixture, 1, 0, log_case_end(&fixture.log) + 1);
+    CHECK_INT(log_case_append(&fixture.log, 25), PYR_OK);
+    CHECK_INT(log_case_sync(&fixture.log), PYR_OK);
+    log_case_close(&fixture.log);
+    log_case_poke(fixture.io, log_case_path(&fixture.log, 0, SEGMENT_KIND_DIGEST), 0,
+                  (struct bytes){0});
+    CHECK_INT(log_case_open(&fixture.log), PYR_OK);
+
+    struct segment_compact_report report = {0};
+    for (int pass = 0; pass < 4; pass++) {
+        struct segment_compact_options options = options_up_to(&fixture, report.offset_end);
+        struct segment_compact *job = NULL;
+        CHECK_INT(segment_compact_create(fixture.log.log, &options, &job, NULL), PYR_OK);
+        segment_compact_aborts(job)->count_max = 6;
+        while (segment_compact_next(job) == SEGMENT_COMPACT_RUN) {
+            segment_compact_run(job, 1 << 20);
+        }
+        report = segment_compact_report(job);
+        segment_compact_destroy(job);
+        CHECK_INT(report.records_dropped, pass == 0 ? 7 : pass < 3 ? 6 : 2);
+    }
+    CHECK_INT(count_text(&fixture, "doomed"), 0);
     teardown(&fixture);
 }
 

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Lists, describes and aborts Kafka transactions, for `pyralog txn`, `pyralog why` and the HTTP
+ * API. A listing queries every transaction coordinator, and omits the transactional ids that the
+ * user may not describe.
+ *
+ * Threads: blocks the calling thread. Memory: heap.
+ */
+#pragma once
+
+#include "base/json.h"
+#include "client/client.h"
+
+struct transaction_query {
+    struct wire_txn_list filter;
+    size_t count_max;
+    uint32_t timeout_ms; /* For each request; 0 for the client's timeout. */
+};
+
+struct transaction_list {
+    struct wire_txn_row **rows; /* Oldest first, and then by id. They list no partitions. */
+    size_t count;
+    size_t capacity;
+    bool is_truncated; /* More ids match than the query's count_max. */
+};
+
+/** Fill the zeroed @list with the ids that match @query. Fails if a coordinator does not respond.
+ * The caller must call transactions_release, even on failure. */
+MUST_CHECK enum pyr_err transactions_read(struct client *client,
+                                          const struct transaction_query *query,
+                                          struct transaction_list *list,
+                                          struct pyr_error *reterr);
+
+/** Free the rows of @list. */
+void transactions_release(struct transaction_list *list);
+
+/** Write @list to @out, as a text table or a JSON object. */
+void transactions_print(FILE *out, bool is_json, const struct transaction_list *list);
+
+/** Write the latest transaction of @id to @out. PYR_ERR_NOT_FOUND: there is no such id. */
+MUST_CHECK enum pyr_err transaction_describe(struct client *client,
+                                             const char *id,
+                                             FILE *out,
+                                             bool is_json,
+                                             struct pyr_error *reterr);
+
+/** Return the first offset of the oldest open transaction in @partition, or -1 if there is none.
+ * This is meant for warnings, so it also returns -1 if the cluster does not respond quickly. */
+int64_t transactions_first_open(struct client *client, struct client_partition *partition);
+
+/** Like transactions_first_open(), but return whether any partition of topic @name has one. */
+bool transactions_are_open(struct client *client, const char *name);
+
+/** If topic @name has an open transaction, print a note about its @effect to standard error. This
+ * takes extra requests, so it does nothing unless standard error is a terminal. */
+void transactions_note(struct client *client, const char *name, const char *effect);
+
+/** Abort the ongoing transaction of @id, and fence its producer. PYR_ERR_NOT_FOUND: there is no
+ * such id. PYR_ERR_CONDITION: it has no transaction, or its latest one has committed. */
+MUST_CHECK enum pyr_err transaction_abort(struct client *client,
+                                          const char *id,
+                                          struct pyr_error *reterr);

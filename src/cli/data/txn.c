@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `pyralog txn list`, `describe` and `abort`, built on admin/transactions.h.
+ */
+#include "admin/transactions.h"
+#include "cli/commands.h"
+
+struct txn_options {
+    bool lists_all;
+};
+
+static enum pyr_err list_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const struct txn_options *options = session->options;
+    const struct transaction_query query = {.filter.only_open = !options->lists_all,
+                                            .count_max = SIZE_MAX};
+    struct transaction_list list = {0};
+
+    TRY(cli_connect(session, reterr));
+    enum pyr_err err = transactions_read(session->client, &query, &list, reterr);
+    if (err == PYR_OK && list.count == 0 && !session->is_json) {
+        (void)puts(options->lists_all ? "no transactional ids" : "no open transactions");
+    } else if (err == PYR_OK) {
+        transactions_print(stdout, session->is_json, &list);
+    }
+    transactions_release(&list);
+    return err;
+}
+
+static enum pyr_err describe_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    TRY(cli_connect(session, reterr));
+    return transaction_describe(session->client, session->args.operands[0], stdout,
+                                session->is_json, reterr);
+}
+
+static enum pyr_err abort_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    const char *id = session->args.operands[0];
+
+    TRY(cli_connect(session, reterr));
+    TRY(transaction_abort(session->client, id, reterr));
+    if (session->is_json) {
+        json_print_one(stdout, "aborted", id);
+    } else {
+        (void)printf("aborted the transaction of '%s'\n", id);
+    }
+    return PYR_OK;
+}
+
+static const struct args_option list_table[] = {
+    {"all", NULL, NULL, "also list the transactional ids that have no open transaction", ARGS_FLAG,
+     .field = offsetof(struct txn_options, lists_all)},
+    CONNECT_ROWS("print JSON"),
+};
+
+const struct args_command txn_list_command = {
+    .words = "pyralog txn list",
+    .summary = "list open Kafka transactions",
+    .usage = LINES("pyralog txn list [--all]"),
+    .about = LINES("Lists the open Kafka transactions with their clients, oldest first."),
+    OPTIONS(list_table, struct txn_options),
+    .examples = LINES("pyralog txn list", "pyralog txn list --all --json"),
+    .run = list_run,
+};
+
+static const struct args_option txn_table[] = {CONNECT_ROWS("print JSON")};
+
+const struct args_command txn_describe_command = {
+    .words = "pyralog txn describe",
+    .summary = "show a transaction's state, client and partitions",
+    .usage = LINES("pyralog txn describe ID"),
+    .about = LINES("Shows the latest transaction of the producer whose transactional.id is ID, and",
+                   "the partitions in which that transaction is still open."),
+    COMMON_OPTIONS(txn_table),
+    .operand = "ID",
+    .examples = LINES("pyralog txn describe billing-1"),
+    .run = describe_run,
+};
+
+const struct args_command txn_abort_command = {
+    .words = "pyralog txn abort",
+    .summary = "abort an open transaction",
+    .usage = LINES("pyralog txn abort ID"),
+    .about =
+        LINES("Aborts the ongoing transaction of the producer whose transactional.id is ID.",
+              "Its records and offsets are discarded, and the producer is fenced. A job that",
+              "would commit the transaction after a restore, as in Flink, loses those records."),
+    COMMON_OPTIONS(txn_table),
+    .operand = "ID",
+    .examples = LINES("pyralog txn abort billing-1"),
+    .run = abort_run,
+};

@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Completes prepared transactions: sends a marker to each of their partitions until it is
+ * committed, and then appends the record that lets the next transaction begin.
+ *
+ * A transaction sends its missing markers in rounds, and waits for TXN_RETRY_NS between rounds.
+ * Transactions take turns, so an offline partition does not delay those that do not include it.
+ */
+#include "base/mutant.h"
+#include "node/peer/leader_call.h"
+#include "node/service/txn_host.h"
+
+struct completion;
+
+struct marker_target {
+    struct completion *completion;
+    struct log_id log;
+    struct message_op *call; /* The marker in flight, or NULL. */
+    bool is_done;
+};
+
+struct completion {
+    struct txn_host *txns;
+    struct list_node all_link;
+    struct list_node queue_link; /* In `ready` or `delayed`, unless it only waits for responses. */
+    struct bytes id;             /* Stored after `targets`. */
+    struct wire_txn_marker marker;
+    uint64_t decided_ns;  /* When the prepared record was appended, to the millisecond. */
+    uint64_t prepared_ns; /* When that record was applied. */
+    uint64_t retry_ns;
+    struct log_id last_log; /* The partition whose marker was committed last. */
+    bool has_dropped;       /* A marker was given up, because its topic is deleted. */
+    uint32_t call_count;
+    uint32_t done_count;
+    uint32_t next_target; /* The progress of the current round. */
+    uint32_t target_count;
+    struct marker_target targets[];
+};
+
+/* Begin to complete @txn, whose prepared record is committed (TXC-3). */
+static bool completion_start(struct txn_host *txns, const struct txn *txn)
+{
+    struct broker_shard *broker = txns->host.hosted->broker;
+    size_t bytes =
+        sizeof(struct completion) + (txn->partition_count * sizeof(struct marker_target));
+    struct completion *completion =
+        io_alloc(broker->io, bytes + txn->id.count, _Alignof(struct completion));
+    if (!completion) {
+        return false;
+    }
+    int64_t age_ms = MAX(txn_table_now_ms(&txns->table, broker->now_ns) - txn->updated_ms, 0);
+    completion->txns = txns;
+    completion->id.data = memcpy((uint8_t *)completion + bytes, txn->id.data, txn->id.count);
+    completion->id.count = txn->id.count;
+    completion->marker = (struct wire_txn_marker){.timeout_ms = TXN_MARKER_TIMEOUT_MS,
+                                                  .producer = txn->producer,
+                                                  .epoch = txn->epoch,
+                                                  .coordinator_epoch = txns->host.epoch,
+                                                  .number = txn->number,
+                                                  .dropped_number = txn->dropped_number,
+                                                  .is_commit = txn->state == TXN_PREPARE_COMMIT};
+    completion->prepared_ns = broker->now_ns;
+    completion->decided_ns = broker->now_ns - MIN((uint64_t)age_ms * NS_PER_MS, broker->now_ns);
+    completion->target_count = txn->partition_count;
+    for (uint32_t index = 0; index < txn->partition_count; index++) {
+        completion->targets[index].completion = completion;
+        completion->targets[index].log = txn->partitions[index].log;
+    }
+    list_push_back(&txns->completions.all, &completion->all_link);
+    list_push_back(&txns->completions.ready, &completion->queue_link);
+    return true;
+}
+
+static void completion_free(struct completion *completion)
+{
+    for (uint32_t index = 0; index < completion->target_count; index++) {
+        leader_call_cancel(completion->targets[index].call);
+    }
+    completion->txns->completions.call_count -= completion->call_count;
+    if (list_is_linked(&completion->queue_link)) {
+        list_remove(&completion->queue_link);
+    }
+    list_remove(&completion->all_link);
+    io_free(completion->txns->host.hosted->broker->io, completion);
+}
+
+/* Count the finished @completion, and pass it to the slow log. */
+static void completion_report(const struct completion *completion)
+{
+    const struct hosted_partition *hosted = completion->txns->host.hosted;
+    struct broker_shard *broker = hosted->broker;
+    const struct broker_tracing *options = &broker->tracing.options;
+    bool is_commit = completion->marker.is_commit;
+
+    if (broker->counters) {
+        broker->counters->txn_commits += is_commit;
+        broker->counters->txn_aborts += !is_commit;
+    }
+    if (options->slow_ns == 0 || broker->now_ns - completion->decided_ns < options->slow_ns) {
+        return;
+    }
+    const struct txn txn = txn_table_committed(&completion->txns->table, completion->id);
+    struct trace trace = {.operation = is_commit ? "txn_commit" : "txn_abort",
+                          .timer = {.start_ns = completion->decided_ns, .stage = TRACE_PREPARE}};
+    trace_enter(&trace.timer, TRACE_MARKERS, completion->prepared_ns);
+    trace_enter(&trace.timer, TRACE_WAIT, broker->now_ns);
+    bool is_marker_slow = trace.timer.stage_ns[TRACE_MARKERS] > trace.timer.stage_ns[TRACE_PREPARE];
+    tracing_set_partition(broker, is_marker_slow ? &completion->last_log : &hosted->id, &trace);
+    string_copy(completion->id, trace.label, sizeof trace.label);
+    string_copy(txn.client, trace.client, sizeof trace.client);
+    options->record(options->ctx, &trace);
+}
+
+static void on_marker_done(struct op *op)
+{
+    struct marker_target *target = op->ctx;
+    struct completion *completion = target->completion;
+    struct txn_completions *completions = &completion->txns->completions;
+
+    target->call = NULL;
+    completion->call_count--;
+    completions->call_count--;
+    bool is_deleted = op->status == STATUS_NOT_FOUND;
+    if (op->status == STATUS_OK || is_deleted || MUTANT(txn_marker_given_up)) {
+        target->is_done = true;
+        completion->done_count++;
+        completion->has_dropped |= is_deleted;
+        completion->last_log = target->log;
+    }
+    if (completion->call_count == 0 && !list_is_linked(&completion->queue_link)) {
+        list_push_front(&completions->ready, &completion->queue_link);
+    }
+    hosted_wake(completion->txns->host.hosted);
+}
+
+/* Send the marker of @target, or leave it for the next round. */
+static void send_marker(struct marker_target *target)
+{
+    struct completion *completion = target->completion;
+    struct txn_completions *completions = &completion->txns->completions;
+    struct broker_shard *broker = completion->txns->host.hosted->broker;
+
+    if (completions->call_count >= TXN_MARKERS_MAX / 2) { /* Keep half for online partitions. */
+        const struct view_partition *partition =
+            view_partition_by_log(service_metadata(broker), &target->log);
+        if (partition && view_leader(partition).node.value == 0) {
+            return;
+        }
+    }
+    struct message_op *call = leader_call_create(broker, OP_TXN_MARKER, &target->log);
+    if (call) {
+        call->args.txn_marker = completion->marker;
+        call->args.txn_marker.log = target->log;
+        call->op.timeout_ms = TXN_MARKER_TIMEOUT_MS;
+        call->op.done = on_marker_done;
+        call->op.ctx = target;
+        target->call = call;
+        completion->call_count++;
+        completions->call_count++;
+        leader_call_start(call);
+    }
+}
+
+/* Continue the round of @completion, which is in no queue. This may free it. */
+static void completion_step(struct completion *completion)
+{
+    struct txn_host *txns = completion->txns;
+    struct txn_completions *completions = &txns->completions;
+
+    for (; completion->next_target < completion->target_count; completion->next_target++) {
+        if (completions->call_count >= TXN_MARKERS_MAX) {
+            list_push_back(&completions->ready, &completion->queue_link);
+            return;
+        }
+        if (!completion->targets[completion->next_target].is_done) {
+            send_marker(&completion->targets[completion->next_target]);
+        }
+    }
+    if (completion->call_count > 0) {
+        return;
+    }
+    enum txn_action action =
+        completion->has_dropped ? TXN_ACTION_COMPLETE_DROPPED : TXN_ACTION_COMPLETE;
+    if (completion->done_count == completion->target_count && /* TXC-1 */
+        txn_host_run(txns, action, completion->id)) {
+        completion_report(completion);
+        completion_free(completion);
+        return;
+    }
+    completion->next_target = 0;
+    completion->retry_ns = txns->host.hosted->broker->now_ns + TXN_RETRY_NS;
+    list_push_back(&completions->delayed, &completion->queue_link);
+}
+
+/* Start completing the transactions that were prepared since the last call. */
+static void start_prepared(struct txn_host *txns)
+{
+    struct txn_cursor cursor = {.order = TXN_ORDER_PREPARED,
+                                .position = txns->completions.next_offset};
+
+    for (int count = 0; txn_table_next(&txns->table, &cursor); count++) {
+        if (count == TXN_MARKERS_MAX || !completion_start(txns, &cursor.txn)) {
+            coordinator_host_wake_at(&txns->host, txns->host.hosted->broker->now_ns + TXN_RETRY_NS);
+            return;
+        }
+        txns->completions.next_offset = cursor.position + 1;
+    }
+}
+
+void txn_completions_step(struct txn_host *txns)
+{
+    struct txn_completions *completions = &txns->completions;
+    struct broker_shard *broker = txns->host.hosted->broker;
+    struct completion *first;
+
+    start_prepared(txns);
+    while ((first = LIST_FRONT(&completions->delayed, struct completion, queue_link)) &&
+           first->retry_ns <= broker->now_ns) {
+        list_remove(&first->queue_link);
+        list_push_back(&completions->ready, &first->queue_link);
+    }
+    while (completions->call_count < TXN_MARKERS_MAX &&
+           (first = LIST_FRONT(&completions->ready, struct completion, queue_link))) {
+        list_remove(&first->queue_link);
+        completion_step(first);
+        if (backlog_slice_is_over(broker)) {
+            hosted_wake(txns->host.hosted);
+            break;
+        }
+    }
+    first = LIST_FRONT(&completions->delayed, struct completion, queue_link);
+    if (first) {
+        coordinator_host_wake_at(&txns->host, first->retry_ns);
+    }
+}
+
+void txn_completions_clear(struct txn_host *txns)
+{
+    LIST_FOREACH (link, &txns->completions.all) {
+        completion_free(container_of(link, struct completion, all_link));
+    }
+    txns->completions.next_offset = 0;
+}
+
+static const struct completion *find_completion(const struct txn_host *txns, const struct txn *txn)
+{
+    LIST_FOREACH (link, &txns->completions.all) {
+        const struct completion *completion = container_of(link, struct completion, all_link);
+        if (bytes_equal(completion->id, txn->id)) {
+            return completion;
+        }
+    }
+    return NULL;
+}
+
+uint32_t txn_unmarked_partitions(const struct txn_host *txns,
+                                 const struct txn *txn,
+                                 struct wire_txn_partition *ret_partitions)
+{
+    const struct completion *completion =
+        txn_state_is_prepared(txn->state) ? find_completion(txns, txn) : NULL;
+    uint32_t count = 0;
+    ASSERT(!completion || completion->target_count == txn->partition_count);
+
+    for (uint32_t index = 0; index < txn->partition_count; index++) {
+        if (!completion || !completion->targets[index].is_done) {
+            ret_partitions[count++] = txn->partitions[index];
+        }
+    }
+    return count;
+}

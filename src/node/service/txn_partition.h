@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the leader of a partition does for transactions.
+ *
+ * A write may open a transaction in a log only if the coordinator will later send a marker there.
+ * So the leader first asks the coordinator, which responds with the transaction's number. Later
+ * writes of the same producer wait behind that write, and other producers are not delayed.
+ *
+ * Markers have their own queue, because the writes in the produce queue may be waiting for them.
+ *
+ * After a loss of data, such as a forced reconfiguration, a log can have an open transaction that
+ * no coordinator knows. The leader asks about transactions that stay open, and aborts such a one.
+ */
+#pragma once
+
+#include "node/hosted_partition.h"
+#include "node/service/partition_ops.h"
+
+typedef void txn_resume_fn(struct hosted_partition *hosted, struct op *op);
+
+/** Verify @write, a part of @op, with its coordinator if necessary. Then either fail @op or call
+ * @resume, possibly before returning. The operations of one producer keep their order. */
+void txn_verify(struct hosted_partition *hosted,
+                struct op *op,
+                struct txn_write *write,
+                txn_resume_fn *resume);
+
+/** Like hosted_append(), but first make the plain @batch a part of the verified transaction of
+ * @write, in place. On STATUS_BUSY, retry later. */
+MUST_CHECK enum status txn_append(struct hosted_partition *hosted,
+                                  const struct txn_write *write,
+                                  struct bytes_mut batch,
+                                  int64_t expected_end,
+                                  struct replica_response *ret_response,
+                                  struct pyr_error *reterr);
+
+/** Start OP_TXN_MARKER, which succeeds once the marker is committed. */
+void txn_marker_start(struct hosted_partition *hosted, struct op *op);
+
+/** Run OP_PRODUCER_LIST. */
+void producer_list_start(struct hosted_partition *hosted, struct op *op);
+
+/** Append the markers that are waiting, if the log takes them now. */
+void txn_append_markers(struct hosted_partition *hosted);
+
+/** Respond to committed markers, and look for hanging transactions. Return whether @hosted must be
+ * polled again. */
+bool txn_partition_poll(struct hosted_partition *hosted);
+
+/** Fail the operations that wait here, because @hosted is closing. May be called repeatedly. */
+void txn_partition_close(struct hosted_partition *hosted);

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The transactions of one replicated log. partition/state/producers.h has the rules, and
+ * docs/internals/transactions.md the design.
+ */
+#pragma once
+
+#include "partition/replica/replica.h"
+#include "record/marker.h"
+
+/**
+ * Store the last stable offset of @replica, which may be a follower, in *@ret_stable. Every
+ * transaction with a batch below that offset has a committed marker. The offset lies between the
+ * log start and the commit offset, and changes only when they do. Takes constant time.
+ *
+ * Returns false while the offset is unknown: the producer state is being loaded, or it cannot be
+ * rolled back to the commit offset, as may happen just after a restart.
+ */
+MUST_CHECK bool replica_stable_offset(const struct replica *replica,
+                                      struct offset_pair *ret_stable);
+
+/** Return whether the log of @replica has ever had a transaction, or this is not known yet. */
+bool replica_may_have_transactions(const struct replica *replica);
+
+/* The transactions that have no marker in a log. The fields after `count` describe the oldest. */
+struct open_transactions {
+    int32_t count;
+    int64_t producer_id;
+    int16_t producer_epoch;
+    struct offset_pair first;
+    int64_t age_ms; /* By the log's clock, so up to a second too high. */
+};
+
+/** Describe the open transactions of @replica. All fields are 0 if none is known. */
+struct open_transactions replica_open_transactions(const struct replica *replica);
+
+/**
+ * Append @marker, unless the log already has it. The log fills in `first` and `stable`.
+ *
+ * The result is REPLICA_APPENDED, REPLICA_REPEATED or REPLICA_FULL. A marker without a number may
+ * also get REPLICA_FENCED or REPLICA_OLD, if its producer or coordinator epoch is out of date.
+ * Errors are those of replica_raise_token().
+ */
+MUST_CHECK enum pyr_err replica_append_marker(struct replica *replica,
+                                              const struct marker *marker,
+                                              struct replica_response *ret_response,
+                                              struct pyr_error *reterr);

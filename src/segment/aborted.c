@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "segment/aborted.h"
+
+#include <stdlib.h>
+
+#include "base/mutant.h"
+#include "io/grow.h"
+#include "record/marker.h"
+#include "segment/digest_index.h"
+#include "segment/internal.h"
+#include "segment/read.h"
+
+enum { READ_BYTES = 2 * SEGMENT_INDEX_INTERVAL_BYTES, READS_PER_RUN = 64 };
+
+int64_t aborted_offset_first(struct bytes batch)
+{
+    struct batch_header header;
+    struct marker marker;
+    /* This runs for every appended batch, so look at the flag before decoding anything. */
+    bool is_marker = batch.count >= BATCH_HEADER_BYTES &&
+                     (batch.data[BATCH_ATTRIBUTES_POSITION + 1] & BATCH_ATTRIBUTE_CONTROL) != 0 &&
+                     batch_header_read(batch, &header, NULL) == PYR_OK &&
+                     marker_read(batch, &header, &marker);
+    return is_marker && !marker.is_commit ? marker.first.raw : -1;
+}
+
+static bool add_row(struct abort_search *search, const struct marker *marker, int64_t offset)
+{
+    if (!IO_RESERVE(search->io, &search->rows, &search->capacity, search->count + 1)) {
+        (void)err_set(&search->error, PYR_ERR_NO_MEMORY,
+                      "out of memory for a list of %zu aborted transactions", search->count);
+        return false;
+    }
+    search->rows[search->count++] = (struct aborted_txn){.producer_id = marker->producer_id,
+                                                         .offset_first = marker->first.record.value,
+                                                         .raw_first = marker->first.raw,
+                                                         .raw_marker = offset};
+    if (search->view.segment && ++search->segment_count == search->count_max) {
+        search->range_end = MIN(search->range_end, offset + 1);
+    }
+    return true;
+}
+
+bool abort_search_add(struct abort_search *search, struct bytes batches)
+{
+    for (struct batch_iter iter = {.rest = batches}; batch_iter_next(&iter);) {
+        struct marker marker;
+        if (!marker_read(iter.data, &iter.header, &marker)) {
+            continue;
+        }
+        bool is_wanted =
+            !marker.is_commit && marker.first.raw >= 0 && marker.first.raw < search->range_end;
+        if ((is_wanted && !add_row(search, &marker, iter.header.base_offset)) ||
+            marker.stable.raw >= search->range_end) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Order transactions by producer and offset. Two that overlap are equal. */
+static int compare_rows(const void *left, const void *right)
+{
+    const struct aborted_txn *one = left;
+    const struct aborted_txn *two = right;
+
+    if (one->producer_id != two->producer_id) {
+        return one->producer_id < two->producer_id ? -1 : 1;
+    }
+    return (one->raw_first > two->raw_marker) - (one->raw_marker < two->raw_first);
+}
+
+static void drop_view(struct abort_search *search, struct segment_log *log)
+{
+    if (search->view.segment) {
+        segment_log_view_release(log, &search->view);
+    }
+}
+
+bool abort_search_next(struct abort_search *search, struct segment_log *log)
+{
+    if (search->error.code != PYR_OK && search->view.segment &&
+        segment_view_is_stale(&search->view)) {
+        (void)err_recode(&search->error, PYR_ERR_BUSY);
+    }
+    drop_view(search, log);
+    if (search->offset < search->offset_end && log->is_installing) {
+        (void)err_set(&search->error, PYR_ERR_BUSY, "the segments of '%s' are being replaced",
+                      log->dir);
+    }
+    for (size_t index = segment_log_index_of(log, search->offset);
+         index < log->count && search->offset < search->offset_end && search->error.code == PYR_OK;
+         index++) {
+        struct segment *segment = log->rows[index];
+        if (segment->info.end.abort_count > 0 && !MUTANT(abort_search_skips_segments)) {
+            segment_log_take_view(log, segment, &search->view);
+            return true;
+        }
+        search->offset = segment->info.end.offset;
+    }
+    if (search->count > 1) {
+        qsort(search->rows, search->count, sizeof *search->rows, compare_rows);
+    }
+    return false;
+}
+
+/* Skip the index intervals that have no abort marker. */
+static enum pyr_err seek_abort(struct abort_search *search)
+{
+    struct segment_view *view = &search->view;
+    struct digest_range range;
+    TRY(segment_view_open(view, &search->error));
+
+    const struct digest_index index = {.io = view->io,
+                                       .digest = view->handle->digest,
+                                       .info = &view->info};
+    TRY(digest_index_floor(&index, SEGMENT_KEY_OFFSET, search->offset, &range, &search->error));
+    if (range.before.abort_count == view->info.end.abort_count) {
+        search->offset = view->info.end.offset;
+        return PYR_OK;
+    }
+    TRY(digest_index_floor(&index, SEGMENT_KEY_ABORTS, range.before.abort_count, &range,
+                           &search->error));
+    search->offset = MAX(search->offset, range.before.offset);
+    return PYR_OK;
+}
+
+void abort_search_run(struct abort_search *search)
+{
+    int64_t end = MIN(search->view.info.end.offset, search->offset_end);
+
+    for (int reads = 0; reads < READS_PER_RUN && search->offset < end; reads++) {
+        if (seek_abort(search) != PYR_OK || search->offset >= end) {
+            return;
+        }
+        const struct segment_read want = {.offset = search->offset,
+                                          .offset_end = end,
+                                          .bytes_max = READ_BYTES};
+        struct segment_run run = {0};
+        search->error.code =
+            segment_view_read_into(&search->view, want, &search->buffer, &run, &search->error);
+        if (search->error.code != PYR_OK) {
+            return;
+        }
+        search->offset = run.data.count > 0 ? run.offset_next : end;
+        if (!abort_search_add(search, run.data)) {
+            search->offset = search->offset_end;
+        }
+        segment_handle_release(run.handle);
+    }
+}
+
+bool abort_search_contains(const struct abort_search *search, int64_t producer_id, int64_t offset)
+{
+    const struct aborted_txn key = {.producer_id = producer_id,
+                                    .raw_first = offset,
+                                    .raw_marker = offset};
+    return search->count > 0 &&
+           bsearch(&key, search->rows, search->count, sizeof key, compare_rows) != NULL;
+}
+
+void abort_search_deinit(struct abort_search *search, struct segment_log *log)
+{
+    drop_view(search, log);
+    if (search->io) {
+        io_free(search->io, search->rows);
+        io_free(search->io, search->buffer.data);
+    }
+}

@@ -1,0 +1,8 @@
+# SPDX-License-Identifier: Apache-2.0
+txn_lib = static_library('txn',
+  'table.c',
+  'transaction.c',
+  include_directories: includes, implicit_include_directories: false,
+  dependencies: [base_dep, record_dep, io_dep, kv_dep], pic: true, gnu_symbol_visibility: 'hidden')
+txn_dep = declare_dependency(link_with: txn_lib, include_directories: includes,
+  dependencies: [base_dep, record_dep, io_dep, kv_dep])

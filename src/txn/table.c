@@ -1,0 +1,367 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "txn/table.h"
+
+#include "base/endian.h"
+#include "base/macros.h"
+#include "kv/replay.h"
+#include "record/builder.h"
+
+/* The positions of the fields in a record's value. The client follows the partitions. */
+enum {
+    AT_STATE = 1,
+    AT_FLAGS = 2,
+    AT_EPOCH = 4,
+    AT_LAST_EPOCH = 6,
+    AT_PRODUCER = 8,
+    AT_LAST_PRODUCER = 16,
+    AT_NEXT_PRODUCER = 24,
+    AT_NUMBER = 32,
+    AT_START = 40,
+    AT_START_WALL = 48,
+    AT_UPDATED = 56,
+    AT_CONNECTION = 64,
+    AT_CONNECTION_EPOCH = 72,
+    AT_TIMEOUT = 76,
+    AT_OWNER = 80,
+    AT_PARTITION_COUNT = 84,
+    AT_DROPPED_NUMBER = 88,
+    AT_PARTITIONS = 96,
+};
+
+enum {
+    VERSION = 1,
+    FLAG_FORCED = 1,
+    INDEX_HEAD_BYTES = 1 + 8,
+    ID_OVERHEAD_BYTES = 160, /* The nodes of an id in `rows` and `index`. */
+};
+
+/* Running out of space while applying the log is fatal, so this is far above the users' shares. */
+#define MAP_BYTES_MAX (4 * OFFSETS_BYTES_MAX)
+
+ASSERT_STATIC(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
+                  _Alignof(struct wire_txn_partition) == 1,
+              "a transaction's partitions can point into its record");
+
+/* -- Records -- */
+
+static size_t value_bytes(const struct txn *txn)
+{
+    return txn->producer < 0
+               ? 0
+               : AT_PARTITIONS + ((size_t)txn->partition_count * LOG_ID_BYTES) + txn->client.count;
+}
+
+static void encode_value(const struct txn *txn, uint8_t *data)
+{
+    size_t partition_bytes = (size_t)txn->partition_count * LOG_ID_BYTES;
+
+    data[0] = VERSION;
+    data[AT_STATE] = txn->state;
+    put_le16(data + AT_FLAGS, txn->is_forced ? FLAG_FORCED : 0);
+    put_le16(data + AT_EPOCH, (uint16_t)txn->epoch);
+    put_le16(data + AT_LAST_EPOCH, (uint16_t)txn->last_epoch);
+    put_le64(data + AT_PRODUCER, (uint64_t)txn->producer);
+    put_le64(data + AT_LAST_PRODUCER, (uint64_t)txn->last_producer);
+    put_le64(data + AT_NEXT_PRODUCER, (uint64_t)txn->next_producer);
+    put_le64(data + AT_NUMBER, (uint64_t)txn->number);
+    put_le64(data + AT_DROPPED_NUMBER, (uint64_t)txn->dropped_number);
+    put_le64(data + AT_START, (uint64_t)txn->start_ms);
+    put_le64(data + AT_START_WALL, (uint64_t)txn->start_wall_ms);
+    put_le64(data + AT_UPDATED, (uint64_t)txn->updated_ms);
+    put_le64(data + AT_CONNECTION, txn->connection.opened_ns);
+    put_le32(data + AT_CONNECTION_EPOCH, (uint32_t)txn->connection.coordinator_epoch);
+    put_le32(data + AT_TIMEOUT, (uint32_t)txn->timeout_ms);
+    put_le32(data + AT_OWNER, txn->owner);
+    put_le32(data + AT_PARTITION_COUNT, txn->partition_count);
+    if (partition_bytes > 0) {
+        memcpy(data + AT_PARTITIONS, txn->partitions, partition_bytes);
+    }
+    if (txn->client.count > 0) {
+        memcpy(data + AT_PARTITIONS + partition_bytes, txn->client.data, txn->client.count);
+    }
+}
+
+/* @value is empty, or has passed check_record. */
+static struct txn decode_value(struct bytes id, struct bytes value)
+{
+    const uint8_t *data = value.data;
+    if (value.count == 0) {
+        return (struct txn){.id = id, .producer = -1, .last_epoch = -1, .next_producer = -1};
+    }
+    uint32_t count = get_le32(data + AT_PARTITION_COUNT);
+    return (struct txn){.id = id,
+                        .state = data[AT_STATE],
+                        .is_forced = (get_le16(data + AT_FLAGS) & FLAG_FORCED) != 0,
+                        .epoch = (int16_t)get_le16(data + AT_EPOCH),
+                        .last_epoch = (int16_t)get_le16(data + AT_LAST_EPOCH),
+                        .producer = (int64_t)get_le64(data + AT_PRODUCER),
+                        .last_producer = (int64_t)get_le64(data + AT_LAST_PRODUCER),
+                        .next_producer = (int64_t)get_le64(data + AT_NEXT_PRODUCER),
+                        .number = (int64_t)get_le64(data + AT_NUMBER),
+                        .dropped_number = (int64_t)get_le64(data + AT_DROPPED_NUMBER),
+                        .start_ms = (int64_t)get_le64(data + AT_START),
+                        .start_wall_ms = (int64_t)get_le64(data + AT_START_WALL),
+                        .updated_ms = (int64_t)get_le64(data + AT_UPDATED),
+                        .connection = {(int32_t)get_le32(data + AT_CONNECTION_EPOCH),
+                                       get_le64(data + AT_CONNECTION)},
+                        .timeout_ms = (int32_t)get_le32(data + AT_TIMEOUT),
+                        .owner = get_le32(data + AT_OWNER),
+                        .partition_count = count,
+                        .partitions = (const void *)(data + AT_PARTITIONS),
+                        .client =
+                            bytes_after(value, AT_PARTITIONS + ((size_t)count * LOG_ID_BYTES))};
+}
+
+static enum pyr_err check_record(struct bytes id, struct bytes value, struct pyr_error *reterr)
+{
+    const uint8_t *data = value.data;
+
+    if (value.count > 0 && data[0] > VERSION) {
+        return err_set(reterr, PYR_ERR_VERSION,
+                       "transaction record has version %d, but this build supports only up to %d; "
+                       "upgrade this node",
+                       data[0], VERSION);
+    }
+    bool is_valid =
+        value.count == 0 ||
+        (value.count >= AT_PARTITIONS && data[AT_STATE] < TXN_STATE_COUNT &&
+         get_le64(data + AT_PRODUCER) <= INT64_MAX &&
+         (get_le64(data + AT_START) | get_le64(data + AT_UPDATED)) <= INT64_MAX / 2 &&
+         get_le32(data + AT_PARTITION_COUNT) <= (value.count - AT_PARTITIONS) / LOG_ID_BYTES);
+    if (!is_valid || id.count == 0 || id.count > WIRE_TXN_ID_BYTES_MAX) {
+        return err_set(reterr, PYR_ERR_CORRUPT,
+                       "malformed transaction record with a key of %zu and a value of %zu bytes",
+                       id.count, value.count);
+    }
+    return PYR_OK;
+}
+
+/* -- The index -- */
+
+struct index_key {
+    uint8_t data[INDEX_HEAD_BYTES + WIRE_TXN_ID_BYTES_MAX];
+};
+
+static struct bytes make_key(struct index_key *key,
+                             enum txn_order order,
+                             int64_t position,
+                             struct bytes id)
+{
+    ASSERT(id.count <= WIRE_TXN_ID_BYTES_MAX);
+
+    key->data[0] = (uint8_t)order;
+    put_be64(key->data + 1, (uint64_t)position);
+    if (id.count > 0) {
+        memcpy(key->data + INDEX_HEAD_BYTES, id.data, id.count);
+    }
+    return (struct bytes){key->data, INDEX_HEAD_BYTES + id.count};
+}
+
+/* Return the key for the coordinator's next task for @txn, whose record is at @offset. */
+static struct bytes make_task_key(struct index_key *key, const struct txn *txn, int64_t offset)
+{
+    if (txn->state == TXN_ONGOING) {
+        return make_key(key, TXN_ORDER_TIMEOUT, txn->start_ms + txn->timeout_ms, txn->id);
+    }
+    return txn_state_is_prepared(txn->state)
+               ? make_key(key, TXN_ORDER_PREPARED, offset, txn->id)
+               : make_key(key, TXN_ORDER_EXPIRY, txn->updated_ms + TXN_IDLE_MS, txn->id);
+}
+
+/* Return how much @txn counts against its owner's share. An idle id is stored three times. */
+static size_t counted_bytes(const struct txn *txn)
+{
+    return txn->producer < 0 ? 0 : ID_OVERHEAD_BYTES + (3 * txn->id.count) + value_bytes(txn);
+}
+
+static void remove_id(struct txn_table *table, struct bytes id)
+{
+    struct index_key key;
+    struct kv_view view;
+
+    if (kv_map_get(&table->rows, id, &view)) {
+        const struct txn txn = decode_value(id, view.value);
+        group_shares_count(&table->shares, txn.owner, 0, counted_bytes(&txn));
+        table->open_count -=
+            kv_map_delete(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, id));
+        (void)kv_map_delete(&table->index, make_key(&key, TXN_ORDER_ALL, txn.producer, id));
+        (void)kv_map_delete(&table->index, make_task_key(&key, &txn, view.version));
+        (void)kv_map_delete(&table->rows, id);
+    }
+}
+
+static enum pyr_err apply_record(struct txn_table *table,
+                                 const struct record_view *record,
+                                 uint64_t now_ns,
+                                 struct pyr_error *reterr)
+{
+    const struct bytes none = {0};
+    struct index_key key;
+    struct kv_view pending;
+
+    TRY(check_record(record->key, record->value, reterr));
+    const struct txn txn = decode_value(record->key, record->value);
+    bool is_own = kv_map_get(&table->pending, txn.id, &pending);
+    if (is_own && pending.version <= record->offset + 1) {
+        (void)kv_map_delete(&table->pending, txn.id);
+    }
+    remove_id(table, txn.id);
+    if (txn.producer < 0) {
+        return PYR_OK;
+    }
+    if (!is_own) { /* The leader's clock would otherwise lose the time that each commit takes. */
+        table->clock_offset_ms = txn.updated_ms - (int64_t)(now_ns / NS_PER_MS);
+    }
+    group_shares_count(&table->shares, txn.owner, counted_bytes(&txn), 0);
+    TRY(kv_map_put(&table->rows, txn.id, record->value, record->offset, reterr));
+    if (txn_state_is_open(txn.state)) {
+        table->open_count++;
+        TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_OPEN, txn.producer, txn.id), none, 0,
+                       reterr));
+    }
+    TRY(kv_map_put(&table->index, make_key(&key, TXN_ORDER_ALL, txn.producer, txn.id), none, 0,
+                   reterr));
+    return kv_map_put(&table->index, make_task_key(&key, &txn, record->offset), none, 0, reterr);
+}
+
+/* -- The committed state -- */
+
+void txn_table_init(struct txn_table *table, struct io *io, uint64_t seed)
+{
+    memset(table, 0, sizeof *table);
+    kv_map_init(&table->rows, io, seed, MAP_BYTES_MAX);
+    kv_map_init(&table->pending, io, seed, MAP_BYTES_MAX);
+    kv_map_init(&table->index, io, seed, MAP_BYTES_MAX);
+}
+
+void txn_table_reset(struct txn_table *table, int64_t offset)
+{
+    kv_map_clear(&table->rows);
+    kv_map_clear(&table->index);
+    txn_table_drop_pending(table, 0);
+    memset(&table->shares, 0, sizeof table->shares);
+    table->offset_end = offset;
+    table->open_count = 0;
+}
+
+enum pyr_err txn_table_apply(struct txn_table *table,
+                             struct bytes batches,
+                             uint64_t now_ns,
+                             struct pyr_error *reterr)
+{
+    struct kv_replay replay;
+    struct record_view record;
+    enum pyr_err err = PYR_OK;
+
+    kv_replay_begin(&replay, table->rows.io, batches, table->offset_end);
+    while (err == PYR_OK && kv_replay_next(&replay, &record)) {
+        err = apply_record(table, &record, now_ns, reterr);
+    }
+    enum pyr_err end_err =
+        kv_replay_end(&replay, &table->offset_end, err == PYR_OK ? reterr : NULL);
+    return err == PYR_OK ? end_err : err;
+}
+
+int64_t txn_table_now_ms(const struct txn_table *table, uint64_t now_ns)
+{
+    return (int64_t)(now_ns / NS_PER_MS) + table->clock_offset_ms;
+}
+
+struct txn txn_table_committed(const struct txn_table *table, struct bytes id)
+{
+    struct kv_view view;
+
+    return decode_value(id, kv_map_get(&table->rows, id, &view) ? view.value : (struct bytes){0});
+}
+
+bool txn_table_next(const struct txn_table *table, struct txn_cursor *cursor)
+{
+    struct index_key key;
+    struct kv_view view;
+    struct bytes after = make_key(&key, cursor->order, cursor->position, cursor->txn.id);
+
+    if (!kv_map_after(&table->index, after, &view) || view.key.data[0] != cursor->order) {
+        return false;
+    }
+    cursor->position = (int64_t)get_be64(view.key.data + 1);
+    cursor->txn = txn_table_committed(table, bytes_after(view.key, INDEX_HEAD_BYTES));
+    return true;
+}
+
+/* -- The leader's records in flight -- */
+
+void txn_table_drop_pending(struct txn_table *table, int64_t log_end)
+{
+    kv_map_clear(&table->pending);
+    table->untracked_end = log_end;
+}
+
+bool txn_table_is_current(const struct txn_table *table)
+{
+    return table->offset_end >= table->untracked_end;
+}
+
+struct txn txn_table_latest(const struct txn_table *table, struct bytes id)
+{
+    struct kv_view view;
+    ASSERT(txn_table_is_current(table));
+
+    return kv_map_get(&table->pending, id, &view) ? decode_value(id, view.value)
+                                                  : txn_table_committed(table, id);
+}
+
+int64_t txn_table_pending_end(const struct txn_table *table, struct bytes id)
+{
+    struct kv_view view;
+
+    if (!txn_table_is_current(table)) {
+        return table->untracked_end;
+    }
+    return kv_map_get(&table->pending, id, &view) ? view.version : 0;
+}
+
+bool txn_table_has_space(const struct txn_table *table,
+                         const struct txn *txn,
+                         const struct txn *next)
+{
+    if (counted_bytes(next) <= counted_bytes(txn)) {
+        return true;
+    }
+    /* The shares count only applied records. No record counts more than three times its size. */
+    uint64_t added = counted_bytes(next) - counted_bytes(txn) + (3 * table->pending.bytes);
+    return group_shares_allow(&table->shares, next->owner,
+                              added + (txn->producer < 0 ? TXN_RESERVE_BYTES : 0));
+}
+
+enum pyr_err txn_table_write(struct txn_table *table,
+                             const struct txn *next,
+                             int64_t wall_ms,
+                             txn_append_fn *append,
+                             void *ctx)
+{
+    enum { RECORD_OVERHEAD_BYTES = 64 };
+
+    size_t bytes = value_bytes(next);
+    size_t space = BATCH_HEADER_BYTES + RECORD_OVERHEAD_BYTES + next->id.count + bytes;
+    uint8_t *memory = io_alloc_raw(table->rows.io, bytes + space, 1);
+    struct record record = {.timestamp = wall_ms, .key = next->id};
+    struct builder builder;
+    int64_t end = 0;
+
+    if (!memory) {
+        return PYR_ERR_NO_MEMORY;
+    }
+    if (bytes > 0) {
+        encode_value(next, memory);
+        record.value = (struct bytes){memory, bytes};
+    }
+    builder_init(&builder, (struct bytes_mut){memory + bytes, space});
+    enum pyr_err err = builder_add(&builder, &record, NULL);
+    ASSERT(err == PYR_OK); /* The buffer was sized for the record. */
+    err = append(ctx, builder_seal(&builder, &BATCH_IDENTITY_NONE), &end);
+    if (err == PYR_OK && kv_map_put(&table->pending, next->id, record.value, end, NULL) != PYR_OK) {
+        table->untracked_end = end;
+    }
+    io_free(table->rows.io, memory);
+    return err;
+}

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The limits and tuning constants of transaction coordinators, with the reasons for their values.
+ */
+#pragma once
+
+#include "base/limits.h"
+#include "base/time_units.h"
+
+/* The longest transaction timeout that a producer may ask for. This is the default of Flink's sink,
+ * which Kafka's default limit of 15 minutes rejects. */
+#define TXN_TIMEOUT_MS_MAX 3600000
+
+/* While a transaction is ongoing, its coordinator appends a record at least this often. A restart
+ * sets the coordinator's clock back to the latest record, and so delays timeouts by up to this. */
+#define TXN_CLOCK_SAVE_MS 2000
+
+/* A transactional id expires when it has been unused for 7 days, as in Kafka. */
+#define TXN_IDLE_MS INT64_C(604800000)
+
+/* New ids are refused this far below a user's share of memory, so that its existing ids can still
+ * add partitions. */
+#define TXN_RESERVE_BYTES ((uint64_t)(4 * MIB))
+
+/* How long a request waits for the markers of the previous transaction before the client is told
+ * to retry, and how many requests may wait per coordinator. */
+#define TXN_HOLD_NS  (250 * NS_PER_MS)
+#define TXN_HELD_MAX 1024
+
+/* The markers that a coordinator has in flight, and how long it waits for each. */
+#define TXN_MARKERS_MAX       256
+#define TXN_MARKER_TIMEOUT_MS 2000
+
+/* The delay after a marker, an append or a request for a producer id has failed. */
+#define TXN_RETRY_NS (50 * NS_PER_MS)
+
+/* How many transactions a coordinator times out at a time, and how many ids it expires. */
+#define TXN_DUE_MAX 64

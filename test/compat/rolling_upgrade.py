@@ -1,0 +1,139 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Upgrade a cluster under load, roll it back, upgrade it again, and raise its feature level.
+
+    rolling_upgrade.py OLD_PROGRAM      OLD_PROGRAM is pyralog 0.1.0; PYRALOG_BUILD selects the new build
+"""
+import concurrent.futures
+import json
+import shutil
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "harness"))
+import harness  # noqa: E402
+import rdkafka  # noqa: E402
+
+SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "kafka.auto_create_topics": True}
+PARTITIONS = 3
+
+
+class Scenario:
+    def __init__(self, cluster, old):
+        self.cluster, self.old, self.is_over, self.step_count = cluster, old, threading.Event(), 0
+
+    def run_old(self, *words, check=True):
+        """Run a command with the old program as the client."""
+        done = subprocess.run([self.old, *self.cluster.command(*words)[1:]], capture_output=True, text=True, check=False)
+        assert done.returncode == 0 or not check, f"{words}: {done.stderr}"
+        return done
+
+    def produce(self):
+        """Write numbered records, some of them large, with an idempotent Kafka producer. Return their count."""
+        count = 0
+        with rdkafka.Producer(self.cluster.kafka_bootstrap, {"enable.idempotence": "true", "reconnect.backoff.max.ms": 200}) as producer:
+            while not self.is_over.wait(0.002):
+                producer.produce("orders", str(count).encode().ljust(100 if count % 250 else 600000), partition=count % PARTITIONS)
+                producer.poll()
+                count += 1
+            producer.flush()
+        return count
+
+    def put(self):
+        """Write numbered keys to a table. Return their count."""
+        count = 0
+        while not self.is_over.wait(0.1):
+            self.run_old("kv", "put", "users", f"{count:06}", str(count))
+            count += 1
+        return count
+
+    def replace(self, number, program):
+        """Restart a node with @program. Node 2 is killed, so that it recovers the other version's WAL."""
+        cluster = self.cluster
+        harness.wait_for(f"node {number} may stop", lambda: self.run_old("cluster", "check", str(number), check=False).returncode == 0)
+        (cluster.kill if number == 2 else cluster.stop)(number)
+        cluster.nodes[number].launch(program)
+        cluster.wait_ready(number)
+        for node in cluster.nodes.values():  # The nodes forward the creation of these topics to the controller.
+            with rdkafka.Producer(node.kafka_address) as producer:
+                producer.produce(f"auto-{self.step_count}-{node.number}", b"value")
+                producer.flush()
+            assert self.run_old("consume", f"auto-{self.step_count}-{node.number}").stdout == "value\n"
+        with rdkafka.Consumer(cluster.kafka_bootstrap, {"group.id": "billing"}) as consumer:
+            assert self.step_count == 0 or consumer.committed(("orders", 0)) == {("orders", 0): self.step_count}
+            self.step_count += 1
+            consumer.commit({("orders", 0): self.step_count})
+        print(f"node {number} runs {program}", flush=True)
+
+    def transact(self):
+        """Write one record in a transaction, and return kcat's CompletedProcess."""
+        words = ["kcat", "-b", self.cluster.kafka_bootstrap, "-P", "-t", "payments", "-m", "10", "-X", "transactional.id=upgrade"]
+        return subprocess.run(words, input="paid\n", capture_output=True, text=True, check=False)
+
+    def level(self, *options):
+        done = self.cluster.type("cluster", "upgrade", "--json", *options)
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)["level"]
+
+    def upgrade(self):
+        for number in self.cluster.nodes:
+            refusal = self.cluster.type("cluster", "upgrade").stderr
+            assert "older version" in refusal or "too old" in refusal, refusal
+            self.replace(number, harness.program())
+        assert self.level("--dry-run") == 0
+
+    def change_versions(self):
+        self.upgrade()
+        refusal = self.transact()
+        assert refusal.returncode != 0 and "pyralog cluster upgrade" in refusal.stderr, refusal
+        for number in self.cluster.nodes:
+            self.replace(number, self.old)
+        self.upgrade()
+        assert self.level() == 1
+        harness.wait_for("a transaction commits", lambda: self.transact().returncode == 0)
+        harness.wait_for("an old client reads it", lambda: self.run_old("consume", "payments").stdout == "paid\n")
+
+    def check_old_node_is_refused(self):
+        node = self.cluster.nodes[3]
+        node.stop()
+        node.launch(self.old)
+        assert node.process.wait(harness.STOP_SECONDS_MAX) != 0 and "newer version" in node.log_tail(), node.log_tail()
+        shutil.rmtree(node.data)
+        node.launch(self.old)
+        harness.wait_for("the peers refuse an empty old node", lambda: "too old for the cluster" in node.log_tail())
+        node.kill()
+
+    def run(self):
+        for node in self.cluster.nodes.values():
+            node.launch(self.old)
+        self.cluster.wait_ready()
+        self.run_old("topic", "create", "orders", f"--partitions={PARTITIONS}")
+        self.run_old("topic", "create", "payments")
+        self.run_old("kv", "create", "users")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            records, keys = pool.submit(self.produce), pool.submit(self.put)
+            try:
+                self.change_versions()
+            finally:
+                self.is_over.set()
+        for number in range(PARTITIONS):
+            found = [int(word) for word in self.cluster.type("consume", f"-p{number}", "orders").stdout.split()]
+            assert found == list(range(number, records.result(), PARTITIONS)), f"partition {number} has lost or repeated records"
+        rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
+        assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
+        self.check_old_node_is_refused()
+        print(f"ok: {records.result()} records and {keys.result()} keys")
+
+
+def main(arguments):
+    if len(arguments) != 1:
+        sys.exit(__doc__)
+    with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
+        Scenario(cluster, Path(arguments[0]).resolve()).run()
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
