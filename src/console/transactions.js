@@ -55,7 +55,7 @@ function showTransaction(page, id) {
   const abort = button("Abort", () =>
     ask({ title: `Abort the transaction of ${id}`, action: "Abort", kind: "danger", submit },
       h("p", "Its records and offsets will be discarded, and its producer will be fenced. " +
-        "A job that would commit it after a restore, as in Flink, loses those records.")), "danger");
+        "If a Flink job still has to commit this transaction, its records are lost.")), "danger");
   page.show({ title: id, parent: ["Transactions", "transactions"], actions: [abort] }, stats,
     partitions.element);
   page.poll(async () => {

@@ -31,7 +31,7 @@ struct marker {
     int64_t number;
     /* Where the transaction starts; both offsets are -1 if it has no batch in this log. */
     struct offset_pair first;
-    /* Where the oldest other open transaction starts or, if there is none, the marker ends. */
+    /* The last stable offset just after this marker. */
     struct offset_pair stable;
 };
 

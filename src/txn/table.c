@@ -40,7 +40,7 @@ enum {
 
 ASSERT_STATIC(sizeof(struct wire_txn_partition) == LOG_ID_BYTES &&
                   _Alignof(struct wire_txn_partition) == 1,
-              "a transaction's partitions can point into its record");
+              "the partition list is read in place from the encoded record");
 
 /* -- Records -- */
 

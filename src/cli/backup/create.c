@@ -205,7 +205,8 @@ static enum pyr_err copy_partition(struct creation *creation,
         .cleaned_to = copy->batch_end > 0 ? manifest_number(copy->entry, "cleaned_to") : INT64_MAX,
         .bytes_max = file_bytes < READ_BYTES_MAX ? (uint32_t)file_bytes : READ_BYTES_MAX};
     if (copy->fetch.epoch == 0 && copy->batch_end == manifest_number(copy->entry, "start")) {
-        copy->batch_end = 0; /* The last run stopped at the log start, maybe inside a batch. */
+        /* The previous backup ended at the log start offset, which may lie inside a batch. */
+        copy->batch_end = 0;
     }
     creation->pending.count = 0;
     while (copy->target < 0 || copy->fetch.offset < copy->target) {

@@ -28,7 +28,8 @@ struct txn_write {
     int16_t producer_epoch;
     bool adds_partition; /* The write itself adds the partition to the transaction (KIP-890). */
     int64_t number; /* Private: the transaction's number, or 0 if the coordinator was not asked. */
-    int64_t dropped_number; /* Private: from the same response as `number`. */
+    /* Private: the producer's latest transaction whose marker a deleted topic missed, or 0. */
+    int64_t dropped_number;
 };
 
 /* A request that appends to a partition's log: a produce (OP_PRODUCE), a raise of the log's fencing

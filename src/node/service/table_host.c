@@ -18,7 +18,7 @@ enum {
     TURN_WORK = 4096,
     LATE_TURN_WORK = 256,
     BYTES_PER_WORK = 256, /* Copying or parsing this much takes as long as changing an entry. */
-    PENDING_WORK = 2,     /* A write in a transaction changes this many further entries. */
+    PENDING_WORK = 2,     /* The extra rows that a transactional write changes (kv/pending.c). */
     /* An idle table checks this often whether others need the memory of its cached values. */
     MEMORY_CHECK_MS = 250,
 };
