@@ -12,7 +12,7 @@
 #include "client/admin/slow_queries.h"
 #include "io/system.h"
 #include "sql/advisor.h"
-#include "sql/vtab.h"
+#include "sql/prepare.h"
 
 enum {
     RESULTS_MAX = 256, /* In the cache. */
@@ -53,19 +53,6 @@ struct pyr_sql_statement {
     bool has_run;
     struct sql_advisor advisor;
 };
-
-static enum pyr_err statement_error(struct pyr_sql *sql, int status, struct pyr_error *reterr)
-{
-    enum pyr_err err = sql->catalog.err != PYR_OK   ? sql->catalog.err
-                       : status == SQLITE_NOMEM     ? PYR_ERR_NO_MEMORY
-                       : status == SQLITE_TOOBIG    ? PYR_ERR_TOO_LARGE
-                       : status == SQLITE_INTERRUPT ? PYR_ERR_CLOSED
-                                                    : PYR_ERR_INVALID;
-    return err_set(reterr, err, "%s%s", sqlite3_errmsg(sql->catalog.db),
-                   status == SQLITE_AUTH ? ": this session can only run queries, and create views, "
-                                           "virtual tables and TEMP tables for its own use"
-                                         : "");
-}
 
 /* Return the time since @start_ns on a clock that leaves out logins. The client logs in to a node
  * at its first request, which says nothing about the statement. */
@@ -216,7 +203,7 @@ static int authorize(void *ctx,
     (void)view;
     if (action == SQLITE_PRAGMA && sqlite3_stricmp(first, "writable_schema") == 0 &&
         sqlite3_stricmp(second, "RESET") == 0) {
-        return SQLITE_OK; /* It only reloads the schema; see prepare_query. */
+        return SQLITE_OK; /* It only reloads the schema; see sql_prepare. */
     }
     sql->saw_volatile |= action == SQLITE_PRAGMA;
     for (size_t index = 0; index < COUNT_OF(patterns); index++) {
@@ -330,7 +317,7 @@ static enum pyr_err read_rows(struct pyr_sql *sql,
                            (unsigned long long)*rows);
         }
     }
-    return status == SQLITE_DONE ? PYR_OK : statement_error(sql, status, reterr);
+    return status == SQLITE_DONE ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }
 
 /* Add a row of EXPLAIN. @numbers are the estimated rows, scans, rows and nanoseconds, or -1. */
@@ -404,7 +391,7 @@ static enum pyr_err explain(struct pyr_sql_statement *statement,
     }
     explain_row(result, "planning", (int64_t[]){-1, -1, -1, (int64_t)statement->planning_ns});
     explain_row(result, "execution", (int64_t[]){-1, -1, (int64_t)rows, (int64_t)duration_ns});
-    return status == SQLITE_DONE ? PYR_OK : statement_error(sql, status, reterr);
+    return status == SQLITE_DONE ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }
 
 /* Run @statement, whose parameters are bound, and fill @result. */
@@ -489,7 +476,7 @@ enum pyr_err pyr_sql_execute(struct pyr_sql_statement *statement,
     enum pyr_err err = PYR_OK;
     struct result *cached = NULL;
     if (status != SQLITE_OK) {
-        err = statement_error(sql, status, reterr);
+        err = sql_error(&sql->catalog, status, reterr);
     } else if (sqlite3_str_errcode(result->key)) {
         err = sql_no_memory(reterr);
     } else {
@@ -522,62 +509,6 @@ static const char *skip_keyword(const char *text, const char *word)
                : NULL;
 }
 
-/* If @message is SQLite's error for an unknown column, copy the name to @out and return it. */
-static const char *parse_unknown_column(const char *message, char *out, int bytes)
-{
-    static const char *const forms[][2] = {{"no such column: \"", "\" - should this be"},
-                                           {"no such column: ", NULL},
-                                           {"cannot join using column ", " - column not present"}};
-
-    for (size_t index = 0; index < COUNT_OF(forms); index++) {
-        if (strncmp(message, forms[index][0], strlen(forms[index][0])) == 0) {
-            const char *name = message + strlen(forms[index][0]);
-            const char *end = forms[index][1] ? strstr(name, forms[index][1]) : NULL;
-            return sqlite3_snprintf(bytes, out, "%.*s", end ? (int)(end - name) : bytes, name);
-        }
-    }
-    return NULL;
-}
-
-/* An unknown table may be newer than the catalog, and an unknown column may be a rare field. Reopen
- * the statement's tables, which then search for the field, for as long as that finds something. */
-static enum pyr_err prepare_query(struct pyr_sql *sql,
-                                  const char *text,
-                                  sqlite3_stmt **ret_query,
-                                  const char **tail,
-                                  struct pyr_error *reterr)
-{
-    struct sql_catalog *catalog = &sql->catalog;
-    int status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, tail);
-    size_t searched_at = SIZE_MAX; /* The number of notes before the latest search. */
-    char name[1024];
-
-    for (bool is_first = true; status == SQLITE_ERROR && catalog->err == PYR_OK; is_first = false) {
-        const char *message = sqlite3_errmsg(catalog->db);
-        const char *wanted = parse_unknown_column(message, name, sizeof name);
-        if (wanted && searched_at == catalog->note_count) {
-            /* A name with a dot may or may not start with a table. */
-            return err_set(reterr, PYR_ERR_INVALID,
-                           "%s; for a field that no row has yet, write value ->> '$.%s'", message,
-                           strchr(wanted, '.') ? "FIELD" : wanted);
-        }
-        if (!wanted && (!is_first || sqlite3_strglob("no such *", message) != 0)) {
-            break;
-        }
-        searched_at = wanted ? catalog->note_count : searched_at;
-        TRY(sql_catalog_refresh(catalog, reterr));
-        /* Views remember the positions of their tables' columns. */
-        status = sqlite3_exec(catalog->db, "PRAGMA writable_schema = RESET", NULL, NULL, NULL);
-        if (status == SQLITE_OK) {
-            catalog->plan_count = 0;
-            catalog->wanted = wanted;
-            status = sqlite3_prepare_v2(catalog->db, text, -1, ret_query, tail);
-            catalog->wanted = NULL;
-        }
-    }
-    return status == SQLITE_OK ? PYR_OK : statement_error(sql, status, reterr);
-}
-
 static enum pyr_err compile(struct pyr_sql *sql,
                             const char *text,
                             sqlite3_stmt **ret_query,
@@ -589,7 +520,7 @@ static enum pyr_err compile(struct pyr_sql *sql,
 
     catalog->err = PYR_OK;
     catalog->plan_count = 0;
-    TRY(prepare_query(sql, text, ret_query, &tail, reterr));
+    TRY(sql_prepare(catalog, text, ret_query, &tail, reterr));
     if (sqlite3_prepare_v2(catalog->db, tail, -1, &second, NULL) != SQLITE_OK || second) {
         (void)sqlite3_finalize(second);
         return err_set(reterr, PYR_ERR_INVALID, "expected one statement, but found more: %.60s",
@@ -616,7 +547,10 @@ enum pyr_err pyr_sql_prepare(struct pyr_sql *sql,
     *statement = (struct pyr_sql_statement){.sql = sql};
     sql->catalog.advisor = &statement->advisor;
     sql->saw_volatile = false;
-    enum pyr_err err = compile(sql, query, &statement->query, reterr);
+    enum pyr_err err = sql_discover_in_subqueries(&sql->catalog, query, reterr);
+    if (err == PYR_OK) {
+        err = compile(sql, query, &statement->query, reterr);
+    }
     statement->is_volatile = sql->saw_volatile;
     statement->planning_ns = elapsed_ns(sql, start_ns);
     sql->catalog.advisor = NULL;
@@ -747,5 +681,5 @@ enum pyr_err pyr_sql_limit_memory(struct pyr_sql *sql, int64_t bytes, struct pyr
     (void)sqlite3_set_authorizer(sql->catalog.db, NULL, NULL);
     int status = sqlite3_exec(sql->catalog.db, "PRAGMA temp_store = MEMORY", NULL, NULL, NULL);
     (void)sqlite3_set_authorizer(sql->catalog.db, authorize, sql);
-    return status == SQLITE_OK ? PYR_OK : statement_error(sql, status, reterr);
+    return status == SQLITE_OK ? PYR_OK : sql_error(&sql->catalog, status, reterr);
 }

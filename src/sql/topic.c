@@ -31,6 +31,7 @@ struct topic_scan {
     struct pyr_consumer *consumer;
     int64_t offset_last; /* The last offset to read in the current partition. */
     bool has_more;       /* The current partition has records beyond `batch`. */
+    bool is_unbounded;   /* offset_last is the last stable record of the current partition. */
     bool has_time_end;   /* find_time_end has run for the current partition. */
     struct pyr_batch batch;
     size_t next;
@@ -170,6 +171,7 @@ static enum pyr_err start_partition(struct sql_cursor *cursor, struct pyr_error 
     TRY(find_offsets(cursor->vtab, number, scan->bounds, &offsets, reterr));
     cursor->integers[PARTITION] = number;
     scan->offset_last = offsets.last;
+    scan->is_unbounded = offsets.last < scan->bounds[OFFSET].last;
     scan->has_time_end = false;
     scan->has_more = offsets.first <= offsets.last;
     if (!scan->has_more) {
@@ -212,6 +214,7 @@ static enum pyr_err find_time_end(struct sql_cursor *cursor, struct pyr_error *r
                    client_oldest_version(client) >= WIRE_VERSION_CLUSTER_OPS;
 
     scan->has_time_end = true;
+    scan->is_unbounded = false;
     for (; can_ask && end == INT64_MAX && rows > 0; rows -= SHORT_SCAN_ROWS) {
         TRY(sql_report_progress(catalog, 1, (uint64_t)rows, reterr));
         can_ask = client_find_offset(client, partition, CLIENT_POSITION_TIME_END,
@@ -222,6 +225,31 @@ static enum pyr_err find_time_end(struct sql_cursor *cursor, struct pyr_error *r
     return PYR_OK;
 }
 
+/* At the end of a partition, record whether an open transaction hides later records. This takes a
+ * request, so the repeated scans of a join leave it out. */
+static void check_held_back(struct sql_cursor *cursor)
+{
+    const struct topic_scan *scan = cursor->state;
+    struct sql_catalog *catalog = cursor->vtab->catalog;
+    struct client *client = catalog->client->client;
+    int64_t end = 0;
+
+    if (!scan->is_unbounded || !cursor->scan || cursor->scan->starts > 1 ||
+        cursor->scan->is_held_back || catalog->level == PYR_LEVEL_LOCAL) {
+        return;
+    }
+    struct client_partition *partition =
+        client_topic_partition(client, cursor->vtab->topic, (uint32_t)cursor->integers[PARTITION]);
+    /* Ordinary records that arrived during the scan would have moved the last stable offset. */
+    cursor->scan->is_held_back =
+        client_find_offset(client, partition, client_position_for(CLIENT_POSITION_END, true), 0,
+                           &end, NULL) == PYR_OK &&
+        end > scan->offset_last + 1 &&
+        client_find_offset(client, partition, CLIENT_POSITION_END, 0, &end, NULL) == PYR_OK &&
+        end == scan->offset_last + 1;
+    catalog->versions.is_complete &= !cursor->scan->is_held_back; /* The cache keeps no notice. */
+}
+
 static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *reterr)
 {
     struct topic_scan *scan = cursor->state;
@@ -229,15 +257,16 @@ static enum pyr_err topic_next(struct sql_cursor *cursor, struct pyr_error *rete
     while (scan->next == scan->batch.record_count ||
            scan->batch.records[scan->next].offset > scan->offset_last) {
         scan->next = scan->batch.record_count;
-        if (!scan->has_more && scan->bounds[PARTITION].first > scan->bounds[PARTITION].last) {
+        if (scan->has_more) {
+            TRY(fetch_batch(cursor, reterr));
+            continue;
+        }
+        check_held_back(cursor);
+        if (scan->bounds[PARTITION].first > scan->bounds[PARTITION].last) {
             cursor->is_end = true;
             return PYR_OK;
         }
-        if (scan->has_more) {
-            TRY(fetch_batch(cursor, reterr));
-        } else {
-            TRY(start_partition(cursor, reterr));
-        }
+        TRY(start_partition(cursor, reterr));
     }
     const struct pyr_record *record = &scan->batch.records[scan->next++];
     cursor->integers[OFFSET] = record->offset;

@@ -723,6 +723,10 @@ bool sql_plan_add_column(struct sql_plan *plan, sqlite3_index_info *info, int co
 static int vtab_best_index(sqlite3_vtab *base, sqlite3_index_info *info)
 {
     struct sql_vtab *vtab = container_of(base, struct sql_vtab, base);
+    if (vtab->catalog->probe) { /* Only record that the subquery reads a table or topic. */
+        vtab->catalog->plan_count = 1;
+        return SQLITE_OK;
+    }
     struct sql_plan plan = vtab->source->plan(vtab, info);
 
     if ((plan.is_sorted || info->nOrderBy == 0) &&

@@ -105,7 +105,8 @@ struct sql_note {
 struct sql_scan {
     char step[256]; /* The table and the method, without any value. */
     int plan_id;
-    const char *then; /* For EXPLAIN, if later scans read from memory and are not counted. */
+    bool is_held_back; /* An open transaction hid the end of a partition. */
+    const char *then;  /* For EXPLAIN, if later scans read from memory and are not counted. */
     uint64_t starts;
     uint64_t rows;
     uint64_t rows_estimated;
@@ -130,6 +131,7 @@ struct sql_catalog {
     sqlite3_stmt *json_valid;
     uint64_t sample_rows; /* The number of rows from which fields are discovered. */
     const char *wanted;   /* An unknown column to search all rows for, or NULL. */
+    char *probe; /* The subquery in the probe that is being compiled (prepare.h), or NULL. */
     struct sql_note *notes;
     size_t note_count;
     uint64_t join_bytes; /* The memory of all hash joins. */

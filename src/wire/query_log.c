@@ -145,18 +145,15 @@ void query_from_wire(const struct wire_query_profile *row, struct pyr_sql_profil
 
 /* -- Removing literals -- */
 
-enum token { TOKEN_BLANK, TOKEN_LITERAL, TOKEN_OTHER };
-
-/* Move *@at past its first token. A string with a doubled quote counts as two. */
-static enum token skip_token(const char **at)
+enum query_token query_skip_token(const char **at)
 {
     static const struct {
         const char *open;
         const char *close;
-        enum token token;
-    } pairs[] = {{"--", "\n", TOKEN_BLANK},  {"/*", "*/", TOKEN_BLANK},  {"'", "'", TOKEN_LITERAL},
-                 {"x'", "'", TOKEN_LITERAL}, {"X'", "'", TOKEN_LITERAL}, {"\"", "\"", TOKEN_OTHER},
-                 {"`", "`", TOKEN_OTHER},    {"[", "]", TOKEN_OTHER}};
+        enum query_token token;
+    } pairs[] = {{"--", "\n", QUERY_BLANK},  {"/*", "*/", QUERY_BLANK},  {"'", "'", QUERY_LITERAL},
+                 {"x'", "'", QUERY_LITERAL}, {"X'", "'", QUERY_LITERAL}, {"\"", "\"", QUERY_OTHER},
+                 {"`", "`", QUERY_OTHER},    {"[", "]", QUERY_OTHER}};
 
     const char *text = *at;
 
@@ -169,11 +166,14 @@ static enum token skip_token(const char **at)
     }
     if (text[0] == '?' || strspn(text + (text[0] == '.'), "0123456789") > 0) {
         *at += 1 + strspn(text + 1, ALPHANUMERIC ".");
-        return TOKEN_LITERAL;
+        return QUERY_LITERAL;
     }
-    size_t bytes = strspn(text, ALPHANUMERIC);
+    size_t bytes = 0;
+    while ((uint8_t)text[bytes] >= 0x80 || (text[bytes] && strchr(ALPHANUMERIC "$", text[bytes]))) {
+        bytes++;
+    }
     *at += MAX(bytes, 1);
-    return strchr(" \t\r\n\f;", text[0]) ? TOKEN_BLANK : TOKEN_OTHER;
+    return strchr(" \t\r\n\f;", text[0]) ? QUERY_BLANK : QUERY_OTHER;
 }
 
 void query_remove_literals(const char *text, bool is_compiled, char *out, size_t bytes_max)
@@ -185,20 +185,20 @@ void query_remove_literals(const char *text, bool is_compiled, char *out, size_t
 
     while (text[0] && !copy.is_truncated) {
         const char *start = text;
-        enum token token = skip_token(&text);
-        token = start[0] == '"' && !is_compiled ? TOKEN_LITERAL : token;
-        if (token == TOKEN_LITERAL && list_end > 0) {
+        enum query_token token = query_skip_token(&text);
+        token = start[0] == '"' && !is_compiled ? QUERY_LITERAL : token;
+        if (token == QUERY_LITERAL && list_end > 0) {
             copy.count = list_end;
             out[list_end] = '\0';
-        } else if (token == TOKEN_LITERAL) {
+        } else if (token == QUERY_LITERAL) {
             strbuf_format(&copy, "%s?", space);
             list_end = copy.count;
-        } else if (token == TOKEN_OTHER) {
+        } else if (token == QUERY_OTHER) {
             strbuf_format(&copy, "%s%.*s", space, (int)(text - start), start);
             is_in_list = (is_in_list && strchr("(,", start[0])) ||
                          (text - start == 2 && strchr("iI", start[0]) && strchr("nN", start[1]));
             list_end = is_in_list && start[0] == ',' ? list_end : 0;
         }
-        space = token == TOKEN_BLANK && copy.count > 0 ? " " : "";
+        space = token == QUERY_BLANK && copy.count > 0 ? " " : "";
     }
 }

@@ -16,6 +16,11 @@ enum { QUERY_LOG_MAX = 128, QUERY_LOG_USER_MAX = 64 };
 /* The start of the advice for a served table. The index and the table follow. */
 #define QUERY_ADVICE_COMMAND "pyralog kv add-index --index="
 
+/* Follows a scan in the plan of a profile if it could not read a partition to its end. */
+#define QUERY_HELD_BACK ", stopped at an open transaction"
+
+enum query_token { QUERY_BLANK, QUERY_LITERAL, QUERY_OTHER };
+
 /* A log whose count is 0 is empty. */
 struct query_log {
     uint32_t count;
@@ -37,6 +42,10 @@ void query_from_wire(const struct wire_query_profile *row, struct pyr_sql_profil
 
 /** Return the length of the name at the start of @text that needs no quotes in a shell. */
 size_t query_name_bytes(const char *text);
+
+/** Move *@at, which is not empty, past its first SQL token. A comment is blank, and a string with
+ * a doubled quote counts as two tokens. */
+enum query_token query_skip_token(const char **at);
 
 /** Copy the statement @text into the @bytes_max bytes at @out without its comments, and with one ?
  * for each literal or IN list. Unless the statement @is_compiled, a name in double quotes

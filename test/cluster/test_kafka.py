@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tests that kcat and librdkafka can produce to and consume from a cluster over the Kafka protocol."""
+import itertools
 import json
-import re
+import socket
+import struct
 import unittest
 
 import harness
@@ -10,7 +12,8 @@ import segments
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")  # In the order of their numbers in a batch.
 DEFAULT_PARTITIONS = 4
-LONG_WAIT_MS = 50000  # A fetch that is not woken fails its test long before this.
+NOT_LEADER_OR_FOLLOWER = 6
+LONG_WAIT_MS = 60000  # A fetch that is not woken fails its test long before this.
 
 
 class KafkaCase(unittest.TestCase):
@@ -175,27 +178,42 @@ class FiveNodes(KafkaCase):
     def create(self, topic):
         self.native("topic", "create", f"--partitions={len(self.PARTITIONS)}", "--replicas=3", topic)
 
-    def start_long_poll(self, topic, partitions):
-        """Return a consumer that has sent one fetch for all @partitions, or None if it started with only some of them."""
+    def long_poll(self, topic):
+        """Send a fetch for several partitions of the new @topic, and then produce one record to each.
+
+        Return how many batches the response has for each partition, or None if a leader changed. The request is written by hand,
+        because timing decides which partitions librdkafka puts into one fetch.
+        """
+        self.create(topic)
+        rows = self.partitions(topic)
+        leader = max(self.cluster.nodes, key=[row["leader"] for row in rows].count)
+        led = [row["partition"] for row in rows if row["leader"] == leader][:8]
+        header = struct.pack(">hhih", 1, 4, 0, -1)  # Fetch v4, without a client ID.
         # Each record is 1000 bytes and its batch less than 1100, so only a record in every partition is enough.
-        consumer = self.consumer(topic, partitions, {"fetch.min.bytes": 1000 * len(partitions),
-                                                     "fetch.wait.max.ms": LONG_WAIT_MS, "debug": "fetch"})
-        sent = harness.wait_for("the consumer sends a fetch", lambda: re.search(r"Fetch ([1-9]\d*)/\d+/\d+ toppar", str(consumer.log())))
-        return consumer if int(sent[1]) == len(partitions) else consumer.close()
+        limits = struct.pack(">iiiib", -1, LONG_WAIT_MS, 1000 * len(led), 1 << 20, 0)
+        topics = struct.pack(f">ih{len(topic)}si", 1, len(topic), topic.encode(), len(led))
+        request = header + limits + topics + b"".join(struct.pack(">iqi", partition, 0, 1 << 20) for partition in led)
+        address = tuple(self.cluster.nodes[leader].kafka_address.split(":"))
+        with socket.create_connection(address, LONG_WAIT_MS / 2000) as connection, connection.makefile("rb") as response:
+            connection.sendall(struct.pack(">i", len(request)) + request)
+            with rdkafka.Producer(self.bootstrap, {"enable.idempotence": True}) as producer:
+                for partition in led:
+                    producer.produce(topic, bytes(1000), partition=partition)
+                    self.assertEqual([report.error for report in producer.flush()], [None])
+            self.assertEqual(response.read(12 + len(topics))[12:], topics)  # After the length, correlation ID and throttle time.
+            counts = []
+            for partition in led:
+                number, error, *_, size = struct.unpack(">ihqqii", response.read(30))
+                if error == NOT_LEADER_OR_FOLLOWER:
+                    return None
+                self.assertEqual((number, error), (partition, 0))
+                counts.append(len(list(segments.batches_in(response.read(max(size, 0))))))
+        return counts
 
     def test_long_poll(self):
         """kafka: a fetch waits until its partitions on all shards together have min_bytes"""
-        self.create("polled")
-        rows = self.partitions("polled")
-        leader = max(self.cluster.nodes, key=[row["leader"] for row in rows].count)
-        led = [row["partition"] for row in rows if row["leader"] == leader][:8]
-        consumer = harness.wait_for("one fetch names all partitions", lambda: self.start_long_poll("polled", led), 15)
-        with rdkafka.Producer(self.bootstrap) as producer:
-            for partition in led:
-                self.assertIsNone(consumer.poll(0.1))
-                producer.produce("polled", bytes(1000), partition=partition)
-                producer.flush()
-        self.assertEqual(sorted(record.partition for record in consumer.take(len(led), 15)), led)
+        topics = (f"polled{number}" for number in itertools.count())
+        self.assertEqual(set(harness.wait_for("a fetch without an election", lambda: self.long_poll(next(topics)))), {1})
 
     def test_spread(self):
         """kafka: with five nodes and four shards, a group receives every record in order, although a node is killed"""

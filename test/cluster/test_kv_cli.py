@@ -3,6 +3,7 @@
 
 Covers cli/data/kv.c.
 """
+import concurrent.futures
 import json
 import re
 import signal
@@ -11,8 +12,23 @@ import unittest
 
 import harness
 import rdkafka
+from life_workloads import command
 
 SECONDS_MAX = 120
+
+
+class LaggingLeader(unittest.TestCase):
+    def test_add_index(self):
+        """kv: add-index waits for a leader that is late to learn of the index"""
+        cluster = self.enterContext(harness.Cluster(3))
+        cluster.start()
+        command(cluster, "kv create --partitions=3 --replicas=1 users")
+        command(cluster, 'kv put users ada {"city":"London"}')
+        with cluster.connect(1, SECONDS_MAX) as client:
+            controller = harness.wait_for("a controller", lambda: client.call("METADATA", topics=[])[0]["controller"])
+        cluster.network.set(controller, controller % 3 + 1, "open", delay_ms=400)
+        command(cluster, "kv add-index --index=city:text users")
+        self.assertIn("ada", command(cluster, "kv scan --index=city users"))
 
 
 class Tables(unittest.TestCase):
@@ -48,6 +64,17 @@ class Tables(unittest.TestCase):
 
     def kcat(self, *words, lines=""):
         return rdkafka.kcat(self.cluster.kafka_bootstrap, "-t", self.table, *words, lines=lines)
+
+    def test_simultaneous_index_changes(self):
+        """kv: simultaneous commands that add and drop indexes keep each other's changes"""
+        self.create("-p2", "--indexes=a:text")
+        self.assertIn("no indexes", self.kv("drop-index", "--index=a"))
+        self.ok("topic", "alter", "--indexes=a:text,ab:text,b:text", self.table)
+        changes = [("drop-index", "a"), ("add-index", "c:text"), ("drop-index", "b"), ("add-index", "d:text"), ("add-index", "e:text")]
+        with concurrent.futures.ThreadPoolExecutor(len(changes)) as pool:
+            list(pool.map(lambda change: self.kv(change[0], f"--index={change[1]}"), changes))
+        self.assertCountEqual(self.objects("describe")[0]["table"]["indexes"].split(","), ["ab:text", "c:text", "d:text", "e:text"])
+        self.fails("no index named 'a'", "kv", "drop-index", "--index=a", self.table)
 
     def test_settings(self):
         """kv: a table keeps its settings through other changes, and refuses changes that would lose keys"""

@@ -119,7 +119,7 @@ class Sql(unittest.TestCase):
             f"s{number:03}": json.dumps({"user": KEYS[number % 100], "shop": number % 40}) if number < 200 else random_object(rng, **rare)
             for number in range(300)})
         cls.ok("topic", "create", "--partitions=3", "events")
-        with cls.cluster.connect(1) as client:
+        with cls.cluster.connect(1, harness.READY_SECONDS_MAX) as client:
             for partition in (0, 2):
                 log = client.partition("events", partition)["log"]
                 for offset, time_ms in enumerate(TIMES):
@@ -199,6 +199,17 @@ class Sql(unittest.TestCase):
         done = subprocess.run(["sqlite3"], input=start + 'SELECT "cupon" FROM sales;', capture_output=True, text=True, timeout=120, check=False)
         self.assertIn("no such column", done.stderr)
 
+    def test_rare_field_in_a_subquery(self):
+        """sql: in a subquery, a field that is not discovered yet hides an outer column of the same name"""
+        outer = "(SELECT key, 7 AS coupon, 7 AS [gift.to.zip], 3 AS wanted, 4 AS é FROM users ORDER BY key LIMIT 3) o"
+        for query in (f"SELECT (SELECT count(*) FROM sales WHERE coupon NOTNULL) n FROM {outer}",
+                      f"SELECT (SELECT count(*) FROM sales WHERE shop IN (o.é, wanted) OR [gift.to.zip] > \"o\" . coupon) n FROM {outer}",
+                      f"SELECT count(*) n FROM {outer} WHERE 7 IN (/* ) */ select coupon FROM sales WHERE key != ')')",
+                      f"SELECT (SELECT sum((SELECT coupon NOTNULL)) FROM sales s LEFT JOIN orders r ON r.key = o.key) n FROM {outer}",
+                      f"WITH s AS (SELECT * FROM sales), t AS (SELECT (SELECT count(coupon) FROM s) n FROM {outer}) SELECT * FROM t",
+                      f"CREATE VIEW v AS SELECT (SELECT count(coupon) FROM sales) n FROM {outer}; SELECT * FROM v"):
+            self.compare([query], self.run_script)  # Each needs a session that has not found the field.
+
     def test_join_requests(self):
         """sql: a large join reads its inner table a few times, and a small join only looks up its rows"""
         for source, scans, rows in (("sales s CROSS JOIN users u ON u.key = s.user", 4, 430),
@@ -220,7 +231,7 @@ class Sql(unittest.TestCase):
         query = "SELECT count(*) n FROM late WHERE timestamp <= 10"
         # The node's ranges grow to 4 records, and then to 8.
         for batches, matches, rows in (([(10, 5), (30, 3000)], 5, 8), ([(9, 1), (40, 3000)], 6, 3008)):
-            with self.cluster.connect(1) as client:
+            with self.cluster.connect(1, harness.READY_SECONDS_MAX) as client:
                 for time_ms, count in batches:
                     client.ask("PRODUCE", wire.batch_of([b"1"] * count, timestamp_ms=time_ms), log=client.partition("late", 0)["log"],
                                acks=2, timeout_ms=30000, token=-1, expected_end=-1)

@@ -88,6 +88,7 @@ class SqlOverHttp(unittest.TestCase):
         harness.wait_for("the statement runs", lambda: any(cpu_ticks(pid) > 40 for pid in self.workers()))
         connection.close()
         self.assertEqual(self.logged("min(i)")["failures"], 1)
+        harness.wait_for("the worker exits", lambda: not self.workers())
         with subprocess.Popen(self.cluster.command("sql", "--slow=0s", NUMBERS + " SELECT avg(i) FROM n"), stderr=subprocess.DEVNULL) as command:
             try:
                 harness.wait_for("the statement runs", lambda: cpu_ticks(command.pid) > 40)

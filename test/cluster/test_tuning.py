@@ -145,14 +145,14 @@ class Tuning(unittest.TestCase):
         """tuning: with max_buffer_time_ms 50, a record waits for most of that time for its fsync"""
         def seconds_until_readable():
             begun = time.monotonic()
-            receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=10000)
+            receipt, _ = client.ask("PRODUCE", wire.batch_of([b"x"]), log=log, acks=clients.ACKS_ALL, token=-1, expected_end=-1, timeout_ms=60000)
             client.ask("FETCH", log=log, offset=receipt["offset"], bytes_max=1024, level=clients.LEVELS["leader"])
             return time.monotonic() - begun
 
-        with self.serve(THROUGHPUT) as (cluster, _), cluster.connect(1) as client:
+        with self.serve(THROUGHPUT) as (cluster, _), cluster.connect(1, harness.READY_SECONDS_MAX) as client:
             self.succeed(cluster.type("topic", "create", "--replicas=1", "t"))
             log = clients.find_partition(cluster, "t", 0)["log"]
-            harness.wait_for("ten late syncs in a row", lambda: all(seconds_until_readable() > 0.04 for _ in range(10)), 30)
+            harness.wait_for("ten late syncs in a row", lambda: all(seconds_until_readable() > 0.04 for _ in range(10)))
 
     def test_presets(self):
         """tuning: the presets have the values of these files"""
@@ -173,10 +173,13 @@ class Tuning(unittest.TestCase):
         cluster.stop()  # This syncs the segments and empties the write cache.
         cluster.start()
         self.assertEqual(self.succeed(cluster.type("consume", "t")), LINES * 4)
-        leader = cluster.nodes[clients.find_partition(cluster, "t", 0)["leader"]]
-        path = sorted(leader.data.glob("t-0/*.log"))[1]
-        harness.wait_for("the segment is mapped", lambda: cluster.type("consume", "t").returncode == 0 and
-                         str(path) in Path(f"/proc/{leader.process.pid}/maps").read_text(), 30)
+
+        def find_mapped():  # The leader may change after the restart.
+            is_read = cluster.type("consume", "t").returncode == 0
+            node = cluster.nodes.get(clients.find_partition(cluster, "t", 0)["leader"])
+            file = node and sorted(node.data.glob("t-0/*.log"))[1]
+            return is_read and file and str(file) in Path(f"/proc/{node.process.pid}/maps").read_text() and (node, file)
+        leader, path = harness.wait_for("the segment is mapped", find_mapped)
         contents = path.read_bytes()
         os.truncate(path, 4096)
         return leader, path, contents
@@ -216,13 +219,13 @@ class Tuning(unittest.TestCase):
             if "not built into" not in done.stderr:
                 self.succeed(done)
                 harness.wait_for(f"a batch with codec {name}", lambda number=number: cluster.type(
-                    "produce", "t", lines=LINES).returncode == 0 and codecs()[-1:] == [number], 30)
+                    "produce", "t", lines=LINES).returncode == 0 and codecs()[-1:] == [number])
         self.assertEqual(self.succeed(cluster.type("consume", "t")).replace(LINES, ""), "")
 
         digits = f"{7 ** 4000}\n"  # Only zstd can compress these.
         for text, number in ("x" * 4000 + "\n", 3), (digits, 4 if 4 in codecs() else 0):
             self.succeed(cluster.type("produce", "--compression=auto", "t", lines=text))
-            harness.wait_for(f"the producer's codec {number}", lambda number=number: codecs()[-1] == number, 30)
+            harness.wait_for(f"the producer's codec {number}", lambda number=number: codecs()[-1] == number)
         self.assertIn(digits, self.succeed(cluster.type("consume", "t")))
 
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `pyralog slow-queries`, and `pyralog kv add-index`, which it advises.
+ * `pyralog slow-queries`, `pyralog kv add-index`, which it advises, and `pyralog kv drop-index`.
  */
 #include <stdlib.h>
 
@@ -73,34 +73,92 @@ const struct args_command slow_queries_command = {
     .run = slow_queries_run,
 };
 
-static enum pyr_err add_index_run(struct cli_session *session, struct pyr_error *reterr)
+/* Copy the definitions in @old to @list, except that of the index @name. */
+static enum pyr_err copy_other_indexes(char *old,
+                                       const char *name,
+                                       struct strbuf *list,
+                                       struct pyr_error *reterr)
 {
-    const char *index = ((struct index_options *)session->options)->index;
+    bool is_found = false;
+
+    while (old && old[0]) {
+        const char *item = strsep(&old, ",");
+        item += strspn(item, " ");
+        if (strcspn(item, ":") == strlen(name) && strncmp(item, name, strlen(name)) == 0) {
+            is_found = true;
+        } else {
+            strbuf_format(list, "%s%s", list->count > 0 ? "," : "", item);
+        }
+    }
+    return is_found ? PYR_OK
+                    : err_set(reterr, PYR_ERR_NOT_FOUND,
+                              "the table has no index named '%s'; see pyralog kv describe", name);
+}
+
+/* Read the list of indexes, edit it, and write it back. The controller responds with
+ * PYR_ERR_CONDITION if the table has been altered in between. */
+static enum pyr_err try_edit_indexes(struct cli_session *session,
+                                     const char *index,
+                                     bool is_drop,
+                                     struct pyr_error *reterr)
+{
     struct client_topic_change change = {.name = session->args.operands[0]};
     struct pyr_cluster *cluster = NULL;
-    char list[2 * PYR_TABLE_INDEXES_BYTES];
+    char text[2 * PYR_TABLE_INDEXES_BYTES] = "";
+    struct strbuf list = strbuf_of(text, sizeof text);
 
-    if (!index || !index[0]) {
-        return err_set(reterr, PYR_ERR_INVALID, "name the index, as in --index=city:text");
-    }
-    TRY(cli_connect(session, reterr));
     TRY(pyr_cluster_read(session->api, change.name, &cluster, reterr));
-    const char *old = cluster->topics[0].options.table.indexes;
-    bool is_table = cluster->topics[0].options.table.is_enabled;
-    (void)snprintf(list, sizeof list, "%s%s%s", old, old[0] ? "," : "", index);
+    struct pyr_table_options table = cluster->topics[0].options.table;
+    change.version = cluster->topics[0].options.version;
     pyr_cluster_free(cluster);
-    if (!is_table) {
+    if (!table.is_enabled) {
         return err_set(reterr, PYR_ERR_INVALID, "topic '%s' is not a table", change.name);
     }
-    TRY(table_indexes_parse(bytes_of_text(list), &(struct table_indexes){0}, reterr));
-    client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, list);
-    TRY(client_topic_alter(session->api->client, &change, reterr));
-    if (session->is_json) {
-        json_print_one(stdout, "indexes", list);
+    if (is_drop) {
+        TRY(copy_other_indexes(table.indexes, index, &list, reterr));
     } else {
-        (void)printf("The indexes of '%s' are now %s.\n", change.name, PRINTABLE(list));
+        strbuf_format(&list, "%s%s%s", table.indexes, table.indexes[0] ? "," : "", index);
+    }
+    TRY(table_indexes_parse(bytes_of_text(text), &(struct table_indexes){0}, reterr));
+    client_topic_set(&change, TOPIC_CONFIG_TABLE_INDEXES, text[0] ? text : NULL);
+    TRY(client_topic_alter(session->client, &change, reterr));
+    if (session->is_json) {
+        json_print_one(stdout, "indexes", text);
+    } else if (text[0]) {
+        (void)printf("The indexes of '%s' are now %s.\n", change.name, PRINTABLE(text));
+    } else {
+        (void)printf("'%s' now has no indexes.\n", change.name);
     }
     return PYR_OK;
+}
+
+static enum pyr_err edit_indexes(struct cli_session *session,
+                                 bool is_drop,
+                                 struct pyr_error *reterr)
+{
+    const char *index = ((struct index_options *)session->options)->index;
+    enum pyr_err err;
+
+    if (!index || !index[0]) {
+        return err_set(reterr, PYR_ERR_INVALID, "name the index, as in --index=%s",
+                       is_drop ? "city" : "city:text");
+    }
+    TRY(cli_connect(session, reterr));
+    uint64_t deadline_ns = client_deadline_ns(session->client, 0);
+    do {
+        err = try_edit_indexes(session, index, is_drop, reterr);
+    } while (err == PYR_ERR_CONDITION && client_deadline_ns(session->client, 1) < deadline_ns);
+    return err;
+}
+
+static enum pyr_err add_index_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    return edit_indexes(session, false, reterr);
+}
+
+static enum pyr_err drop_index_run(struct cli_session *session, struct pyr_error *reterr)
+{
+    return edit_indexes(session, true, reterr);
 }
 
 static const struct args_option add_index_table[] = {
@@ -115,9 +173,26 @@ const struct args_command kv_add_index_command = {
     .usage = LINES("pyralog kv add-index [options] --index=INDEX TABLE"),
     .about =
         LINES("Adds an index, which covers the existing rows too, and keeps the other indexes.",
-              "To remove one, replace the list with pyralog topic alter --indexes."),
+              "Waits until the leaders of all partitions have built it."),
     OPTIONS(add_index_table, struct index_options),
     .operand = "TABLE",
     .examples = LINES("pyralog kv add-index --index=city:text users"),
     .run = add_index_run,
+};
+
+static const struct args_option drop_index_table[] = {
+    {"index", "NAME", NULL, "the name of the index", ARGS_TEXT,
+     .field = offsetof(struct index_options, index)},
+    CONNECT_ROWS("print JSON"),
+};
+
+const struct args_command kv_drop_index_command = {
+    .words = "pyralog kv drop-index",
+    .summary = "remove a secondary index from a table",
+    .usage = LINES("pyralog kv drop-index [options] --index=NAME TABLE"),
+    .about = LINES("Removes an index, and keeps the rows and the other indexes."),
+    OPTIONS(drop_index_table, struct index_options),
+    .operand = "TABLE",
+    .examples = LINES("pyralog kv drop-index --index=city users"),
+    .run = drop_index_run,
 };

@@ -12,9 +12,13 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/time_units.h"
 #include "client/api.h"
 #include "client/consumer/fetcher.h"
 #include "client/result_arena.h"
+#include "io/system.h"
+
+enum { INDEX_POLL_MS = 20 };
 
 ASSERT_STATIC(PYR_TABLE_INDEXES_BYTES == TABLE_INDEXES_BYTES_MAX + 1, "every list of indexes fits");
 
@@ -260,6 +264,74 @@ enum pyr_err client_topic_create(struct client *client,
     return client_topic_await_leaders(client, change->name, reterr);
 }
 
+/* Ask each leader of @topic for the size of @index. A leader that is building the index responds
+ * when it is done. One that has not learned of it yet responds with PYR_ERR_NOT_FOUND. */
+static enum pyr_err probe_index(struct client *client,
+                                struct client_topic *topic,
+                                const char *index,
+                                uint64_t deadline_ns,
+                                struct pyr_error *reterr)
+{
+    for (uint32_t number = 0; number < client_topic_partitions(client, topic); number++) {
+        struct client_call call = {.target = CLIENT_LEADER,
+                                   .partition = client_topic_partition(client, topic, number),
+                                   .is_idempotent = true,
+                                   .deadline_ns = deadline_ns};
+        const struct wire_table_query query = {.log = client_partition_log(client, call.partition),
+                                               .level = WIRE_LEVEL_LEADER,
+                                               .timeout_ms = client_request_timeout_ms(client)};
+        struct wire_message message = {
+            .kind = WIRE_TABLE_SCAN,
+            .as.table_scan = {.query = query, .index = bytes_of_text(index), .is_estimate = true}};
+        enum pyr_err err = client_call_sync(client, &call, &message, NULL, reterr);
+        client_call_release(client, &call);
+        TRY(err);
+    }
+    return PYR_OK;
+}
+
+/* Probe the indexes that the table @name has now, since another client may have dropped one. */
+static enum pyr_err probe_indexes(struct client *client,
+                                  const char *name,
+                                  uint64_t deadline_ns,
+                                  struct pyr_error *reterr)
+{
+    struct table_indexes indexes = {.count = 0};
+    struct client_topic *topic = NULL;
+    struct client_call call;
+    const struct wire_metadata_response *response = &call.response.as.metadata_response;
+
+    enum pyr_err err = client_topic_open_fresh(client, name, &call, &topic, reterr);
+    if (err == PYR_OK && response->topics->settings.table == WIRE_TABLE_ON) {
+        err = table_indexes_parse(response->topics->settings.table_indexes, &indexes, reterr);
+    }
+    client_call_release(client, &call);
+    for (size_t index = 0; err == PYR_OK && index < indexes.count; index++) {
+        err = probe_index(client, topic, indexes.items[index].name, deadline_ns, reterr);
+    }
+    client_topic_close(client, topic);
+    return err;
+}
+
+static enum pyr_err await_indexes(struct client *client, const char *name, struct pyr_error *reterr)
+{
+    uint64_t deadline_ns = client_deadline_ns(client, 0);
+    struct pyr_error error;
+
+    enum pyr_err err = probe_indexes(client, name, deadline_ns, &error);
+    while (err == PYR_ERR_NOT_FOUND && client_deadline_ns(client, INDEX_POLL_MS) < deadline_ns) {
+        kernel_sleep_watching(-1, -1, kernel_now_mono_ns(NULL) + INDEX_POLL_MS * NS_PER_MS);
+        err = probe_indexes(client, name, deadline_ns, &error);
+    }
+    if (err == PYR_OK || err == PYR_ERR_DENIED) { /* A user may alter a table without reading it. */
+        return PYR_OK;
+    }
+    return err_set(
+        reterr, PYR_ERR_TIMEOUT,
+        "the indexes of '%s' were changed, but are not ready yet; the nodes keep building them: %s",
+        name, error.message);
+}
+
 /* Request @change of @topic. TOPIC_ALTER must have all fields, so it repeats the current ones on
  * the condition that the topic has not changed since. */
 static enum pyr_err request_alter(struct client *client,
@@ -270,12 +342,14 @@ static enum pyr_err request_alter(struct client *client,
     struct wire_message message = {
         .kind = WIRE_TOPIC_ALTER,
         .as.topic_alter = {.topic = topic->topic,
-                           .version = change->fields ? change->version : topic->version,
+                           .version =
+                               change->fields || change->version ? change->version : topic->version,
                            .partition_count = change->partition_count,
                            .settings = change->fields ? *change->fields : topic->settings,
                            .configs = change->configs,
                            .config_count = change->config_count}};
     struct wire_settings *fields = &message.as.topic_alter.settings;
+    bool sets_indexes = !bytes_equal(fields->table_indexes, topic->settings.table_indexes);
 
     if (change->replication_factor > 0) {
         fields->replication_factor = change->replication_factor;
@@ -284,7 +358,9 @@ static enum pyr_err request_alter(struct client *client,
     /* If only `configs` added `delete` to the cleanup policy, a node of 0.1.0 would also activate
      * retention limits that the request does not name. */
     for (uint32_t index = 0; index < change->config_count; index++) {
-        if (topic_config_find(change->configs[index].name) == TOPIC_CONFIG_CLEANUP) {
+        enum topic_config key = topic_config_find(change->configs[index].name);
+        sets_indexes |= key == TOPIC_CONFIG_TABLE_INDEXES;
+        if (key == TOPIC_CONFIG_CLEANUP) {
             fields->cleanup_policy = PYR_CLEANUP_DELETE;
         }
     }
@@ -292,7 +368,7 @@ static enum pyr_err request_alter(struct client *client,
     if (change->partition_count > topic->partition_count) {
         TRY(client_topic_await_leaders(client, change->name, reterr));
     }
-    return PYR_OK;
+    return sets_indexes ? await_indexes(client, change->name, reterr) : PYR_OK;
 }
 
 enum pyr_err client_topic_alter(struct client *client,
@@ -310,7 +386,7 @@ enum pyr_err client_topic_alter(struct client *client,
             err = request_alter(client, change, call.response.as.metadata_response.topics, reterr);
         }
         client_call_release(client, &call);
-    } while (err == PYR_ERR_CONDITION && !change->fields &&
+    } while (err == PYR_ERR_CONDITION && !change->fields && change->version == 0 &&
              client_deadline_ns(client, 1) < deadline_ns);
     return err;
 }

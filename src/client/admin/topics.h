@@ -17,7 +17,7 @@ struct client_topic_change {
     /* Optional: all fields of a public struct or a backup. They replace `replication_factor` and
      * `unclean_election`, and `configs` takes precedence over them. */
     const struct wire_settings *fields;
-    uint64_t version; /* With `fields`: the version that the altered topic must have, or 0. */
+    uint64_t version; /* The version that the altered topic must have, or 0. */
     bool may_exist;   /* Creating an existing topic succeeds, and changes nothing. */
 
     /* The functions below fill these. The struct must not be copied afterward. */
@@ -46,8 +46,8 @@ MUST_CHECK enum pyr_err client_topic_create(struct client *client,
                                             const struct client_topic_change *change,
                                             struct pyr_error *reterr);
 
-/** Alter a topic, and wait until new partitions accept appends. The errors are those of
- * pyr_topic_alter. */
+/** Alter a topic, and wait until new partitions accept appends and new indexes can be scanned.
+ * The errors are those of pyr_topic_alter. */
 MUST_CHECK enum pyr_err client_topic_alter(struct client *client,
                                            const struct client_topic_change *change,
                                            struct pyr_error *reterr);

@@ -2,8 +2,9 @@
 /*
  * Tests SQL on an embedded table: plans, parameters, the result cache and errors.
  *
- * Covers sql/vtab.c, sql/join.c and sql/table.c. test/cluster/test_sql.py compares random
- * queries with plain SQLite, and covers sql/topic.c, sql/extension.c and cli/data/sql.c.
+ * Covers sql/vtab.c, sql/join.c, sql/prepare.c and sql/table.c. test/cluster/test_sql.py
+ * compares random queries with plain SQLite, and covers sql/topic.c, sql/extension.c and
+ * cli/data/sql.c.
  */
 #include <stdio.h>
 #include <string.h>
@@ -278,6 +279,36 @@ TEST(sql, searches_for_rare_fields)
     CHECK_TEXT(run(&fixture, "SELECT absent FROM users"),
                "PYR_ERR_CLOSED: cannot open 'users': interrupted");
     CHECK_TEXT(run(&fixture, "SELECT coupon FROM users WHERE key = 'v'"), "XMAS|");
+    fixture_close(&fixture);
+}
+
+TEST(sql, searches_a_subquery_only_for_unqualified_outer_names)
+{
+    static const char *const cases[][2] = {
+        {"(SELECT age FROM users WHERE key = o.id)", "7|"},
+        {"(WITH u AS (SELECT * FROM users) SELECT (SELECT age FROM u WHERE key = [o].id))", "7|"},
+        {"(SELECT id FROM json_each('[1]') WHERE n = 2) NOTNULL", "1|"},
+        {"(SELECT age FROM users WHERE key = id)",
+         "PYR_ERR_CLOSED: cannot open 'users': interrupted"},
+    };
+    bool cancels = true; /* Any search fails. */
+    struct fixture fixture;
+    char query[256];
+    fixture_open(&fixture, &(struct pyr_sql_options){.result_bytes_max = 2000,
+                                                     .on_progress = cancel_halfway,
+                                                     .ctx = &cancels});
+
+    for (size_t index = 0; index < sizeof cases / sizeof *cases; index++) {
+        (void)snprintf(query, sizeof query, "SELECT %s FROM (SELECT 'u007' id, 2 n) o",
+                       cases[index][0]);
+        CHECK_TEXT(run(&fixture, query), cases[index][1]);
+    }
+    cancels = false;
+    CHECK_TEXT(run(&fixture, query), "7|");
+    CHECK(strstr(run(&fixture, "SELECT (SELECT 1 FROM users LIMIT typo)"), "no such column: typo"));
+    memset(query, '(', sizeof query - 1);
+    query[sizeof query - 1] = '\0';
+    CHECK(strstr(run(&fixture, query), "levels of parentheses"));
     fixture_close(&fixture);
 }
 
