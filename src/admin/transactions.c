@@ -97,6 +97,33 @@ static int compare_rows(const void *left, const void *right)
     return strcmp((const char *)one->id.data, (const char *)other->id.data);
 }
 
+static enum pyr_err read_coordinators(struct client *client,
+                                      struct client_topic *topic,
+                                      struct transaction_query query,
+                                      struct transaction_list *list,
+                                      struct pyr_error *reterr)
+{
+    /* Elections have had time to finish during the first timeout, so later ones are short. */
+    enum { LATER_TIMEOUT_MS = 1000 };
+
+    uint32_t count = client_topic_partitions(client, topic);
+    for (uint32_t number = 0; number < count && !list->is_truncated; number++) {
+        enum pyr_err err = read_coordinator(client, client_topic_partition(client, topic, number),
+                                            &query, list, reterr);
+        if (err == PYR_OK) {
+            continue;
+        }
+        bool is_fatal = err == PYR_ERR_NO_MEMORY || err == PYR_ERR_CLOSED ||
+                        err == PYR_ERR_UNAUTHENTICATED || err == PYR_ERR_DENIED;
+        list->unavailable_count++;
+        if (is_fatal || !query.allows_partial || list->unavailable_count == count) {
+            return err;
+        }
+        query.timeout_ms = LATER_TIMEOUT_MS;
+    }
+    return PYR_OK;
+}
+
 enum pyr_err transactions_read(struct client *client,
                                const struct transaction_query *query,
                                struct transaction_list *list,
@@ -107,11 +134,7 @@ enum pyr_err transactions_read(struct client *client,
     if (err != PYR_OK) { /* The first transactional producer creates the topic. */
         return err == PYR_ERR_NOT_FOUND ? PYR_OK : err;
     }
-    uint32_t count = client_topic_partitions(client, topic);
-    for (uint32_t number = 0; number < count && err == PYR_OK && !list->is_truncated; number++) {
-        err = read_coordinator(client, client_topic_partition(client, topic, number), query, list,
-                               reterr);
-    }
+    err = read_coordinators(client, topic, *query, list, reterr);
     client_topic_close(client, topic);
     if (list->count > 0) {
         qsort(list->rows, list->count, sizeof(struct wire_txn_row *), compare_rows);
@@ -163,6 +186,7 @@ void transactions_print(FILE *out, bool is_json, const struct transaction_list *
     listing_end(&listing);
     if (is_json) {
         json_put_bool(&json, "is_truncated", list->is_truncated);
+        json_put_uint(&json, "unavailable_coordinators", list->unavailable_count);
         json_finish(&json);
     }
 }

@@ -15,17 +15,19 @@ struct transaction_query {
     struct wire_txn_list filter;
     size_t count_max;
     uint32_t timeout_ms; /* For each request; 0 for the client's timeout. */
+    bool allows_partial; /* Skip the coordinators that are unavailable, unless all are. */
 };
 
 struct transaction_list {
     struct wire_txn_row **rows; /* Oldest first, and then by id. They list no partitions. */
     size_t count;
     size_t capacity;
-    bool is_truncated; /* More ids match than the query's count_max. */
+    bool is_truncated;          /* More ids match than the query's count_max. */
+    uint32_t unavailable_count; /* The coordinators that did not respond. */
 };
 
-/** Fill the zeroed @list with the ids that match @query. Fails if a coordinator does not respond.
- * The caller must call transactions_release, even on failure. */
+/** Fill the zeroed @list with the ids that match @query. The caller must call transactions_release,
+ * even on failure. */
 MUST_CHECK enum pyr_err transactions_read(struct client *client,
                                           const struct transaction_query *query,
                                           struct transaction_list *list,

@@ -35,8 +35,11 @@ function list(page) {
     const found = await page.get("transactions", { all: showsAll ? "1" : "0" });
     const open = found.transactions.filter((row) => row.age_ms !== null);
     const note = found.is_truncated ? "The list is incomplete. Use pyralog txn list." : null;
+    const missing = found.unavailable_coordinators;
+    const warnings = missing ? [stat("Unavailable coordinators", integer(missing),
+      "Their transactions are not listed.", "warn")] : [];
     patch(stats, stat("Open transactions", integer(open.length), note),
-      stat("Oldest", milliseconds(open[0]?.age_ms)));
+      stat("Oldest", milliseconds(open[0]?.age_ms)), ...warnings);
     table.update(found.transactions);
   });
 }

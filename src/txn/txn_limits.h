@@ -31,6 +31,12 @@
 #define TXN_MARKERS_MAX       256
 #define TXN_MARKER_TIMEOUT_MS 2000
 
+/* For how long after asking for a verification a partition's leader lets the producer's batches
+ * join its open transaction, and how long a coordinator waits for all such leases to end. The
+ * difference allows for clocks that run at different rates. */
+#define TXN_LEASE_NS      (2000 * NS_PER_MS)
+#define TXN_LEASE_WAIT_NS (2500 * NS_PER_MS)
+
 /* The delay after a marker, an append or a request for a producer id has failed. */
 #define TXN_RETRY_NS (50 * NS_PER_MS)
 

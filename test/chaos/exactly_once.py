@@ -9,13 +9,16 @@ Streams job with exactly_once_v2 counts words into a served table. The programs 
 committed output must be 1, 2, 3 and so on, up to the number of its input records. That is checked by a consumer during the run, and
 afterward with kcat, with `pyralog consume`, and in the table.
 
-Each node has a loop-mounted disk, which needs root. The files of a failed run are kept.
+Each node has a loop-mounted disk, which needs root. The logs of the nodes and the programs are kept in --directory,
+and so are the disks of a failed run.
 """
 import argparse
 import collections
 import contextlib
 import json
+import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -37,7 +40,13 @@ COPIERS, OUTPUTS = ("left", "right"), {"copies": 1, "totals": 3}
 COPIER_BACKLOG = 3000  # A copier exits when it has copied the records that existed at its start.
 TIMEOUT_MS = 10_000
 RECOVERY_SECONDS_MAX = 180
+JAVA_LOGGING = ["-Dorg.slf4j.simpleLogger.log.org.apache.kafka=info", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
+                "-Duser.timezone=UTC"]
 CLIENT = {"reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 2000}
+
+
+def say(text):
+    print(time.strftime("%H:%M:%S", time.gmtime()), text, flush=True)
 
 
 def count_in_order(counts, key, value):
@@ -51,7 +60,7 @@ class Run(contextlib.ExitStack):
         self.rng, self.directory, self.processes = random.Random(seed), directory, {}
         self.sent, self.seen, self.events = collections.Counter(), collections.Counter(), collections.Counter()
         self.cluster = self.producer = self.consumer = None
-        self.is_feeding = True
+        self.is_feeding, self.log_starts, self.slowest_seconds = True, {}, 0
 
     def start(self):
         self.cluster = self.enter_context(harness.Cluster(3, {"storage.wal.file_bytes": 4 << 20}, dict.fromkeys((1, 2, 3), DISK_BYTES),
@@ -69,7 +78,7 @@ class Run(contextlib.ExitStack):
 
     def command_of(self, name):
         if name in COPIERS:
-            return apache_kafka.java("org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", self.cluster.kafka_bootstrap,
+            return apache_kafka.java(*JAVA_LOGGING, "org.apache.kafka.tools.TransactionalMessageCopier", "--broker-list", self.cluster.kafka_bootstrap,
                                      "--input-topic", name, "--input-partition", 0, "--output-topic", "copies", "--consumer-group", name,
                                      "--transactional-id", name, "--transaction-size", 10, "--transaction-timeout", TIMEOUT_MS,
                                      "--enable-random-aborts")
@@ -78,19 +87,29 @@ class Run(contextlib.ExitStack):
             "bootstrap.servers": self.cluster.kafka_bootstrap, "application.id": "wordcount", "state.dir": self.directory / "state",
             "processing.guarantee": "exactly_once_v2", "statestore.cache.max.bytes": 0, "replication.factor": 3, "topic.segment.ms": 20_000,
             "transaction.timeout.ms": TIMEOUT_MS, "session.timeout.ms": 6000, "heartbeat.interval.ms": 500})
-        return apache_kafka.java("-cp", f"{apache_kafka.LIBS}/*:{self.directory}", "WordCount", properties, "lines", "totals")
+        return apache_kafka.java(*JAVA_LOGGING, "-cp", f"{apache_kafka.LIBS}/*:{self.directory}", "WordCount", properties, "lines", "totals")
+
+    def report_exit(self, name, status):
+        """Print the last exceptions of the program @name if it has failed, and a copier's last progress report."""
+        event = f"{name} exited with status {status}"
+        self.events[event] += 1
+        lines = (self.directory / f"{name}.log").read_bytes()[self.log_starts[name]:].decode(errors="replace").splitlines()
+        errors = [line for line in lines if re.search(r"^\S.*(Exception|Error|ERROR)|^Exception", line)] or lines
+        progress = [line for line in lines if '"remaining"' in line]
+        say("\n    ".join([event, *(errors[-6:] if status != 0 else []), *progress[-1:]]))
 
     def keep_running(self, name):
         """Start the program @name again if it has exited, as a supervisor would."""
         if name in self.processes:
             if self.processes[name].poll() is None:
                 return
-            self.events[f"{name} exited with status {self.processes.pop(name).returncode}"] += 1
+            self.report_exit(name, self.processes.pop(name).returncode)
         while name in COPIERS and self.is_feeding and self.sent[name] < self.seen[name] + COPIER_BACKLOG:
             self.sent[name] += 1
             self.producer.produce(name, b"%d" % self.sent[name], key=name.encode(), partition=0)
         if name not in COPIERS or self.seen[name] < self.sent[name]:
             with open(self.directory / f"{name}.log", "ab") as log:
+                self.log_starts[name] = log.tell()
                 self.processes[name] = subprocess.Popen(self.command_of(name), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def kill_program(self, name):
@@ -122,8 +141,20 @@ class Run(contextlib.ExitStack):
         self.run_until("the end of a pause", lambda: time.monotonic() > end)
 
     def await_progress(self):
-        before = self.seen.copy()
-        self.run_until("every program commits", lambda: all(self.seen[name] > before[name] for name in (*COPIERS, "streams")))
+        """Wait until every program commits, and print how long each took."""
+        before, start, seconds = self.seen.copy(), time.monotonic(), {}
+
+        def have_all_committed():
+            for name in (*COPIERS, "streams"):
+                if self.seen[name] > before[name]:
+                    seconds.setdefault(name, round(time.monotonic() - start, 1))
+            return len(seconds) == len(COPIERS) + 1
+
+        try:
+            self.run_until("every program commits", have_all_committed)
+        finally:
+            say(f"seconds until the next commit was read: {seconds}; load average {os.getloadavg()[0]:.1f}")
+        return max(seconds.values())
 
     def cut_power(self, *numbers):
         self.cluster.kill(*numbers)
@@ -140,14 +171,14 @@ class Run(contextlib.ExitStack):
         fault, victims = self.rng.choice([(self.cluster.kill, nodes), (self.cluster.pause, nodes), (self.cut_power, nodes)] * 3
                                          + [(self.kill_program, program), (self.pause_program, program)])
         seconds = self.rng.choice((0, 0.5, 1, 2, 2, 4, 4, TIMEOUT_MS / 1000 + 3))
-        print(f"{time.strftime('%H:%M:%S')} {self.seen.total()} records committed; {fault.__name__} {victims} for {seconds} s", flush=True)
+        say(f"{self.seen.total()} records committed; {fault.__name__} {victims} for {seconds} s")
         self.events[fault.__name__] += 1
         fault(*victims)
         self.run_for(seconds)
         faults.heal(self.cluster)
         for process in self.processes.values():
             process.send_signal(signal.SIGCONT)
-        self.await_progress()
+        self.slowest_seconds = max(self.slowest_seconds, self.await_progress())
         self.run_for(self.rng.uniform(0, 2))
 
     def finish(self):
@@ -190,8 +221,9 @@ def main(arguments):
         while time.monotonic() < end:
             run.cycle()
         run.finish()
-    print(f"exact results for {run.seen.total()} records: {dict(run.events)}")
-    shutil.rmtree(directory)
+    print(f"exact results for {run.seen.total()} records: {dict(run.events)}; the slowest recovery took {run.slowest_seconds} s")
+    for disk in run.cluster.disks.values():
+        disk.image.unlink()
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 
 Covers cli/data/txn.c, admin/transactions.c and admin/diagnosis_transactions.c.
 """
+import itertools
 import json
 import os
 import re
@@ -18,6 +19,7 @@ from life_workloads import command, flush
 from test_http_api import check_response
 
 PARALLEL_COUNT = 3  # See harness/run.py.
+LISTED_COORDINATOR = 10  # The partition that the transactional id "other" hashes to.
 QUICK = {"retry.backoff.ms": 10, "reconnect.backoff.ms": 10, "fetch.wait.max.ms": 20}
 
 
@@ -27,8 +29,8 @@ class Transactions(unittest.TestCase):
         self.cluster.start()
         command(self.cluster, "topic create orders --partitions=3")
 
-    def producer(self, name):
-        settings = QUICK | {"client.id": "shop", "transaction.timeout.ms": 600_000}
+    def producer(self, name, extra=None):
+        settings = QUICK | {"client.id": "shop", "transaction.timeout.ms": 600_000} | (extra or {})
         return self.enterContext(rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, name, settings))
 
     def write(self, producer, value, partitions=range(3)):
@@ -97,6 +99,10 @@ class Transactions(unittest.TestCase):
         other.commit()
         harness.wait_for("the commit is complete", lambda: self.api("GET", "/transactions/other")["state"] == "CompleteCommit")
         self.assertEqual([self.read(), self.read_natively()], [[], []])
+        if harness.has_sqlite():
+            for partition, is_held_back in (0, True), (1, False):
+                done = self.cluster.type("sql", f"SELECT count(*) AS n FROM orders WHERE partition = {partition}")
+                self.assertEqual((done.stdout, "open transaction holds back" in done.stderr), ("n\n0\n", is_held_back))
         for offset in range(4):  # The console pages backward from the high watermark.
             page = self.api("GET", f"/topics/orders/partitions/0/records?offset={offset}")
             self.assertEqual((page["records"], page["is_end"]), ([], True))
@@ -127,7 +133,7 @@ class Transactions(unittest.TestCase):
 
     def test_open_during_maintenance(self):
         """transactions: backup and deletion warn of an open transaction, and a backup resumes inside its trimmed batch"""
-        producer = self.enterContext(rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, "billing", QUICK | {"linger.ms": 200}))
+        producer = self.producer("billing", {"linger.ms": 200})
         self.write(producer, "a", [0, 0, 0])
         command(self.cluster, "topic trim orders-0 --before=1")
         backup = self.enterContext(tempfile.TemporaryDirectory())
@@ -167,12 +173,16 @@ class Transactions(unittest.TestCase):
         producer.begin()
         producer.produce("stock", b"1", key=b"bolts")
         flush(producer)
-        for line, note in [("consume stock", b"holds back later records"), ("kv put stock bolts 2 --timeout=2s", b"txn list")]:
+
+        def terminal_output(line):
             master, terminal = os.openpty()
-            self.addCleanup(os.close, master)
-            subprocess.run(self.cluster.command(*line.split()), stderr=terminal, timeout=harness.READY_SECONDS_MAX, check=False)
-            os.close(terminal)
-            self.assertIn(note, os.read(master, 4096))
+            with open(master, "rb", 0) as reader, open(terminal, "wb", 0) as writer:
+                subprocess.run(self.cluster.command(*line.split()), stderr=writer, timeout=harness.READY_SECONDS_MAX, check=False)
+                writer.write(b"\0")
+                return b"".join(iter(lambda: reader.read(1), b"\0"))
+        # A command leaves out its note if a node is slow to respond.
+        harness.wait_for("the note of consume", lambda: b"holds back later records" in terminal_output("consume stock"))
+        harness.wait_for("the note of put", lambda: b"txn list" in terminal_output("kv put stock bolts 2 --timeout=2s"))
 
     def test_readers(self):
         """transactions: the CLI, HTTP and backups read committed data, and get past an aborted tail"""
@@ -199,3 +209,27 @@ class Transactions(unittest.TestCase):
             restored.start()
             command(restored, f"backup restore {backup}")
             self.assertEqual(command(restored, "consume --uncommitted -f %o=%s, orders"), "2=b,6=d,")
+
+
+class UnavailableCoordinator(unittest.TestCase):
+    def test_list(self):
+        """transactions: the list leaves out unavailable coordinators, and warns of them"""
+        cluster = self.enterContext(harness.Cluster(5, with_proxy=False))
+        cluster.start()
+        self.enterContext(rdkafka.TransactionalProducer(cluster.kafka_bootstrap, "other", QUICK))
+        described = harness.wait_for("the topic is known", lambda: cluster.type("topic", "describe", "--json", "__transaction_state").stdout)
+        replicas = [{replica["node"] for replica in row["replicas"]} for row in json.loads(described)["partitions"]]
+        # Take the quorum from few coordinators, at least one of which is asked before that of "other".
+        lost = {pair: [number for number, nodes in enumerate(replicas) if nodes >= set(pair)]
+                for nodes in replicas[:LISTED_COORDINATOR] for pair in itertools.combinations(nodes, 2)}
+        victims = min((pair for pair in lost if LISTED_COORDINATOR not in lost[pair]), key=lambda pair: len(lost[pair]))
+        cluster.kill(*victims)
+
+        def list_the_rest():
+            done = cluster.type("txn", "list", "--all", "--json", "--timeout=3s")
+            return "other" in done.stdout and "warning: the list is incomplete" in done.stderr and done
+
+        done = harness.wait_for("the list has the id and a warning", list_the_rest)
+        self.assertEqual(done.returncode, 0)
+        check_response("GET", "/transactions", 200, json.loads(done.stdout))
+        self.assertGreater(json.loads(done.stdout)["unavailable_coordinators"], 0)

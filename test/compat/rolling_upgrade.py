@@ -2,8 +2,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Upgrade a cluster under load, roll it back, upgrade it again, and raise its feature level.
 
-    rolling_upgrade.py OLD_PROGRAM      OLD_PROGRAM is pyralog 0.1.0; PYRALOG_BUILD selects the new build
+The old program is pyralog 0.1.0, which is built from the git history unless it is given. PYRALOG_BUILD selects the new build.
 """
+import argparse
 import concurrent.futures
 import json
 import shutil
@@ -19,6 +20,7 @@ import rdkafka  # noqa: E402
 
 SETTINGS = {"storage.shards": 2, "storage.wal.file_bytes": 4 << 20, "storage.wal.files_max": 4, "kafka.auto_create_topics": True}
 PARTITIONS = 3
+OLD_COMMIT = "4c6bf16d"
 
 
 class Scenario:
@@ -125,14 +127,36 @@ class Scenario:
         rows = self.cluster.type("kv", "scan", "users", "--json").stdout.splitlines()
         assert [int(json.loads(row)["value"]) for row in rows] == list(range(keys.result()))
         self.check_old_node_is_refused()
-        print(f"ok: {records.result()} records and {keys.result()} keys")
+        print(f"1..1\nok 1 - rolling upgrade with {records.result()} records and {keys.result()} keys")
+
+
+def build_old():
+    """Return the program of OLD_COMMIT, which is built on first use, or None if the git history lacks that commit."""
+    tree, target, git = harness.ROOT / "build" / f"pyralog-{OLD_COMMIT}", "src/cli/pyralog", ["git", "-C", harness.ROOT]
+    program = tree / "build" / target
+    if program.exists():
+        return program
+    if not shutil.which("git") or subprocess.run([*git, "cat-file", "-e", OLD_COMMIT], capture_output=True, check=False).returncode != 0:
+        return None
+    shutil.rmtree(tree, ignore_errors=True)
+    tree.mkdir(parents=True)
+    subprocess.run(["tar", "-x"], input=subprocess.check_output([*git, "archive", OLD_COMMIT]), cwd=tree, check=True)
+    subprocess.run(["meson", "setup", "--native-file=tools/meson/release.ini", "-Dtests=disabled", "-Ddebug=false", "build"], cwd=tree, check=True)
+    subprocess.run(["ninja", "-C", "build", target], cwd=tree, check=True)
+    return program
 
 
 def main(arguments):
-    if len(arguments) != 1:
-        sys.exit(__doc__)
-    with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
-        Scenario(cluster, Path(arguments[0]).resolve()).run()
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old_program", nargs="?", type=Path)
+    parser.add_argument("--install", action="store_true", help="only build the old program")
+    options = parser.parse_args(arguments)
+    old = options.old_program or build_old()
+    if not old:
+        print(f"1..1\nok 1 - rolling upgrade # SKIP commit {OLD_COMMIT} (version 0.1.0) is not in this clone; fetch the full git history")
+    elif not options.install:
+        with harness.Cluster(3, SETTINGS, with_proxy=False) as cluster:
+            Scenario(cluster, old.resolve()).run()
 
 
 if __name__ == "__main__":

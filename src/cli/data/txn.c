@@ -2,6 +2,8 @@
 /*
  * `pyralog txn list`, `describe` and `abort`, built on admin/transactions.h.
  */
+#include "wire/txn.h"
+
 #include "admin/transactions.h"
 #include "cli/commands.h"
 
@@ -13,15 +15,23 @@ static enum pyr_err list_run(struct cli_session *session, struct pyr_error *rete
 {
     const struct txn_options *options = session->options;
     const struct transaction_query query = {.filter.only_open = !options->lists_all,
-                                            .count_max = SIZE_MAX};
+                                            .count_max = SIZE_MAX,
+                                            .allows_partial = true};
     struct transaction_list list = {0};
 
     TRY(cli_connect(session, reterr));
     enum pyr_err err = transactions_read(session->client, &query, &list, reterr);
-    if (err == PYR_OK && list.count == 0 && !session->is_json) {
+    if (err == PYR_OK && list.count == 0 && list.unavailable_count == 0 && !session->is_json) {
         (void)puts(options->lists_all ? "no transactional ids" : "no open transactions");
     } else if (err == PYR_OK) {
         transactions_print(stdout, session->is_json, &list);
+    }
+    if (err == PYR_OK && list.unavailable_count > 0) {
+        (void)fflush(stdout);
+        (void)fprintf(stderr,
+                      "pyralog: warning: the list is incomplete, because %u of %d transaction "
+                      "coordinators did not respond; run 'pyralog why " TXN_TOPIC "'\n",
+                      list.unavailable_count, TXN_PARTITIONS);
     }
     transactions_release(&list);
     return err;

@@ -27,6 +27,7 @@ struct completion {
     struct wire_txn_marker marker;
     uint64_t decided_ns;  /* When the prepared record was appended, to the millisecond. */
     uint64_t prepared_ns; /* When that record was applied. */
+    uint64_t dropped_ns;  /* When a marker was last given up. */
     uint64_t retry_ns;
     struct log_id last_log; /* The partition whose marker was committed last. */
     bool has_dropped;       /* A marker was given up, because its topic is deleted. */
@@ -127,6 +128,9 @@ static void on_marker_done(struct op *op)
         completion->has_dropped |= is_deleted;
         completion->last_log = target->log;
     }
+    if (is_deleted) {
+        completion->dropped_ns = io_now_mono_ns(op->origin->io);
+    }
     if (completion->call_count == 0 && !list_is_linked(&completion->queue_link)) {
         list_push_front(&completions->ready, &completion->queue_link);
     }
@@ -181,14 +185,18 @@ static void completion_step(struct completion *completion)
     }
     enum txn_action action =
         completion->has_dropped ? TXN_ACTION_COMPLETE_DROPPED : TXN_ACTION_COMPLETE;
+    /* Until its lease ends, a leader that got no marker would add the next transaction to this. */
+    uint64_t now_ns = txns->host.hosted->broker->now_ns;
+    bool awaits_leases =
+        completion->has_dropped && now_ns < completion->dropped_ns + TXN_LEASE_WAIT_NS;
     if (completion->done_count == completion->target_count && /* TXC-1 */
-        txn_host_run(txns, action, completion->id)) {
+        !awaits_leases && txn_host_run(txns, action, completion->id)) {
         completion_report(completion);
         completion_free(completion);
         return;
     }
     completion->next_target = 0;
-    completion->retry_ns = txns->host.hosted->broker->now_ns + TXN_RETRY_NS;
+    completion->retry_ns = now_ns + TXN_RETRY_NS;
     list_push_back(&completions->delayed, &completion->queue_link);
 }
 

@@ -33,7 +33,14 @@ struct verification {
     struct hosted_partition *hosted;
     int64_t producer_id;
     struct message_op *call;
+    uint64_t asked_ns;
     struct list writes;
+};
+
+/* Until `end_ns`, the producer's open transaction cannot complete without a marker in this log. */
+struct txn_lease {
+    int64_t producer_id;
+    uint64_t end_ns;
 };
 
 struct marker_wait {
@@ -60,8 +67,8 @@ struct txn_partition {
     struct list markers_to_append;
     struct list markers_to_commit;
     struct suspect suspect;
-    int64_t metadata_end; /* The version of the metadata that the latest write saw. */
-    int64_t changed_end;  /* The log's end when a write first saw that version. */
+    struct txn_lease *leases;
+    uint32_t lease_count; /* At most STATE_TRANSACTIONS_MAX, including those that have ended. */
 };
 
 /* Create hosted->txn_partition on first use. Return NULL if out of memory. */
@@ -124,21 +131,67 @@ static bool may_append_marker(const struct hosted_partition *hosted)
 
 /* -- Stale transactions, which ended while the topic was deleted -- */
 
-/* Return whether the producer of @row has an open transaction, and the topic may have been deleted
- * and restored since its last batch. A leader whose metadata lags may see neither step. */
-static bool may_be_stale(struct hosted_partition *hosted, const struct producer_row *row)
+/* Return the lease of @producer_id, or else the one that ends first, or NULL if there are none. */
+static struct txn_lease *find_lease(const struct txn_partition *txns, int64_t producer_id)
 {
-    struct txn_partition *txns = hosted->txn_partition;
-    const struct metadata_view *view = service_metadata(hosted->broker);
-    const struct replica_status status = replica_status(hosted->replica);
-
-    if (txns->metadata_end != view->applied_end || !view->is_current) {
-        txns->metadata_end = view->applied_end;
-        txns->changed_end = status.end;
+    struct txn_lease *oldest = NULL;
+    for (uint32_t index = 0; index < txns->lease_count; index++) {
+        struct txn_lease *lease = &txns->leases[index];
+        if (lease->producer_id == producer_id) {
+            return lease;
+        }
+        oldest = !oldest || lease->end_ns < oldest->end_ns ? lease : oldest;
     }
-    return row && row->txn.is_open && !MUTANT(txn_stale_joined) &&
-           (status.epoch_start < 0 ||
-            row->offset_end <= MAX(status.epoch_start, txns->changed_end));
+    return oldest;
+}
+
+static void grow_leases(struct txn_partition *txns, struct io *io)
+{
+    uint32_t count = MIN(2 * txns->lease_count + 2, (uint32_t)STATE_TRANSACTIONS_MAX);
+    struct txn_lease *leases =
+        count > txns->lease_count ? io_alloc(io, count * sizeof *leases, _Alignof(struct txn_lease))
+                                  : NULL;
+    if (!leases) {
+        return;
+    }
+    for (uint32_t index = 0; index < txns->lease_count; index++) {
+        leases[index] = txns->leases[index];
+    }
+    io_free(io, txns->leases);
+    txns->leases = leases;
+    txns->lease_count = count;
+}
+
+/* Record the successful @verification. A lease that is lost only costs another verification. */
+static void renew_lease(const struct verification *verification)
+{
+    const struct hosted_partition *hosted = verification->hosted;
+    int64_t producer_id = verification->producer_id;
+    struct txn_lease *lease = find_lease(hosted->txn_partition, producer_id);
+
+    if (!lease || (lease->producer_id != producer_id && lease->end_ns > hosted->broker->now_ns)) {
+        grow_leases(hosted->txn_partition, hosted->broker->io);
+        lease = find_lease(hosted->txn_partition, producer_id);
+    }
+    if (lease) {
+        *lease = (struct txn_lease){producer_id, verification->asked_ns + TXN_LEASE_NS};
+    }
+}
+
+/* Return whether the producer of @row has an open transaction that may have ended while the topic
+ * was deleted. The metadata cannot tell, because it may lack both the deletion and the restore. */
+static bool may_be_stale(const struct hosted_partition *hosted, const struct producer_row *row)
+{
+    if (!row || !row->txn.is_open || MUTANT(txn_stale_joined)) {
+        return false;
+    }
+    const struct txn_lease *lease = find_lease(hosted->txn_partition, row->id);
+    /* Read the clock, because the process may have been paused since this step began. */
+    bool has_lease = lease && lease->producer_id == row->id &&
+                     lease->end_ns > io_now_mono_ns(hosted->broker->io);
+    /* Another leader may have truncated the marker of abort_dropped(). */
+    int64_t epoch_start = replica_status(hosted->replica).epoch_start;
+    return !has_lease || epoch_start < 0 || row->offset_end <= epoch_start;
 }
 
 /* Append an abort marker in place of the one that the coordinator of @write has dropped, unless the
@@ -272,6 +325,7 @@ static bool start_verify_call(struct verification *verification)
     call->op.done = on_verified;
     call->op.ctx = verification;
     verification->call = call;
+    verification->asked_ns = broker->now_ns;
     leader_call_start(call);
     return true;
 }
@@ -299,8 +353,12 @@ static void on_verified(struct op *op)
 
     write->number = response->number;
     write->dropped_number = response->dropped_number;
-    release_write(verification, op->status == STATUS_OK ? abort_dropped(verification->hosted, write)
-                                                        : op->status);
+    enum status status =
+        op->status == STATUS_OK ? abort_dropped(verification->hosted, write) : op->status;
+    if (status == STATUS_OK) {
+        renew_lease(verification);
+    }
+    release_write(verification, status);
     verification_advance(verification);
 }
 
@@ -645,6 +703,7 @@ void txn_partition_close(struct hosted_partition *hosted)
     fail_markers(hosted, &txns->markers_to_append, STATUS_NOT_LEADER);
     fail_markers(hosted, &txns->markers_to_commit, STATUS_TIMEOUT);
     leader_call_cancel(txns->suspect.call);
+    io_free(hosted->broker->io, txns->leases);
     io_free(hosted->broker->io, txns);
     hosted->txn_partition = NULL;
 }

@@ -4,7 +4,8 @@
  *
  * A write may open a transaction in a log only if the coordinator will later send a marker there.
  * So the leader first asks the coordinator, which responds with the transaction's number. Later
- * writes of the same producer wait behind that write, and other producers are not delayed.
+ * writes of the same producer wait behind that write, and other producers are not delayed. The
+ * leader asks again after TXN_LEASE_NS, because a deleted topic gets no marker.
  *
  * Markers have their own queue, because the writes in the produce queue may be waiting for them.
  *

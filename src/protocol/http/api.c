@@ -410,7 +410,8 @@ static enum pyr_err get_transactions(struct http_request *request, struct pyr_er
     int64_t all = 0;
     TRY(http_query_int(request, "all", 0, 1, &all, reterr));
     const struct transaction_query query = {.filter.only_open = !all,
-                                            .count_max = TRANSACTIONS_LISTED_MAX};
+                                            .count_max = TRANSACTIONS_LISTED_MAX,
+                                            .allows_partial = true};
     enum pyr_err err = transactions_read(request->client->client, &query, &list, reterr);
     if (err == PYR_OK) {
         transactions_print(request->out, true, &list);

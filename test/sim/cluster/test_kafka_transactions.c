@@ -10,6 +10,7 @@
 #include "sim/cluster/client.h"
 #include "sim/cluster/kafka_client.h"
 #include "unit/protocol/generate.h"
+#include "wire/txn.h"
 
 #define GROUP "workers"
 
@@ -79,13 +80,18 @@ static void find_coordinator(int8_t type)
     cluster_sim_run(cluster, 3 * NS_PER_S);
 }
 
-static void start(void)
+static void connect_peers(void)
 {
-    cluster = cluster_sim_bootstrap(1, 1);
     writer = (struct peer){.client = {on_response, on_close, .ctx = &writer}};
     reader = (struct peer){.client = {on_response, on_close, .ctx = &reader}};
     CHECK(kafka_client_connect(&writer.client, cluster, 0, 0));
     CHECK(kafka_client_connect(&reader.client, cluster, 0, 0));
+}
+
+static void start(void)
+{
+    cluster = cluster_sim_bootstrap(1, 1);
+    connect_peers();
     struct kafka_create_topics_request_topic topic = {.name = ask_text(ASK_TOPIC),
                                                       .num_partitions = 1,
                                                       .replication_factor = 1};
@@ -159,12 +165,13 @@ static int16_t end(struct producer *producer, int16_t version, bool commits)
     return response->error_code;
 }
 
-static int16_t produce(struct producer *producer, int16_t version)
+static int16_t produce_at(struct producer *producer, int16_t version, int64_t timestamp_ms)
 {
     uint8_t memory[256];
     struct builder builder;
     builder_init(&builder, (struct bytes_mut){memory, sizeof memory});
-    CHECK_INT(builder_add(&builder, &(struct record){.value = ask_text("paid")}, NULL), PYR_OK);
+    const struct record record = {.timestamp = timestamp_ms, .value = ask_text("paid")};
+    CHECK_INT(builder_add(&builder, &record, NULL), PYR_OK);
     struct bytes_mut batch = builder_seal(
         &builder, &(struct batch_identity){producer->id, producer->epoch, producer->sequence,
                                            .is_transactional = true});
@@ -175,6 +182,23 @@ static int16_t produce(struct producer *producer, int16_t version)
                         ->responses->partition_responses->error_code;
     producer->sequence += error == KAFKA_NONE;
     return error;
+}
+
+static int16_t produce(struct producer *producer, int16_t version)
+{
+    return produce_at(producer, version, 0);
+}
+
+static int64_t offset_at(int64_t timestamp_ms, int8_t isolation)
+{
+    struct kafka_list_offsets_request_partition row = {0, -1, timestamp_ms};
+    struct kafka_list_offsets_request_topic topic = {ask_text(ASK_TOPIC), {&row}, 1};
+    const struct kafka_list_offsets_response_partition *found =
+        ASK(ListOffsets, list_offsets, 7, .replica_id = -1, .isolation_level = isolation,
+            .topics = &topic, .topics_count = 1)
+            ->topics->partitions;
+    CHECK_INT(found->error_code, KAFKA_NONE);
+    return found->offset;
 }
 
 static int16_t send_offset(struct producer producer,
@@ -293,6 +317,61 @@ TEST(kafka_transactions, offer_version_2)
     CHECK(*response->finalized_features_epoch >= 0);
     CHECK(bytes_equal(response->finalized_features->name, ask_text("transaction.version")));
     CHECK_INT(response->finalized_features->max_version_level, 2);
+    stop();
+}
+
+TEST(kafka_transactions, have_no_coordinator_below_the_feature_level)
+{
+    const char *advice = "pyralog cluster upgrade";
+    cluster = cluster_sim_create(&(struct cluster_sim_options){.nodes = 3,
+                                                               .seed = 1,
+                                                               .link_ns = NS_PER_MS / 5,
+                                                               .shards = {1, 1, 1}});
+    cluster_sim_set_version(cluster, 2, WIRE_VERSION_MIN);
+    cluster_sim_start_nodes(cluster, 3);
+    cluster_sim_run(cluster, 10 * NS_PER_S);
+    connect_peers();
+
+    for (int is_librdkafka = 0; is_librdkafka <= 1; is_librdkafka++) {
+        const struct bytes software = ask_text(is_librdkafka ? "librdkafka" : "apache-kafka-java");
+        CHECK_INT(
+            ASK(ApiVersions, api_versions, 3, software, ask_text("1"))->finalized_features_count,
+            0);
+        const struct kafka_find_coordinator_response *response =
+            ASK(FindCoordinator, find_coordinator, 3, .key = ask_text("a"), .key_type = 1);
+        CHECK_INT(response->error_code, is_librdkafka ? KAFKA_TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                                                      : KAFKA_UNSUPPORTED_VERSION);
+        CHECK(memmem(response->error_message.data, response->error_message.count, advice,
+                     strlen(advice)));
+    }
+    struct log_id log;
+    int32_t leader = 0;
+    CHECK(!ask_partition(cluster, 0, TXN_TOPIC, &log, &leader));
+    stop();
+}
+
+TEST(kafka_transactions, hide_unstable_records_from_a_lookup_by_time)
+{
+    enum { UNCOMMITTED, COMMITTED };
+
+    const int64_t time_ms = INT64_C(4000000000000); /* Later than the markers. */
+    start();
+    struct producer one = new_producer("a");
+    struct producer two = new_producer("b");
+    CHECK_INT(produce_at(&one, 12, time_ms), KAFKA_NONE);
+    CHECK_INT(produce_at(&two, 12, time_ms + 1), KAFKA_NONE);
+    CHECK_INT(produce_at(&one, 12, time_ms + 2), KAFKA_NONE);
+    CHECK_INT(offset_at(time_ms, COMMITTED), -1);
+
+    CHECK_INT(end(&one, 5, true), KAFKA_NONE);
+    for (int64_t offset = 0; offset <= 2; offset++) {
+        CHECK_INT(offset_at(time_ms + offset, UNCOMMITTED), offset);
+        CHECK_INT(offset_at(time_ms + offset, COMMITTED), offset == 0 ? 0 : -1);
+    }
+
+    CHECK_INT(end(&two, 5, false), KAFKA_NONE);
+    CHECK_INT(offset_at(time_ms + 2, COMMITTED), 2);
+    CHECK_INT(offset_at(time_ms + 3, COMMITTED), -1);
     stop();
 }
 

@@ -13,7 +13,9 @@
 #include "sim/cluster/fuzz.h"
 #include "sim/cluster/txn_client.h"
 
-enum { NODES = 3, TIMEOUT_MS = 600000, ATTEMPTS_MAX = 200, TEXT_BYTES = 256, SEEDS = 4 };
+enum { NODES = 3, TIMEOUT_MS = 600000, ATTEMPTS_MAX = 200, TEXT_BYTES = 256 };
+
+enum { SEEDS = 3, SEEDS_MAX = 20 };
 
 enum protocol_version { V1, V2 };
 
@@ -555,6 +557,53 @@ TEST(transactions, aborted_if_it_ended_while_its_topic_was_deleted)
     }
 }
 
+/* Delete or restore the topic of @log at node @controller, and let the change spread. */
+static void change_topic_at(int32_t controller, enum wire_kind kind, enum sim_txn_log log)
+{
+    struct wire_message response;
+    struct wire_message request = {.kind = kind,
+                                   .as.topic_selector = {.request = {{(uint8_t)kind, 1}},
+                                                         .name = ask_text(txn_client_topic(log)),
+                                                         .timeout_ms = 1000}};
+    CHECK(cluster_sim_request(fixture.cluster, controller, &request, NS_PER_S, &response));
+    CHECK_INT(response.as.outcome.error, PYR_OK);
+    run_ms(100);
+}
+
+/* The partition's leader is cut off from the controller, and takes a while to notice. */
+TEST(transactions, commit_survives_a_leader_that_missed_a_deletion)
+{
+    start_with(NODES, 1);
+    run_ms(3000);
+    int32_t controller =
+        service_metadata(cluster_sim_broker(fixture.cluster, 0, 0))->controller.value - 1;
+    struct sim_txn_request fetch = {.api = KAFKA_API_Fetch};
+    while (ask(&fetch) != KAFKA_NONE || fixture.client.node == controller) {
+        fetch.log++;
+        CHECK(fetch.log < SIM_TXN_LOGS);
+    }
+    int32_t leader = fixture.client.node;
+    char id[] = "a";
+    struct test_producer producer = init(id, V1, TIMEOUT_MS);
+    while (fixture.client.node == leader || fixture.client.node == controller) {
+        CHECK(id[0]++ < 'z');
+        producer = init(id, V1, TIMEOUT_MS);
+    }
+    put(&producer, fetch.log, 0, 'X');
+    cluster_sim_cut(fixture.cluster, controller, leader, true);
+    change_topic_at(controller, WIRE_TOPIC_DELETE, fetch.log);
+    end(&producer, false);
+    change_topic_at(controller, WIRE_TOPIC_RESTORE, fetch.log);
+
+    put(&producer, fetch.log, 1, 'a');
+
+    cluster_sim_cut(fixture.cluster, controller, leader, false);
+    end(&producer, true);
+    run_ms(5000);
+    CHECK_TEXT(consume(fetch.log), "a");
+    stop();
+}
+
 /* Return a partition that the coordinator of @producer does not lead, and its leader. */
 static enum sim_txn_log find_remote_log(struct test_producer *producer, int32_t *ret_leader)
 {
@@ -644,13 +693,21 @@ static bool covers_transactions(const uint64_t *counts)
     return true;
 }
 
-/* Run transactions with the faults of @seed, or without faults for seed 0, and add to @counts. */
-static void run_seed(uint64_t seed, uint64_t *counts)
+/* Run transactions with the faults of @seed, or without faults for seed 0, and add to @counts.
+ * Return the number of pauses. */
+static uint64_t run_seed(uint64_t seed, uint64_t *counts)
 {
     struct fuzz_options options;
     struct fuzz_result result;
     fuzz_options_draw(seed, &options);
     fuzz_options_add_transactions(&options);
+    options.txn_segment_bytes = 4 * KIB;
+    options.txn_retention_bytes = seed % 2 == 0 ? 1 : options.txn_retention_bytes;
+    options.txn_deletes_topic = seed % 2 == 1;
+    options.txn_uses_up_epochs = true;
+    options.txn_has_fetch_sessions = true;
+    options.weights[FUZZ_FAULT_pause] = 20;
+    options.requests_max = 0;
     options.admins = 0;
     options.writers = 0;
     options.kafka_writers = 0;
@@ -669,17 +726,20 @@ static void run_seed(uint64_t seed, uint64_t *counts)
     for (int count = 0; count < FUZZ_COUNT_END; count++) {
         counts[count] += result.counts[count];
     }
+    return result.faults[FUZZ_FAULT_pause];
 }
 
 TEST(transactions, random_workload_is_exactly_once)
 {
     uint64_t counts[FUZZ_COUNT_END] = {0};
-    for (uint64_t seed = 0;
-         seed <= case_scale(SEEDS) || (seed <= SEEDS && !covers_transactions(counts)); seed++) {
-        run_seed(seed, counts);
+    uint64_t pauses = 0;
+    for (uint64_t seed = 0; seed <= case_scale(SEEDS) ||
+                            (seed <= SEEDS_MAX && (pauses == 0 || !covers_transactions(counts)));
+         seed++) {
+        pauses += run_seed(seed, counts);
     }
     for (int count = FUZZ_COUNT_txn_commits_v1; count <= FUZZ_COUNT_txn_table_scans; count++) {
         print_message("%s: %" PRIu64 "\n", fuzz_count_name((enum fuzz_count)count), counts[count]);
     }
-    CHECK(covers_transactions(counts));
+    CHECK(pauses > 0 && covers_transactions(counts));
 }

@@ -176,6 +176,8 @@ TEST(txn_host, completes_without_a_deleted_topic)
 
     CHECK_INT(ask_delete_or_restore(world->cluster, 1, WIRE_TOPIC_DELETE, ASK_TOPIC, 3), PYR_OK);
     CHECK_INT(run_all(world, OP_TXN_END, 1), 0);
+    cluster_sim_run(world->cluster, TXN_LEASE_NS);
+    CHECK_INT(count_listed(world, true), 1);
     cluster_sim_run(world->cluster, NS_PER_S);
     CHECK_INT(count_listed(world, true), 0);
     world_destroy(world);

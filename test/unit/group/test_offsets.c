@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/prng.h"
+#include "group/group_limits.h"
 #include "group/group_record.h"
 #include "group/offsets.h"
 #include "lib/io_case.h"
@@ -107,7 +108,50 @@ static int64_t offset_of(const struct offsets *offsets, const char *group, int32
     return is_found ? row.offset : -1;
 }
 
+/* Add an offset of @group to the open transaction of @producer_id. */
+static enum pyr_err commit_pending(struct fixture *fixture,
+                                   int64_t producer_id,
+                                   const char *group,
+                                   int32_t partition)
+{
+    const struct wire_group_offset row = row_of(partition, 1);
+    const struct group_commit wanted = {.group = bytes_of_text(group),
+                                        .rows = &row,
+                                        .row_count = 1,
+                                        .is_transactional = true,
+                                        .producer_id = producer_id};
+    struct offsets_batch batch;
+    TRY(offsets_commit(fixture->offsets, &wanted,
+                       (struct bytes_mut){fixture->memory, OFFSETS_BATCH_BYTES_MAX}, &batch, NULL));
+    struct batch_header header =
+        batch_header_of((struct bytes){batch.batch.data, batch.batch.count});
+    header.attributes |= BATCH_ATTRIBUTE_TRANSACTIONAL;
+    header.producer_id = producer_id;
+    header.producer_epoch = 0;
+    header.base_sequence = 0;
+    batch_seal(batch.batch, &header);
+    CHECK(append(fixture, &batch));
+    return PYR_OK;
+}
+
 /* -- Cases -- */
+
+/* Two groups share the offsets, so that neither reaches its own limit. */
+TEST(offsets, refuses_more_from_a_transaction_that_is_over_its_limit)
+{
+    struct fixture fixture;
+    fixture_init(&fixture);
+    for (int32_t partition = 0; partition < OFFSETS_TXN_ROWS_MAX; partition++) {
+        CHECK_INT(commit_pending(&fixture, 7, partition % 2 ? "odd" : "even", partition), PYR_OK);
+    }
+    CHECK_INT(commit_pending(&fixture, 7, "even", 0), PYR_OK); /* A repeat does not count. */
+    CHECK_INT(commit_pending(&fixture, 7, "app", 0), PYR_OK);
+
+    CHECK_INT(commit_pending(&fixture, 7, "app", 1), PYR_ERR_TOO_LARGE);
+
+    CHECK_INT(commit_pending(&fixture, 8, "app", 1), PYR_OK);
+    fixture_destroy(&fixture);
+}
 
 TEST(offsets, returns_the_latest_commit)
 {
