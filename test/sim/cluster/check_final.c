@@ -307,8 +307,14 @@ bool checker_read_log(struct fuzz *fuzz,
         bool is_answered =
             cluster_sim_request(fuzz->cluster, number, &request, 10 * NS_PER_S, &response);
         const struct wire_fetch_response *fetch = &response.as.fetch_response;
-        if (is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE && offset > 0 &&
-            cluster_sim_now_ns(fuzz->cluster) < end_ns) {
+        bool is_out_of_range = is_answered && fetch->error == PYR_ERR_OUT_OF_RANGE;
+        if (is_out_of_range && offset < fetch->offset_start &&
+            txn_faults_accept_start(fuzz, log, fetch->offset_start)) {
+            offset = fetch->offset_start;
+            committed = INT64_MAX;
+            continue;
+        }
+        if (is_out_of_range && offset > 0 && cluster_sim_now_ns(fuzz->cluster) < end_ns) {
             offset = 0; /* A tombstone was purged during the read, so start over. */
             cleaned_to = INT64_MAX;
             batches.count = 0;

@@ -305,6 +305,7 @@ static void node_close(struct cluster_sim_node *node)
     }
     sim_destroy(node->sim);
     node->is_up = false;
+    node->is_paused = false;
     for (int32_t other = CLUSTER_SIM_CLIENT; other < node->cluster->options.nodes; other++) {
         links_drop(node->cluster, other, node->number); /* Frames that it sent may still arrive. */
     }
@@ -341,7 +342,6 @@ enum pyr_err cluster_sim_try_start(struct cluster_sim *cluster,
     node->is_up = true;
     node->is_stopping = false;
     node->is_crashed = false;
-    node->is_paused = false;
     node->is_stale = true;
     for (int32_t other = 0; other < cluster->options.nodes; other++) {
         if (!cluster->is_cut[number][other]) {

@@ -141,6 +141,14 @@ void fuzz_options_add_transactions(struct fuzz_options *options)
     options->txn_think_ms = 50 + (uint32_t)prng_below(&prng, 500);
     options->txn_segment_bytes = (is_chosen(&prng, 8) ? 4 + prng_below(&prng, 8) : 1024) * KIB;
     options->txn_tombstone_ms = 200 + prng_below(&prng, 3000);
+    options->txn_retention_bytes = is_chosen(&prng, 5) ? 1 + prng_below(&prng, 4 * KIB) : 0;
+    options->txn_uses_up_epochs = is_chosen(&prng, 5);
+    options->txn_has_fetch_sessions = is_chosen(&prng, 7);
+    /* Otherwise, these could make the cluster forget an admin's request before its last retry. */
+    if (options->requests_max == 0) {
+        options->txn_deletes_topic = is_chosen(&prng, 6);
+        options->weights[FUZZ_FAULT_pause] = (uint32_t)prng_below(&prng, 30);
+    }
     memset(options->versions, 0, sizeof options->versions); /* Older nodes have no transactions. */
 }
 
@@ -425,6 +433,12 @@ static void fault_begin(struct fuzz *fuzz, enum fuzz_fault fault, int32_t number
         disks_inject_errors(fuzz, number);
         fuzz->error_ns[number] = end_ns;
         break;
+    case FUZZ_FAULT_pause:
+        if (fuzz->pause_ns[number] == 0) {
+            cluster_sim_pause(fuzz->cluster, number, true);
+        }
+        fuzz->pause_ns[number] = end_ns;
+        break;
     default:
         ASSERT(false); /* Damage goes through run_damage(). */
     }
@@ -502,9 +516,21 @@ static void node_start(struct fuzz *fuzz, int32_t number)
     fuzz->start_ns[number] = 0;
 }
 
+/* End the pause of node @number if it expires by @now_ns, or if the node has crashed. */
+static void node_end_pause(struct fuzz *fuzz, int32_t number, uint64_t now_ns)
+{
+    if (!cluster_sim_is_up(fuzz->cluster, number)) {
+        fuzz->pause_ns[number] = 0;
+    } else if (fuzz->pause_ns[number] > 0 && fuzz->pause_ns[number] <= now_ns) {
+        fuzz->pause_ns[number] = 0;
+        cluster_sim_pause(fuzz->cluster, number, false);
+    }
+}
+
 /* End the faults on node @number that expire by @now_ns. */
 static void node_end_faults(struct fuzz *fuzz, int32_t number, uint64_t now_ns)
 {
+    node_end_pause(fuzz, number, now_ns);
     if (!cluster_sim_is_up(fuzz->cluster, number) && fuzz->down_ns[number] <= now_ns &&
         fuzz->retry_ns[number] <= cluster_sim_now_ns(fuzz->cluster)) {
         node_start(fuzz, number);

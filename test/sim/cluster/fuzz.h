@@ -49,6 +49,7 @@ enum {
     X(full_disk, "fill a node's disk almost completely")                       \
     X(clock_jump, "step a node's wall clock by up to ten years")               \
     X(io_error, "fail some of a node's disk operations")                       \
+    X(pause, "suspend a node's process, as SIGSTOP does")                      \
     X(bit_flip, "flip bits on a node's disk")                                  \
     X(lost_write, "make a disk acknowledge a write without storing it")        \
     X(misdirected_write, "make a write land on the wrong block of its file")   \
@@ -107,7 +108,13 @@ enum fuzz_fault {
     X(txn_offsets)                                                                              \
     X(txn_late_requests)                                                                        \
     X(txn_records_read)                                                                         \
+    X(txn_epoch_overflows) /* Running producers that got a new producer id. */                  \
+    X(txn_topic_deletions)                                                                      \
+    X(txn_offset_resets)   /* Fetches from an offset that retention had deleted. */             \
+    X(txn_session_wakeups) /* Like kafka_wakeups, for the read_committed consumer. */           \
     X(txn_table_scans)                                                                          \
+    X(txn_sequences_lost)   /* Batches rejected because their topic was created again. */       \
+    X(txn_cut_by_retention) /* Log starts between two records of a transaction. */              \
     X(leader_transfers)                                                                         \
     X(reassignments)                                                                            \
     X(decommissions) /* Requested or canceled. */                                               \
@@ -166,7 +173,11 @@ struct fuzz_options {
     uint32_t txn_producers;      /* 0: there are no transactions. */
     uint32_t txn_think_ms;
     uint64_t txn_segment_bytes;
-    uint64_t txn_tombstone_ms; /* Also the retention of markers. */
+    uint64_t txn_tombstone_ms;    /* Also the retention of markers. */
+    uint64_t txn_retention_bytes; /* Of one of the topics; 0: no limit. */
+    bool txn_deletes_topic;       /* That topic is sometimes deleted and created again. */
+    bool txn_uses_up_epochs;
+    bool txn_has_fetch_sessions;
     uint32_t weights[FUZZ_FAULT_END];
 
     FILE *history; /* If not NULL, receives a line per event. Not owned. */

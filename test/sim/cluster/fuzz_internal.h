@@ -339,6 +339,7 @@ struct fuzz {
     uint64_t disk_ns[FUZZ_NODES_MAX];
     uint64_t full_ns[FUZZ_NODES_MAX];
     uint64_t error_ns[FUZZ_NODES_MAX];
+    uint64_t pause_ns[FUZZ_NODES_MAX];
     uint64_t retry_ns[FUZZ_NODES_MAX]; /* Next start after a refused one. */
     uint64_t start_ns[FUZZ_NODES_MAX]; /* Disk latency from the next start on. */
     uint64_t cut_ns[FUZZ_NODES_MAX][FUZZ_NODES_MAX];
@@ -458,6 +459,11 @@ void checker_verify_table(struct fuzz *fuzz);
 void txn_workload_init(struct fuzz *fuzz);
 void txn_workload_deinit(struct fuzz *fuzz);
 void txn_workload_step(struct fuzz *fuzz);
+
+/* -- fault_txn.c -- */
+
+/** Return whether retention applies to @log. If so, note that a replica of it starts at @start. */
+bool txn_faults_accept_start(struct fuzz *fuzz, const struct log_id *log, int64_t start);
 
 /* -- check_txn.c -- */
 

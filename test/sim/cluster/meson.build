@@ -22,6 +22,7 @@ cluster_fuzz_lib = static_library('cluster_fuzz',
   'workload_txn.c',
   'model_txn.c',
   'check_txn.c',
+  'fault_txn.c',
   implicit_include_directories: false, dependencies: [cluster_sim_dep, history_dep])
 cluster_fuzz_dep = declare_dependency(link_with: cluster_fuzz_lib, dependencies: [cluster_sim_dep, history_dep])
 if dep_cmocka.found()

@@ -48,18 +48,48 @@ bool txn_model_place(struct txn_model *model,
     return true;
 }
 
+void txn_model_forget(struct txn_model *model, enum sim_txn_log log)
+{
+    for (uint32_t number = 0; number < model->record_count; number++) {
+        if (model->records[number].log == log) {
+            model->records[number].record.offset = -1;
+        }
+    }
+}
+
+bool txn_model_spans(const struct txn_model *model, enum sim_txn_log log, int64_t offset)
+{
+    bool starts_before[MODEL_TXNS_MAX] = {false};
+    bool spans = false;
+    for (uint32_t number = 0; number < model->record_count; number++) {
+        const struct model_record *one = &model->records[number];
+        if (one->log == log && one->record.offset >= 0) {
+            starts_before[one->txn] |= one->record.offset < offset;
+            spans |= starts_before[one->txn] && one->record.offset >= offset;
+        }
+    }
+    return spans;
+}
+
+void txn_model_check_committed(struct txn_model *model, const struct sim_txn_response *read)
+{
+    for (uint32_t index = 0; index < read->record_count && !model->fuzz->result->is_violated;
+         index++) {
+        ASSERT(read->records[index].number < model->record_count);
+        txn_model_decide(model, model->records[read->records[index].number].txn, MODEL_COMMITTED,
+                         "a reader saw one of its records");
+    }
+}
+
 /* Record that a reader has seen the records of @read. Return false after a violation. */
 static bool observe(struct txn_model *model,
                     enum sim_txn_log log,
                     const struct sim_txn_response *read)
 {
     for (uint32_t index = 0; index < read->record_count; index++) {
-        const struct sim_txn_record *record = &read->records[index];
-        if (txn_model_place(model, log, record)) {
-            txn_model_decide(model, model->records[record->number].txn, MODEL_COMMITTED,
-                             "a reader saw one of its records");
-        }
+        (void)txn_model_place(model, log, &read->records[index]);
     }
+    txn_model_check_committed(model, read);
     return !model->fuzz->result->is_violated;
 }
 

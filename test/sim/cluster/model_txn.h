@@ -53,6 +53,15 @@ bool txn_model_place(struct txn_model *model,
                      enum sim_txn_log log,
                      const struct sim_txn_record *record);
 
+/** Forget the offsets of the records of @log, because a new topic has taken its name. */
+void txn_model_forget(struct txn_model *model, enum sim_txn_log log);
+
+/** Return whether a transaction has records on both sides of @offset in @log. */
+bool txn_model_spans(const struct txn_model *model, enum sim_txn_log log, int64_t offset);
+
+/** Check that @read, which may come from a deleted topic, has only committed records. */
+void txn_model_check_committed(struct txn_model *model, const struct sim_txn_response *read);
+
 /** Check that @read has exactly the committed records of @log from @first up to its `offset`,
  * except for those that compaction may have removed. */
 void txn_model_check_range(struct txn_model *model,

@@ -117,6 +117,7 @@ TEST(fuzz, replaces_an_idle_leader_that_a_follower_rejects)
 {
     struct fuzz_options options;
     fuzz_options_draw(UINT64_C(1798373515001850), &options);
+    options.weights[FUZZ_FAULT_pause] = 0;
     options.table_clients = 0;
     options.txn_producers = 0;
     run_fuzz(&options);

@@ -11,7 +11,13 @@
 #include "record/partitioner.h"
 #include "wire/txn.h"
 
-enum { VALUE_BYTES = 200, PRODUCE_TIMEOUT_MS = 2000, READ_COMMITTED = 1, LATEST = -1 };
+enum {
+    VALUE_BYTES = 200,
+    PRODUCE_TIMEOUT_MS = 2000,
+    READ_COMMITTED = 1,
+    LATEST = -1,
+    EARLIEST = -2
+};
 
 #define GROUP              "copiers"
 #define ATTEMPT_TIMEOUT_NS (3 * NS_PER_S)
@@ -80,6 +86,17 @@ const struct view_partition *txn_client_route(struct txn_client *client,
     return view_partition(view_topic_by_name(view, bytes_of_text(topic)), partition);
 }
 
+struct log_id txn_client_log_at(struct cluster_sim *cluster, int32_t number, enum sim_txn_log log)
+{
+    const struct view_partition *partition = NULL;
+    if (cluster_sim_is_up(cluster, number)) {
+        const struct metadata_view *view = service_metadata(cluster_sim_broker(cluster, number, 0));
+        partition =
+            view_partition(view_topic_by_name(view, bytes_of_text(txn_client_topic(log))), 0);
+    }
+    return partition ? partition->log : (struct log_id){0};
+}
+
 /* -- Requests -- */
 
 #define SEND(client, Name, name, version, ...)                     \
@@ -141,24 +158,34 @@ static uint32_t records_per_batch(const struct sim_txn_request *request)
     return request->is_pipelined ? 1 : request->record_count;
 }
 
+static void send_fetch(struct txn_client *client, struct bytes name)
+{
+    const struct sim_txn_request *request = &client->request;
+    struct sim_txn_session *session = &client->session;
+    session->is_partition_omitted = session->epoch > 0 && session->offset == request->offset;
+    session->offset = request->offset;
+    struct kafka_fetch_request_partition partition = {.current_leader_epoch = -1,
+                                                      .fetch_offset = request->offset,
+                                                      .last_fetched_epoch = -1,
+                                                      .partition_max_bytes = request->bytes_max};
+    struct kafka_fetch_request_topic topic = {.topic = name,
+                                              .partitions = &partition,
+                                              .partitions_count = 1};
+    SEND(client, Fetch, fetch, draw_version(client, client->has_session ? 7 : 4, 12),
+         .replica_id = -1, .max_wait_ms = request->timeout_ms, .min_bytes = 1,
+         .max_bytes = INT32_MAX, .isolation_level = READ_COMMITTED, .session_id = session->id,
+         .session_epoch = client->has_session ? session->epoch : -1, .topics = &topic,
+         .topics_count = !session->is_partition_omitted);
+}
+
 static void send_to_partition(struct txn_client *client, struct bytes name)
 {
     const struct sim_txn_request *request = &client->request;
     if (request->api == KAFKA_API_Fetch) {
-        struct kafka_fetch_request_partition partition = {.current_leader_epoch = -1,
-                                                          .fetch_offset = request->offset,
-                                                          .last_fetched_epoch = -1,
-                                                          .partition_max_bytes =
-                                                              request->bytes_max};
-        struct kafka_fetch_request_topic topic = {.topic = name,
-                                                  .partitions = &partition,
-                                                  .partitions_count = 1};
-        SEND(client, Fetch, fetch, draw_version(client, 4, 12), .replica_id = -1,
-             .max_wait_ms = request->timeout_ms, .min_bytes = 1, .max_bytes = INT32_MAX,
-             .isolation_level = READ_COMMITTED, .session_epoch = -1, .topics = &topic,
-             .topics_count = 1);
+        send_fetch(client, name);
     } else if (request->api == KAFKA_API_ListOffsets) {
-        struct kafka_list_offsets_request_partition partition = {0, -1, LATEST};
+        struct kafka_list_offsets_request_partition partition = {
+            0, -1, request->is_earliest ? EARLIEST : LATEST};
         struct kafka_list_offsets_request_topic topic = {.name = name,
                                                          .partitions = &partition,
                                                          .partitions_count = 1};
@@ -299,11 +326,23 @@ static int16_t take_produced(struct txn_client *client,
     return row->error_code;
 }
 
-static int16_t take_fetched(struct txn_client *client,
-                            const struct kafka_fetch_response_partition *row)
+static int16_t take_fetched(struct txn_client *client, const struct kafka_fetch_response *from)
 {
-    client->response.stable = row->last_stable_offset;
-    client->response.high_watermark = row->high_watermark;
+    struct sim_txn_session *session = &client->session;
+    ASSERT(from->error_code == KAFKA_NONE); /* There are too few sessions for an eviction. */
+    ASSERT(from->responses_count == 1 || session->epoch > 0);
+    const struct kafka_fetch_response_partition unchanged = {.last_stable_offset = session->stable,
+                                                             .high_watermark =
+                                                                 session->high_watermark,
+                                                             .records = {&(struct bytes){0}, 1}};
+    client->response.is_unchanged = from->responses_count == 0;
+    const struct kafka_fetch_response_partition *row =
+        client->response.is_unchanged ? &unchanged : from->responses->partitions;
+    session->id = from->session_id;
+    session->epoch = session->id != 0 ? session->epoch + 1 : 0;
+    client->response.stable = session->stable = row->last_stable_offset;
+    client->response.high_watermark = session->high_watermark = row->high_watermark;
+    client->response.start = row->log_start_offset;
     txn_client_consume(&client->response, row->records.pieces[0], client->request.offset, row);
     return row->error_code;
 }
@@ -332,7 +371,7 @@ static int16_t take_response(struct txn_client *client,
     case KAFKA_API_Produce:
         return take_produced(client, from->produce.responses->partition_responses);
     case KAFKA_API_Fetch:
-        return take_fetched(client, from->fetch.responses->partitions);
+        return take_fetched(client, &from->fetch);
     case KAFKA_API_ListOffsets:
         response->offset = from->list_offsets.topics->partitions->offset;
         return from->list_offsets.topics->partitions->error_code;
@@ -351,6 +390,10 @@ static int16_t take_response(struct txn_client *client,
 
 static void finish(struct txn_client *client)
 {
+    const struct log_id log = txn_client_log_at(client->cluster, client->node, client->request.log);
+    if (!log_id_equal(&log, &client->response.log)) {
+        client->response.log = (struct log_id){0};
+    }
     client->is_busy = false;
     if (client->on_done) {
         client->on_done(client->ctx);
@@ -395,7 +438,11 @@ void txn_client_send(struct txn_client *client, const struct sim_txn_request *re
     if (node != client->node) {
         kafka_client_disconnect(&client->kafka);
     }
+    if (!client->kafka.connection) {
+        client->session = (struct sim_txn_session){0};
+    }
     client->node = node;
+    client->response.log = txn_client_log_at(client->cluster, node, request->log);
     uint32_t shard = (uint32_t)prng_below(&client->prng, CLUSTER_SIM_SHARDS_MAX);
     if (!client->kafka.connection &&
         !kafka_client_connect(&client->kafka, client->cluster, node, shard)) {

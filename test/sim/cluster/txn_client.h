@@ -37,6 +37,7 @@ struct sim_txn_request {
     int32_t timeout_ms;
     enum sim_txn_log log; /* The partition to add, write or read, or whose offset is meant. */
     int64_t offset;       /* To fetch from, or to commit. */
+    bool is_earliest;     /* ListOffsets asks for the log start offset. */
     int32_t bytes_max;
     int32_t sequence;
     bool is_pipelined; /* Each record gets its own Produce request. */
@@ -51,8 +52,22 @@ struct sim_txn_response {
     int64_t offset; /* The offset to fetch next, or the one that was asked for. */
     int64_t stable;
     int64_t high_watermark;
+    int64_t start;
+    bool is_unchanged; /* A fetch session has left the partition out, so its offsets still hold. */
+    /* The log that the topic's name stood for on the node; zero if that changed or is unknown. */
+    struct log_id log;
     uint32_t record_count;
     struct sim_txn_record *records; /* Produced or fetched. The owner frees the array. */
+};
+
+/* A fetch session with one partition. */
+struct sim_txn_session {
+    int32_t id;
+    int32_t epoch; /* Of the next fetch; 0 opens a session. */
+    int64_t offset;
+    int64_t stable;
+    int64_t high_watermark;
+    bool is_partition_omitted; /* The last fetch did not name the partition. */
 };
 
 /* Zero it, set the first group of fields, and do not move it. */
@@ -63,12 +78,14 @@ struct txn_client {
     /** Reports that `response` is complete. May be NULL, and may send the next request. */
     void (*on_done)(void *ctx);
     void *ctx;
+    bool has_session; /* If so, the client must always fetch the same partition. */
 
     bool is_busy;
     uint64_t sent_ns;
     int32_t node;
     struct sim_txn_request request;
     struct sim_txn_response response;
+    struct sim_txn_session session;
     struct kafka_client kafka;
 };
 
@@ -82,6 +99,9 @@ struct wire_message txn_client_create_request(enum sim_txn_log log, struct wire_
  * valid until the simulation runs. */
 const struct view_partition *txn_client_route(struct txn_client *client,
                                               const struct sim_txn_request *request);
+
+/** Return the id that @log has in the metadata of node @number, or zero. */
+struct log_id txn_client_log_at(struct cluster_sim *cluster, int32_t number, enum sim_txn_log log);
 
 /** Send @request. The client must not be busy. */
 void txn_client_send(struct txn_client *client, const struct sim_txn_request *request);

@@ -7,7 +7,8 @@
  *
  * Under version 1, a server cannot always tell which transaction a late request belongs to. So a
  * producer takes a new epoch after a transaction with an unacknowledged batch, as Kafka's clients
- * do, and also if an EndTxn or TxnOffsetCommit may still be under way.
+ * do, and also if an EndTxn or TxnOffsetCommit may still be under way, or a batch for a topic that
+ * may be created again.
  */
 #include "sim/cluster/workload_txn.h"
 
@@ -39,6 +40,17 @@ const char *txn_workload_id(uint32_t index)
 {
     static const char *const ids[FUZZ_TXN_IDS] = {"first", "second", "third"};
     return ids[index];
+}
+
+enum sim_txn_log txn_workload_input(uint32_t index)
+{
+    return index == SIM_TXN_RIGHT ? SIM_TXN_TABLE : index; /* A deleted topic loses its offsets. */
+}
+
+/* Return a number that keeps rising with the @epoch of @id when its @producer id is replaced. */
+static int64_t total_epoch(const struct fuzz_txn_id *id, int64_t producer, int16_t epoch)
+{
+    return ((int64_t)txn_faults_generation(id, producer) << 16) + epoch;
 }
 
 void txn_workload_trace(const struct fuzz *fuzz, const char *name, const struct txn_client *client)
@@ -101,17 +113,20 @@ static void begin(struct fuzz_txns *txns, struct fuzz_txn_producer *producer)
     producer->commits_offset = below(txns, 2) == 0;
     producer->must_abort = false;
     producer->request.offset = producer->txn;
-    /* A record that is never compacted lets the final check find out every outcome. */
-    producer->request.log = below(txns, SIM_TXN_COMPACTED);
-    txns->model.txns[producer->txn].input = producer->id;
+    /* A record that is never removed lets the final check find out every outcome. */
+    const struct fuzz_options *options = txns->fuzz->options;
+    bool loses_records = options->txn_deletes_topic || options->txn_retention_bytes > 0;
+    producer->request.log = loses_records ? SIM_TXN_LEFT : below(txns, SIM_TXN_COMPACTED);
+    txns->model.txns[producer->txn].input = txn_workload_input(producer->id);
 }
 
 static int16_t prepare_end(struct fuzz_txns *txns, struct fuzz_txn_producer *producer)
 {
+    const struct fuzz_txn_id *id = &txns->ids[producer->id];
     producer->request.is_commit = !producer->must_abort && !misbehaves(txns, 4);
     if (!producer->request.is_commit) {
         txn_model_decide(&txns->model, producer->txn, MODEL_ABORTED, "its producer aborted it");
-    } else if (producer->request.epoch < txns->epochs[producer->id]) {
+    } else if (total_epoch(id, producer->request.producer, producer->request.epoch) < id->epoch) {
         txn_model_decide(&txns->model, producer->txn, MODEL_ABORTED, "its producer was fenced");
     } else {
         txn_model_decide(&txns->model, producer->txn, MODEL_COMMITTING, "its commit was sent");
@@ -128,7 +143,7 @@ static int16_t prepare(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
         return KAFKA_API_InitProducerId;
     }
     if (!producer->is_open && producer->needs_offset) {
-        request->log = producer->id;
+        request->log = txn_workload_input(producer->id);
         return KAFKA_API_OffsetFetch;
     }
     if (!producer->is_open) {
@@ -138,7 +153,7 @@ static int16_t prepare(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
         return prepare_end(txns, producer);
     }
     if (producer->writes_left == 0) {
-        request->log = producer->id;
+        request->log = txn_workload_input(producer->id);
         return (producer->added >> SIM_TXN_LOGS & 1) ? KAFKA_API_TxnOffsetCommit
                                                      : KAFKA_API_AddOffsetsToTxn;
     }
@@ -157,8 +172,12 @@ static int16_t prepare(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
 static void expect_late_arrival(struct fuzz_txn_producer *producer)
 {
     int16_t api = producer->request.api;
+    bool may_reach_new_topic = api == KAFKA_API_Produce && producer->request.log == SIM_TXN_RIGHT &&
+                               producer->request.sequence == 0 &&
+                               producer->txns->fuzz->options->txn_deletes_topic;
     producer->needs_epoch |=
-        !producer->request.is_v2 && (api == KAFKA_API_EndTxn || api == KAFKA_API_TxnOffsetCommit);
+        !producer->request.is_v2 &&
+        (api == KAFKA_API_EndTxn || api == KAFKA_API_TxnOffsetCommit || may_reach_new_topic);
 }
 
 /* Stop retrying the request of @producer, and recover as an application would. */
@@ -211,15 +230,21 @@ static void take_epoch(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
 {
     const struct sim_txn_response *response = &producer->client.response;
     struct sim_txn_request *request = &producer->request;
-    if (response->epoch <= request->epoch ||
-        (request->producer >= 0 && request->producer != response->producer)) {
+    struct fuzz_txn_id *id = &txns->ids[producer->id];
+    int64_t epoch = total_epoch(id, response->producer, response->epoch);
+    bool overflows = request->epoch == FUZZ_TXN_EPOCH_LAST;
+    bool follows = epoch > total_epoch(id, request->producer, request->epoch) &&
+                   (overflows ? response->epoch == 0 : response->producer == request->producer);
+    txns->fuzz->result->counts[FUZZ_COUNT_txn_epoch_overflows] += overflows;
+    if (response->epoch < 0 || response->epoch > FUZZ_TXN_EPOCH_LAST || /* TXC-2 */
+        (request->producer >= 0 && !follows)) {
         fuzz_violate(txns->fuzz, "'%s' went from producer %lld.%d to %lld.%d", request->id,
                      (long long)request->producer, request->epoch, (long long)response->producer,
                      response->epoch);
     }
     request->producer = response->producer;
     request->epoch = response->epoch;
-    txns->epochs[producer->id] = (int16_t)MAX(txns->epochs[producer->id], response->epoch);
+    id->epoch = MAX(id->epoch, epoch);
     memset(producer->sequences, 0, sizeof producer->sequences);
 }
 
@@ -267,7 +292,8 @@ static void on_success(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
     case KAFKA_API_Produce:
         producer->sequences[request->log] += (int32_t)request->record_count;
         producer->writes_left--;
-        request->log = below(txns, SIM_TXN_LOGS);
+        request->log = SIM_TXN_RIGHT + below(txns, SIM_TXN_LOGS + 1); /* That one twice as often. */
+        request->log %= SIM_TXN_LOGS;
         break;
     case KAFKA_API_TxnOffsetCommit:
         txns->model.txns[producer->txn].offset_ns = cluster_sim_now_ns(txns->fuzz->cluster);
@@ -279,10 +305,38 @@ static void on_success(struct fuzz_txns *txns, struct fuzz_txn_producer *produce
     }
 }
 
+/* Note which log has responded to a batch of @producer for the topic that may be deleted. */
+static void track_right_log(struct fuzz_txn_producer *producer)
+{
+    const struct sim_txn_request *request = &producer->request;
+    const struct sim_txn_response *response = &producer->client.response;
+    if (request->api == KAFKA_API_Produce && request->log == SIM_TXN_RIGHT &&
+        !txn_client_is_retriable(response->error)) {
+        bool is_same = request->sequence == 0 || log_id_equal(&producer->right_log, &response->log);
+        producer->right_log = is_same ? response->log : (struct log_id){0};
+    }
+}
+
+/* Return whether the batch of @producer may get @error because a deleted topic has earlier ones. */
+static bool has_lost_sequence(const struct fuzz_txn_producer *producer, int16_t error)
+{
+    const struct sim_txn_request *request = &producer->request;
+    return request->api == KAFKA_API_Produce && request->log == SIM_TXN_RIGHT &&
+           producer->txns->right.delete_count > 0 &&
+           log_id_equal(&producer->right_log, &(struct log_id){0}) &&
+           (error == KAFKA_OUT_OF_ORDER_SEQUENCE_NUMBER || error == KAFKA_UNKNOWN_PRODUCER_ID);
+}
+
 static void on_rejected(struct fuzz_txns *txns, struct fuzz_txn_producer *producer, int16_t error)
 {
     const struct sim_txn_request *request = &producer->request;
-    if (error == KAFKA_PRODUCER_FENCED || error == KAFKA_INVALID_PRODUCER_EPOCH) {
+    const struct fuzz_txn_id *id = &txns->ids[producer->id];
+    bool is_replaced = error == KAFKA_INVALID_PRODUCER_ID_MAPPING &&
+                       txn_faults_generation(id, request->producer) < id->aged_count;
+    if (has_lost_sequence(producer, error)) {
+        fuzz_count(txns->fuzz, FUZZ_COUNT_txn_sequences_lost);
+    } else if (error == KAFKA_PRODUCER_FENCED || error == KAFKA_INVALID_PRODUCER_EPOCH ||
+               is_replaced) {
         fuzz_count(txns->fuzz, FUZZ_COUNT_txn_fenced); /* An earlier attempt may have committed. */
     } else if (producer->is_open &&
                (error == KAFKA_INVALID_TXN_STATE || error == KAFKA_TRANSACTION_ABORTABLE)) {
@@ -297,7 +351,8 @@ static void on_rejected(struct fuzz_txns *txns, struct fuzz_txn_producer *produc
 
 static void place_records(struct fuzz_txns *txns, const struct txn_client *client)
 {
-    for (uint32_t index = 0; index < client->response.record_count; index++) {
+    bool is_current = txn_faults_is_current(txns, client->request.log, &client->response.log);
+    for (uint32_t index = 0; is_current && index < client->response.record_count; index++) {
         (void)txn_model_place(&txns->model, client->request.log, &client->response.records[index]);
     }
 }
@@ -309,6 +364,7 @@ static void on_producer_done(void *ctx)
     int16_t error = producer->client.response.error;
     txn_workload_trace(txns->fuzz, producer->request.id, &producer->client);
     place_records(txns, &producer->client);
+    track_right_log(producer);
     if (error == SIM_TXN_NO_RESPONSE) {
         expect_late_arrival(producer);
     }
@@ -401,7 +457,11 @@ void txn_workload_init(struct fuzz *fuzz)
     txns->prng = prng_of(fuzz->options->seed, 200);
     txns->late_client = client_of(txns, on_late_done, txns);
     txns->plain_client = client_of(txns, on_plain_done, txns);
-    txns->consumer.client = client_of(txns, txn_readers_on_consumed, txns);
+    for (uint32_t index = 0; index < COUNT_OF(txns->consumer.clients); index++) {
+        txns->consumer.clients[index] = client_of(txns, txn_readers_on_consumed, txns);
+        txns->consumer.clients[index].has_session = fuzz->options->txn_has_fetch_sessions;
+    }
+    txns->consumer.client = txns->consumer.clients;
     txns->reader.call.client = CLIENT_TXN_READER;
     for (uint32_t index = 0; index < FUZZ_TXN_PRODUCERS_MAX; index++) {
         struct fuzz_txn_producer *producer = &txns->producers[index];
@@ -423,7 +483,9 @@ void txn_workload_deinit(struct fuzz *fuzz)
     }
     txn_client_deinit(&txns->late_client);
     txn_client_deinit(&txns->plain_client);
-    txn_client_deinit(&txns->consumer.client);
+    for (uint32_t index = 0; index < COUNT_OF(txns->consumer.clients); index++) {
+        txn_client_deinit(&txns->consumer.clients[index]);
+    }
     free(txns->reader.read.records);
     free(txns);
 }
@@ -432,6 +494,7 @@ void txn_workload_step(struct fuzz *fuzz)
 {
     struct fuzz_txns *txns = fuzz->txns;
     if (txns && txns->topic_count == SIM_TXN_LOGS) {
+        txn_faults_step(txns);
         for (uint32_t index = 0; index < fuzz->options->txn_producers; index++) {
             txn_client_poll(&txns->producers[index].client);
             producer_step(txns, &txns->producers[index]);
@@ -446,8 +509,8 @@ void txn_workload_step(struct fuzz *fuzz)
 
 bool txn_workload_is_idle(const struct fuzz_txns *txns)
 {
-    bool are_idle =
-        txns->fuzz->is_draining && !txns->late_client.is_busy && !txns->plain_client.is_busy;
+    bool are_idle = txns->fuzz->is_draining && !txns->right.is_missing &&
+                    !txns->late_client.is_busy && !txns->plain_client.is_busy;
     for (uint32_t index = 0; index < txns->fuzz->options->txn_producers; index++) {
         are_idle &= is_idle(&txns->producers[index]);
     }
