@@ -51,10 +51,14 @@ static enum pyr_err load(struct pyr_kv *kv,
 {
     struct pyr_kv_reader *reader = NULL;
     struct pyr_kv_entry entry;
+    struct pyr_kv_info info;
+    pyr_kv_describe(kv, &info);
     puts("loading"); /* A real program would start with an empty copy. */
     enum pyr_err err = pyr_kv_reader_open(kv, &reader, error);
-    if (err == PYR_OK) {
-        err = pyr_kv_versions(reader, ret_versions, error);
+    for (uint32_t partition = 0; err == PYR_OK && partition < info.partitions; partition++) {
+        struct pyr_kv_stat stat;
+        err = pyr_kv_partition_stat(kv, partition, &stat, error);
+        ret_versions[partition] = err == PYR_OK ? stat.version_end : 0;
     }
     if (err == PYR_OK) {
         err = pyr_kv_scan(reader, range, error);

@@ -226,10 +226,12 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open(struct pyr_store *store,
  * close the view with pyr_kv_close before closing @kv. If @version falls inside an atomic write,
  * the view contains only part of that write. To avoid this, pass the offset_end that a write
  * returned, or the result of pyr_kv_pin. Values that have expired by now are not visible.
+ * A Kafka transaction counts from the offset of its commit marker, until its records are compacted.
  *
  * Errors: those of pyr_kv_open; PYR_ERR_OUT_OF_RANGE if @version does not exist yet, or if the
  * records needed to rebuild it were compacted or deleted; PYR_ERR_INVALID if @kv has several
- * partitions; PYR_ERR_BUSY if the leader of a served table changed during the call.
+ * partitions; PYR_ERR_BUSY if the leader of a served table changed during the call, or compacted a
+ * transaction that the call was reading.
  */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_open_as_of(struct pyr_kv *kv,
                                                       int64_t version,
@@ -519,7 +521,7 @@ struct pyr_kv_watch;
  * Watch for changes to the keys in @range (NULL for all keys), starting at @version, a log offset.
  * Pass PYR_READ_FIRST for everything in the log, or PYR_READ_END for future changes only. To read a
  * snapshot of the table and then follow all later changes, take the snapshot with pyr_kv_pin and
- * pass the version that it returns.
+ * pass the version that it returns. For a served table, see pyr_kv_watch_resume.
  *
  * If the table has several partitions, changes are ordered within each, and a @version above 0
  * needs pyr_kv_watch_resume.
@@ -539,9 +541,10 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_open(struct pyr_kv *kv,
                                                       struct pyr_error *reterr);
 
 /** Like pyr_kv_watch_open, with a separate version for each partition, as returned by
- * pyr_kv_versions or pyr_kv_watch_position. To follow a served table without missing a change, call
- * pyr_kv_versions, scan the table, and then watch from those versions. Returns PYR_ERR_INVALID if
- * @version_count is not the number of partitions. */
+ * pyr_kv_watch_position. To follow a served table without missing a change, get each partition's
+ * version_end from pyr_kv_partition_stat, scan the table, and then watch from those versions. A
+ * watch from pyr_kv_versions or pyr_kv_pin misses the earlier writes of Kafka transactions that
+ * were open then. Returns PYR_ERR_INVALID if @version_count is not the number of partitions. */
 PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
                                                         const struct pyr_kv_range *range,
                                                         const int64_t *versions,
@@ -550,7 +553,8 @@ PYR_API PYR_MUST_CHECK enum pyr_err pyr_kv_watch_resume(struct pyr_kv *kv,
                                                         struct pyr_error *reterr);
 
 /** Return, for each partition, the version from which pyr_kv_watch_resume would continue after the
- * changes that @watch has returned. The array is valid until the next call on @watch. */
+ * changes that @watch has returned. It does not pass an open Kafka transaction, so the resumed
+ * watch may repeat changes. The array is valid until the next call on @watch. */
 PYR_API const int64_t *pyr_kv_watch_position(const struct pyr_kv_watch *watch);
 
 /** Return the partition of the change that @watch returned last. */
@@ -570,6 +574,7 @@ PYR_API void pyr_kv_watch_close(struct pyr_kv_watch *watch);
  * Changes are delivered in order and without gaps, except that compaction may have reduced old
  * changes to the latest one per key. A lookup made after receiving a change sees that change or a
  * later one. An expired key is reported as deleted some time after it expires.
+ * Changes to other keys can overtake those to the keys that an open Kafka transaction has written.
  *
  * Errors: those of pyr_reader_next; PYR_ERR_OUT_OF_RANGE if @watch fell so far behind that it
  * missed changes (read the table again, and watch from there).

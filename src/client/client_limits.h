@@ -48,6 +48,10 @@
 #define CLIENT_FETCH_BYTES_DEFAULT ((uint32_t)(1 * MIB))
 #define CLIENT_FETCH_WAIT_MS       1000
 
+/* Memory for the changes that one watch holds back, in an application and in a node. */
+#define CLIENT_WATCH_BYTES_MAX      ((size_t)(64 * MIB))
+#define CLIENT_NODE_WATCH_BYTES_MAX ((size_t)(4 * MIB))
+
 /* Consumer group members: the default session and rebalance timeouts. A member sends a heartbeat
  * every third of the session timeout, but at least every CLIENT_HEARTBEAT_MS_MAX. A request to the
  * coordinator gets an extra CLIENT_STEP_MS_MORE, in case the group has no coordinator yet. */

@@ -128,7 +128,7 @@ static inline void kv_entry_export(const struct kv_entry *entry, struct pyr_kv_e
     ret_entry->key_bytes = entry->key_bytes;
     ret_entry->value = entry->data + entry->key_bytes;
     ret_entry->value_bytes = entry->value_bytes;
-    ret_entry->version = kv_entry_version(entry);
+    ret_entry->version = kv_entry_offset(entry);
 }
 
 /** Complete @result, from kv_entry_export, by reading its value from the log if it is on disk. The

@@ -9,11 +9,14 @@
  *
  * A view of a served table is an embedded table without a log. The client fetches the records from
  * the leader, and then asks the same leader how far it has compacted.
+ * Like a replica, it applies a Kafka transaction at its marker.
  */
 #include <inttypes.h>
 
 #include "client/consumer/fetcher.h"
 #include "embed/kv.h"
+#include "kv/pending.h"
+#include "kv/replay.h"
 
 /* Progress of the replay. */
 struct replay {
@@ -30,6 +33,73 @@ struct source_log {
     int64_t compacted_end; /* Compaction has not gone beyond this version. */
     int32_t epoch;
 };
+
+/* Hold back the records of the transactional @batch. */
+static enum pyr_err hold_batch(struct kv_engine *engine,
+                               struct bytes batch,
+                               struct pyr_error *reterr)
+{
+    const struct batch_header header = batch_header_of(batch);
+    const struct table_position start = {header.base_offset, header.base_offset};
+    struct kv_replay records;
+    struct record_view record;
+    enum pyr_err err = PYR_OK;
+    int64_t end = 0;
+
+    kv_replay_begin(&records, engine->io, batch, header.base_offset);
+    while (err == PYR_OK && kv_replay_next(&records, &record)) {
+        err = kv_pending_add(engine, header.producer_id, start, &record, record.offset, reterr);
+    }
+    enum pyr_err end_err = kv_replay_end(&records, &end, err == PYR_OK ? reterr : NULL);
+    return err == PYR_OK ? end_err : err;
+}
+
+/* Replay @batch, which is a marker or has records of a transaction. */
+static enum pyr_err replay_transactional(struct kv_engine *engine,
+                                         struct replay *replay,
+                                         struct bytes batch,
+                                         struct pyr_error *reterr)
+{
+    struct batch_header header;
+    struct marker marker;
+
+    TRY(batch_read_verified(batch, &header, reterr));
+    if (marker_read(batch, &header, &marker)) {
+        struct kv_marker progress = {.producer_id = marker.producer_id,
+                                     .version = header.base_offset,
+                                     .is_commit = marker.is_commit};
+        while (!progress.is_done) {
+            TRY(kv_pending_resolve_next(engine, &progress, reterr));
+        }
+    } else {
+        TRY(hold_batch(engine, batch, reterr));
+    }
+    replay->offset_end = MIN(batch_offset_end(&header), replay->version);
+    kv_engine_publish(engine, replay->offset_end);
+    kv_engine_prune(engine);
+    return PYR_OK;
+}
+
+/* Skip the offsets below @offset that compaction has removed. Fail if the marker of a transaction
+ * that the replay has begun may be among them. */
+static enum pyr_err replay_skip_to(const struct kv_engine *engine,
+                                   struct replay *replay,
+                                   int64_t offset,
+                                   struct pyr_error *reterr)
+{
+    const struct table_position end = {replay->offset_end, replay->offset_end};
+
+    if (MIN(offset, replay->version) <= end.version) {
+        return PYR_OK;
+    }
+    if (kv_pending_stable(engine, end).version < end.version) {
+        return err_set(reterr, PYR_ERR_BUSY,
+                       "the table's log was compacted while a historical view was read; retry");
+    }
+    replay->is_gapless = false;
+    replay->offset_end = MIN(offset, replay->version);
+    return PYR_OK;
+}
 
 static enum pyr_err replay_batches(struct pyr_kv *view,
                                    struct replay *replay,
@@ -63,14 +133,38 @@ static enum pyr_err replay_log(struct pyr_kv *view, struct replay *replay, struc
     return err == PYR_ERR_TIMEOUT ? PYR_OK : err;
 }
 
+/* Like replay_batches, for the validated @batches of a fetch, which may have transactions. */
+static enum pyr_err replay_fetched(struct pyr_kv *view,
+                                   struct replay *replay,
+                                   struct bytes batches,
+                                   struct pyr_error *reterr)
+{
+    while (batches.count > 0) {
+        const struct batch_header header = batch_header_of(batches);
+        const struct bytes batch = {batches.data, header.bytes};
+        if (header.base_offset >= replay->version) {
+            break;
+        }
+        TRY(replay_skip_to(&view->engine, replay, header.base_offset, reterr));
+        TRY(batch_is_transactional(&header)
+                ? replay_transactional(&view->engine, replay, batch, reterr)
+                : replay_batches(view, replay, batch, reterr));
+        batches = bytes_after(batches, header.bytes);
+    }
+    return PYR_OK;
+}
+
 static enum pyr_err replay_served(struct pyr_kv *view,
                                   struct replay *replay,
                                   struct pyr_error *reterr)
 {
     const struct served_table *table = view->base->served;
+    bool has_transactions = client_may_have_transactions(
+        table->client->client, table->partitions[replay->partition].route);
     const struct client_reader_options options = {.partition =
                                                       table->partitions[replay->partition].route,
-                                                  .offset_end = replay->version};
+                                                  .offset_end = replay->version,
+                                                  .reads_uncommitted = has_transactions};
     struct client_reader *reader = NULL;
     enum pyr_err err = client_reader_open(table->client->client, &options, &reader, reterr);
     while (err == PYR_OK && client_reader_offset(reader) < replay->version) {
@@ -78,10 +172,14 @@ static enum pyr_err replay_served(struct pyr_kv *view,
         /* Each fetch ends with the client's timeout. */
         err = client_reader_batches(reader, UINT32_MAX, &batches, reterr);
         if (err == PYR_OK) {
-            err = replay_batches(view, replay, batches, reterr);
+            err = replay_fetched(view, replay, batches, reterr);
         }
     }
     client_reader_close(reader);
+    if (err == PYR_OK) {
+        err = replay_skip_to(&view->engine, replay, replay->version, reterr);
+    }
+    kv_pending_free(&view->engine);
     return err;
 }
 
@@ -105,12 +203,29 @@ static enum pyr_err describe_log(const struct pyr_kv *kv,
     return PYR_OK;
 }
 
+/* Extend @log, which ends at the oldest open transaction, to the high watermark. */
+static enum pyr_err find_served_end(const struct served_table *table,
+                                    uint32_t partition,
+                                    struct source_log *log,
+                                    struct pyr_error *reterr)
+{
+    struct client *client = table->client->client;
+    bool has_transactions =
+        client_may_have_transactions(client, table->partitions[partition].route);
+    return client_find_offset(client, table->partitions[partition].route,
+                              client_position_for(CLIENT_POSITION_END, has_transactions), 0,
+                              &log->visible_end, reterr);
+}
+
 /* Fill the empty @view. Fail if the log lacks a record that the requested version needs. */
 static enum pyr_err view_fill(struct pyr_kv *view, struct replay *replay, struct pyr_error *reterr)
 {
     struct source_log before;
     struct source_log after;
     TRY(describe_log(view->base, replay->partition, &before, reterr));
+    if (view->base->served && replay->version > before.visible_end) {
+        TRY(find_served_end(view->base->served, replay->partition, &before, reterr));
+    }
     if (before.start != 0 || replay->version < 0 || replay->version > before.visible_end) {
         return err_set(
             reterr, PYR_ERR_OUT_OF_RANGE,

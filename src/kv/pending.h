@@ -12,8 +12,8 @@
  *     offset     10               11               12        13
  *     record     T writes a=1     T writes b=1     a=2       T commits     result: a=2, b=1
  *
- * The engine must have the option can_discard, and no write may be in progress. After an error, the
- * host must discard the changes from the failed version on (kv_engine_discard).
+ * No write may be in progress. After an error, the host must discard the changes from the failed
+ * version on (kv_engine_discard), or the whole engine.
  *
  * Invariants:
  *   KV-31  Each key has the value of its last record in the log, not counting the records of

@@ -151,6 +151,7 @@ struct consensus_repair {
     uint32_t checksum;  /* For a copy: CRC32C of the payload. */
     int64_t cleaned_to; /* For a copy: see struct compaction_marks. */
     int64_t purged_to;
+    int64_t marker_span;
     /* If `is_copy` is set: the number of control records in the log before the returned batches. */
     int64_t internal_count;
 };

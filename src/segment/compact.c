@@ -734,8 +734,9 @@ enum pyr_err segment_compact_create(struct segment_log *log,
     compact->group_next = compact->mapped_end;
     compact->mapped_end = MAX(compact->mapped_end, options->offset_clean);
     compact->report.offset_end = compact->mapped_end;
+    int64_t marker_horizon = MAX(options->purge_horizon, options->marker_horizon);
     /* Earlier compactions have settled every transaction that ends below offset_clean. */
-    compact->rewrite.marker_horizon = MIN(options->purge_horizon, options->offset_clean);
+    compact->rewrite.marker_horizon = MIN(marker_horizon, options->offset_clean);
     compact->rewrite.aborts = (struct abort_search){.io = log->io,
                                                     .offset = compact->mapped_end,
                                                     .offset_end = segment_log_end(log).offset,
@@ -761,6 +762,7 @@ struct segment_compact_report segment_compact_report(const struct segment_compac
     report.tombstones_dropped = compact->rewrite.tombstones_dropped;
     report.batches_undecodable = compact->rewrite.batches_undecodable;
     report.tombstones_end = compact->rewrite.tombstones_end;
+    report.markers_end = compact->rewrite.markers_end;
     report.work_bytes = compact->rewrite.work_bytes;
     return report;
 }

@@ -34,9 +34,10 @@ struct segment_compact_options {
     int64_t offset_limit;
     /* Tombstones below this offset may be dropped; 0 keeps them all. */
     int64_t purge_horizon;
-    int64_t keyless_end; /* Drop keyless records below this offset; 0 drops none. */
-    uint64_t map_bytes;  /* Memory for the offset map. */
-    uint64_t seed;       /* Random seed for the map's hash. */
+    int64_t marker_horizon; /* If higher, replaces `purge_horizon` for transaction markers. */
+    int64_t keyless_end;    /* Drop keyless records below this offset; 0 drops none. */
+    uint64_t map_bytes;     /* Memory for the offset map. */
+    uint64_t seed;          /* Random seed for the map's hash. */
     /* If true, compact the already compacted segments again, even if no segment is dirty. */
     bool is_forced;
 };
@@ -53,6 +54,7 @@ struct segment_dirty {
 struct segment_compact_report {
     int64_t offset_end;     /* Compaction scanned all keys below this offset. */
     int64_t tombstones_end; /* The offset after the last tombstone that remains, or 0. */
+    int64_t markers_end;    /* The same for transaction markers. */
     uint64_t work_bytes;    /* Bytes read plus bytes decompressed. */
     uint64_t bytes_before;  /* Size of the input segments. */
     uint64_t bytes_after;

@@ -238,7 +238,8 @@ static bool is_last_of_producer(const struct segment_rewrite *rewrite,
                                 const struct batch_header *header)
 {
     uint8_t memory[sizeof(uint64_t)];
-    if (header->producer_id < 0 || header->base_offset < rewrite->purge_horizon) {
+    if (header->producer_id < 0 ||
+        header->base_offset < MAX(rewrite->purge_horizon, rewrite->marker_horizon)) {
         return false;
     }
     return offset_map_get(&rewrite->map, OFFSET_MAP_PRODUCER, producer_key(header, memory)) <=
@@ -284,7 +285,7 @@ enum pyr_err segment_rewrite_batch(struct segment_rewrite *rewrite,
     bool is_marker = batch_kind(&header) == BATCH_MARKER;
     rewrite->work_bytes += data.count;
     if (header.base_offset >= (is_marker ? rewrite->marker_horizon : rewrite->aborts.range_end)) {
-        rewrite->tombstones_end = is_marker ? batch_offset_end(&header) : rewrite->tombstones_end;
+        rewrite->markers_end = is_marker ? batch_offset_end(&header) : rewrite->markers_end;
         *ret_data = data;
         return PYR_OK;
     }

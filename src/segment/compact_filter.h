@@ -37,7 +37,8 @@ struct segment_rewrite {
     int64_t purge_horizon;
     int64_t marker_horizon;        /* Drop transaction markers below this offset. */
     int64_t keyless_end;           /* Drop records without a key below this offset. */
-    int64_t tombstones_end;        /* The offset after the last tombstone or marker kept. */
+    int64_t tombstones_end;        /* The offset after the last tombstone kept. */
+    int64_t markers_end;           /* The offset after the last marker kept. */
     uint64_t work_bytes;           /* Bytes read plus bytes decompressed. */
     struct bytes_mut decompressed; /* Decompressed records. */
     struct bytes_mut workspace;    /* Codec workspace. */

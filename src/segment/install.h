@@ -38,8 +38,10 @@ struct segment_manifest {
 
     /* The remaining fields are set by the replica that copies these segments, before it switches
      * its log to them. */
-    int64_t cleaned_to;    /* The new segments are compacted below this offset. */
-    int64_t purged_to;     /* They may lack tombstones below this offset. */
+    int64_t cleaned_to; /* The new segments are compacted below this offset. */
+    int64_t purged_to;  /* They may lack tombstones and markers below this offset. */
+    /* They have all tombstones from this offset on. install.state does not store it. */
+    int64_t tombstones_purged_to;
     uint64_t entry_number; /* The log's last WAL entry before the commit. */
 };
 

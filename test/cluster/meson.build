@@ -14,6 +14,9 @@ foreach name : ['auth', 'backup', 'compaction', 'config_effects', 'connect', 'da
   test(name, python, args: [python_runner, name, meson.project_build_root()], depends: programs,
     env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 endforeach
+table_view = executable('table_view', 'table_view.c', dependencies: embed_dep)
+test('table_watch', python, args: [python_runner, 'table_watch', meson.project_build_root()], depends: [programs, table_view],
+  env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300)
 # It checks that no timer expires, so no other cluster runs beside it.
 test('ordinary_life', python, args: [python_runner, 'ordinary_life', meson.project_build_root()], depends: programs,
   env: in_memory, protocol: 'tap', suite: 'cluster', timeout: 300, is_parallel: false)

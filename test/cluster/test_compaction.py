@@ -8,8 +8,10 @@ import unittest
 
 import clients
 import harness
+import rdkafka
 import segments
 import wire
+from life_workloads import command, flush
 
 SECONDS_MAX = 120
 SEGMENT_BYTES = 32 << 10
@@ -105,6 +107,40 @@ class Compaction(unittest.TestCase):
             done = subprocess.run([harness.program(), "log", "verify", *(self.cluster.nodes[number].data for number in directories)],
                                   capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
             self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def test_purged_markers(self):
+        """compaction: purged markers stop no lagging consumer or backup, also after a copy and a restart"""
+        def is_purged():
+            self.write({b"hot": b"x" * 10_000})
+            return all(self.files_have(number, b"later") and not self.files_have(number, b"pyr.txn") for number in (1, 2))
+
+        clients.create_topic(self.cluster, "states", 1, SETTINGS)
+        self.write({b"kept": b"1", b"victim": b"1"})
+        backup = f"backup create -t states {self.cluster.directory / 'backup'}"
+        command(self.cluster, backup)
+        self.check_leader(1)
+        with rdkafka.TransactionalProducer(self.cluster.kafka_bootstrap, "billing", {"retry.backoff.ms": 10}) as producer:
+            producer.begin()
+            producer.produce("states", b"1", key=b"hot")
+            flush(producer)
+            producer.commit()
+        harness.wait_for("the marker is written", lambda: "Complete" in command(self.cluster, "txn describe billing"))
+        self.cluster.stop(3)
+        self.write({b"later": b"1"})
+        harness.wait_for("the marker is purged", is_purged, SECONDS_MAX)
+        command(self.cluster, "consume -p 0 --from=1 states")
+
+        self.cluster.launch(3)
+        self.check_leader(3)
+        self.assertIn("segments_installed", self.cluster.nodes[3].log.read_text())
+        harness.wait_for("the install ends", lambda: not (self.cluster.nodes[3].data / "states-0/install.state").exists(), SECONDS_MAX)
+        self.cluster.stop(3)
+        self.cluster.launch(3)
+        self.check_leader(3)
+        command(self.cluster, backup)
+
+        self.delete_until_purged(b"victim", self.cluster.nodes)
+        self.assertIn("purged tombstones", self.cluster.type(*"consume -p 0 --from=1 states".split()).stderr)
 
     def test_offsets_topic(self):
         """compaction: `__offsets` stays small under many commits, and keeps the offsets that are not rewritten"""

@@ -44,6 +44,8 @@ struct client_reader {
     struct bytes rest;              /* Unread batches of the current response. */
     struct record_iter walk;
     bool is_walking;
+    bool returns_markers;
+    struct reader_batch batch;
     void *decompressed;    /* Decompressed records of the current batch. */
     int64_t charged_bytes; /* The size of `decompressed`. */
 };
@@ -363,7 +365,12 @@ static enum pyr_err batch_open(struct client_reader *reader, struct pyr_error *r
         err_wrap(reterr, "offset %" PRId64, reader->offset);
         return err;
     }
-    bool is_read = !batch_is_control(&header) && batch_offset_end(&header) > reader->offset;
+    reader->batch.producer_id = batch_is_transactional(&header) ? header.producer_id : -1;
+    reader->batch.is_marker =
+        reader->returns_markers && batch_kind(&header) == BATCH_MARKER &&
+        marker_read((struct bytes){batch.data, header.bytes}, &header, &reader->batch.marker);
+    bool is_read = (!batch_is_control(&header) || reader->batch.is_marker) &&
+                   batch_offset_end(&header) > reader->offset;
     struct bytes records = is_read ? batch_records(batch, &header) : (struct bytes){0};
     if (is_read && batch_codec(&header) != BATCH_CODEC_NONE) {
         TRY(records_decompress(reader, &header, records, &records, reterr));
@@ -481,6 +488,19 @@ bool client_reader_more(struct client_reader *reader, struct record_view *ret_re
     }
     *ret_record = record;
     return true;
+}
+
+const struct reader_batch *client_reader_batch(const struct client_reader *reader)
+{
+    return &reader->batch;
+}
+
+void client_reader_set_unfiltered(struct client_reader *reader, bool is_unfiltered, int64_t offset)
+{
+    reader->offset = offset;
+    reader_reset(reader);
+    reader->options.reads_uncommitted = is_unfiltered;
+    reader->returns_markers = is_unfiltered;
 }
 
 void client_reader_seek(struct client_reader *reader, int64_t offset)

@@ -18,6 +18,7 @@
 
 #include "client/client.h"
 #include "record/iterator.h"
+#include "record/marker.h"
 
 struct client_reader;
 
@@ -123,6 +124,21 @@ MUST_CHECK enum pyr_err client_reader_batches(struct client_reader *reader,
                                               uint32_t timeout_ms,
                                               struct bytes *ret_batches,
                                               struct pyr_error *reterr);
+
+/* The role of a batch in a Kafka transaction. */
+struct reader_batch {
+    int64_t producer_id; /* -1 unless the batch is transactional. */
+    bool is_marker;
+    struct marker marker;
+};
+
+/** Describe the batch of the record that @reader returned last. */
+const struct reader_batch *client_reader_batch(const struct client_reader *reader);
+
+/** Continue at @offset, which @reader has reached before. If @is_unfiltered, return the records of
+ * all transactions and their markers from now on, and otherwise only committed data. Unlike a seek,
+ * this keeps the checks for truncation and purged tombstones. Earlier records become invalid. */
+void client_reader_set_unfiltered(struct client_reader *reader, bool is_unfiltered, int64_t offset);
 
 /** Seek to @offset, which must not be negative. */
 void client_reader_seek(struct client_reader *reader, int64_t offset);

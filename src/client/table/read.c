@@ -597,6 +597,7 @@ enum pyr_err served_stat(struct served_table *table,
     enum pyr_err err = client_call_sync(table->client->client, &call, &message, NULL, reterr);
     if (err == PYR_OK) {
         *ret_stat = call.response.as.table_stat_response;
+        served_observe(table, partition, ret_stat->version_end);
     }
     client_call_release(table->client->client, &call);
     return err;

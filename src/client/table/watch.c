@@ -2,19 +2,38 @@
 /*
  * Watches a served table with a consumer of all its partitions. The consumer follows failovers, and
  * fails if compaction has purged a tombstone that it has not read.
+ *
+ * The watch reads committed data until it has caught up with a partition. It then reads unfiltered,
+ * so that an open Kafka transaction does not stop it, and holds back the changes that must wait
+ * (held.h). Its position is the oldest of those, so a resumed watch misses none.
+ *
+ * If the held changes exceed their limit, or compaction may have removed their marker, the watch
+ * reads committed data again from its position, and skips the changes that it has returned.
  */
 #include <inttypes.h>
 
+#include "base/time_units.h"
 #include "client/consumer/internal.h"
+#include "client/table/held.h"
 #include "client/table/served.h"
 #include "io/io.h"
+
+struct watched_partition {
+    struct held_changes held;
+    int64_t read_end;     /* Each change below this offset is returned, aborted or held. */
+    int64_t filtered_end; /* Read committed data at least up to this offset. */
+    bool is_unfiltered;
+};
 
 struct served_watch {
     struct served_table *table;
     struct pyr_consumer *consumer;
     int64_t *positions;
-    struct pyr_batch batch; /* The result of the last poll. */
-    size_t returned;        /* Records of `batch` that have been returned. */
+    struct pyr_batch batch;     /* The result of the last poll. */
+    size_t returned;            /* Records of `batch` that have been processed. */
+    struct held_change *change; /* The held change that was removed last. */
+    size_t held_bytes_left;
+    struct watched_partition partitions[];
 };
 
 enum pyr_err served_watch_open(struct served_table *table,
@@ -22,13 +41,15 @@ enum pyr_err served_watch_open(struct served_table *table,
                                struct served_watch **ret_watch,
                                struct pyr_error *reterr)
 {
-    struct served_watch *watch =
-        io_alloc(table->client->io, sizeof *watch, _Alignof(struct served_watch));
+    struct served_watch *watch = io_alloc(
+        table->client->io, sizeof *watch + (table->partition_count * sizeof *watch->partitions),
+        _Alignof(struct served_watch));
     if (!watch) {
         return err_set(reterr, PYR_ERR_NO_MEMORY, "out of memory while opening a watch");
     }
     watch->table = table;
     watch->positions = positions;
+    watch->held_bytes_left = CLIENT_WATCH_BYTES_MAX;
     struct pyr_consumer_options options;
     pyr_consumer_options_init(&options);
     options.level = table->level;
@@ -55,14 +76,186 @@ enum pyr_err served_watch_open(struct served_table *table,
 void served_watch_set_budget(struct served_watch *watch, const struct reader_budget *budget)
 {
     watch->consumer->budget = *budget;
+    /* Held changes must not use the budget, which the watch needs to read on to their marker. */
+    watch->held_bytes_left = CLIENT_NODE_WATCH_BYTES_MAX;
 }
 
 void served_watch_close(struct served_watch *watch)
 {
     if (watch) {
         pyr_consumer_close(watch->consumer);
+        for (uint32_t index = 0; index < watch->table->partition_count; index++) {
+            held_deinit(&watch->partitions[index].held, watch->table->client->io);
+        }
+        io_free(watch->table->client->io, watch->change);
         io_free(watch->table->client->io, watch);
     }
+}
+
+/* -- Reading -- */
+
+static struct client_reader *reader_of(const struct served_watch *watch, uint32_t partition)
+{
+    ASSERT(watch->consumer->sources[partition].number == partition);
+    return watch->consumer->sources[partition].reader;
+}
+
+static struct held_change *oldest_held(const struct watched_partition *state)
+{
+    return LIST_FRONT(&state->held.order, struct held_change, order_link);
+}
+
+static int64_t position_of(const struct watched_partition *state)
+{
+    const struct held_change *oldest = oldest_held(state);
+    return oldest ? oldest->record.offset : state->read_end;
+}
+
+/* Stop holding @change, which stays valid until the next call. */
+static void change_take(struct served_watch *watch, struct held_change *change)
+{
+    held_remove(change);
+    watch->held_bytes_left += change->bytes;
+    io_free(watch->table->client->io, watch->change);
+    watch->change = change;
+}
+
+/* Drop the held changes below @offset, which a read of committed data has passed. Return the offset
+ * of the last one, or -1. */
+static int64_t drop_held(struct served_watch *watch,
+                         struct watched_partition *state,
+                         int64_t offset)
+{
+    int64_t last = -1;
+    for (struct held_change *change = oldest_held(state); change && change->record.offset < offset;
+         change = oldest_held(state)) {
+        last = change->record.offset;
+        change_take(watch, change);
+    }
+    return last;
+}
+
+/* Discard the current batch, and read committed data from the position of @partition. */
+static void fall_back(struct served_watch *watch, uint32_t partition)
+{
+    struct watched_partition *state = &watch->partitions[partition];
+
+    state->is_unfiltered = false;
+    state->filtered_end = state->read_end + 1;
+    client_reader_set_unfiltered(reader_of(watch, partition), false, position_of(state));
+    watch->returned = watch->batch.record_count;
+    watch->batch.is_partition_end = false;
+}
+
+/* Process @record of the current batch, and return whether it is the next change. */
+static bool record_accept(struct served_watch *watch, const struct pyr_record *record)
+{
+    uint32_t partition = watch->batch.partition;
+    struct watched_partition *state = &watch->partitions[partition];
+    const struct reader_batch *batch = client_reader_batch(reader_of(watch, partition));
+    bool is_next = false;
+
+    if (!state->is_unfiltered) {
+        is_next = drop_held(watch, state, record->offset + 1) == record->offset ||
+                  record->offset >= state->read_end;
+    } else if (record->offset > state->read_end && oldest_held(state)) {
+        fall_back(watch, partition); /* A marker may have been in the gap. */
+        return false;
+    } else if (batch->is_marker) {
+        held_resolve(&state->held, &batch->marker);
+    } else if (batch->producer_id >= 0 || held_has_key(&state->held, record)) {
+        size_t bytes = held_add(&state->held, watch->table->client->io, record, batch->producer_id,
+                                watch->held_bytes_left);
+        if (bytes == 0) {
+            fall_back(watch, partition);
+            return false;
+        }
+        watch->held_bytes_left -= bytes;
+    } else {
+        is_next = true;
+    }
+    state->read_end = MAX(state->read_end, record->offset + 1);
+    return is_next;
+}
+
+/* Return the next change that follows from the current batch, or NULL. */
+static const struct pyr_record *batch_next_change(struct served_watch *watch)
+{
+    struct watched_partition *state = &watch->partitions[watch->batch.partition];
+    const struct pyr_record *next = NULL;
+
+    while (!next) {
+        struct held_change *ready = LIST_FRONT(&state->held.ready, struct held_change, link);
+        if (ready) {
+            change_take(watch, ready);
+            next = ready->is_aborted ? NULL : &ready->record;
+        } else if (watch->returned < watch->batch.record_count) {
+            const struct pyr_record *record = &watch->batch.records[watch->returned++];
+            next = record_accept(watch, record) ? record : NULL;
+        } else {
+            break;
+        }
+        watch->positions[watch->batch.partition] = position_of(state);
+    }
+    return next;
+}
+
+/* Start to read unfiltered if the finished batch was the last committed data of its partition. */
+static void batch_finish(struct served_watch *watch)
+{
+    const struct pyr_batch *batch = &watch->batch;
+    struct watched_partition *state = &watch->partitions[batch->partition];
+
+    if (batch->is_partition_end && !state->is_unfiltered &&
+        batch->offset_next >= state->filtered_end &&
+        client_may_have_transactions(watch->table->client->client,
+                                     watch->table->partitions[batch->partition].route)) {
+        (void)drop_held(watch, state, batch->offset_next);
+        state->is_unfiltered = true;
+        state->read_end = batch->offset_next;
+        client_reader_set_unfiltered(reader_of(watch, batch->partition), true, state->read_end);
+    }
+}
+
+/* Make all partitions read committed data. Return false if they already do. */
+static bool fall_back_all(struct served_watch *watch)
+{
+    bool has_changed = false;
+    for (uint32_t index = 0; index < watch->table->partition_count; index++) {
+        if (watch->partitions[index].is_unfiltered) {
+            fall_back(watch, index);
+            has_changed = true;
+        }
+    }
+    return has_changed;
+}
+
+/* Replace the finished batch with the next one. */
+static enum pyr_err batch_poll(struct served_watch *watch,
+                               int64_t timeout_ms,
+                               struct pyr_error *reterr)
+{
+    struct pyr_batch *batch = &watch->batch;
+    struct client_call unused;
+
+    if (batch->gap != PYR_GAP_NONE) {
+        return err_set(
+            reterr, PYR_ERR_OUT_OF_RANGE,
+            "the watch of table '%s' cannot continue at version %" PRId64 " of partition %" PRIu32
+            ": that version is not in the log; read the table again, and watch from there",
+            batch->topic, watch->positions[batch->partition], batch->partition);
+    }
+    TRY(api_check_fork(watch->table->client, reterr));
+    batch_finish(watch);
+    enum pyr_err err = pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr);
+    if (err != PYR_OK) {
+        /* During an upgrade, the new leader may be a node that cannot serve unfiltered reads. */
+        return err == PYR_ERR_VERSION && fall_back_all(watch) ? PYR_OK : err;
+    }
+    /* The consumer would follow the name to a new topic, whose versions are unrelated. */
+    err = served_call_init(watch->table, 0, &unused, reterr);
+    watch->returned = err == PYR_OK ? 0 : batch->record_count;
+    return err;
 }
 
 enum pyr_err served_watch_next(struct served_watch *watch,
@@ -71,29 +264,18 @@ enum pyr_err served_watch_next(struct served_watch *watch,
                                uint32_t *ret_partition,
                                struct pyr_error *reterr)
 {
-    struct pyr_batch *batch = &watch->batch;
-    /* A poll returns no records only once each time that it reaches the end of a partition. */
-    while (watch->returned == batch->record_count && batch->gap == PYR_GAP_NONE) {
-        struct client_call unused;
-        TRY(pyr_consumer_poll(watch->consumer, timeout_ms, batch, reterr));
-        /* The consumer would follow the name to a new topic, whose versions are unrelated. */
-        enum pyr_err err = served_call_init(watch->table, 0, &unused, reterr);
-        if (err != PYR_OK) {
-            watch->returned = batch->record_count;
-            return err;
-        }
-        watch->returned = 0;
+    struct io *io = watch->table->client->io;
+    const struct pyr_record *change = batch_next_change(watch);
+    uint64_t start_ns = change ? 0 : io_now_mono_ns(io);
+
+    while (!change) {
+        int64_t elapsed_ms = (int64_t)((io_now_mono_ns(io) - start_ns) / NS_PER_MS);
+        TRY(batch_poll(watch, timeout_ms > 0 ? MAX(timeout_ms - elapsed_ms, 0) : timeout_ms,
+                       reterr));
+        change = batch_next_change(watch);
     }
-    if (batch->gap != PYR_GAP_NONE) {
-        return err_set(
-            reterr, PYR_ERR_OUT_OF_RANGE,
-            "the watch of table '%s' cannot continue at version %" PRId64 " of partition %" PRIu32
-            ": that version is not in the log; read the table again, and watch from there",
-            batch->topic, watch->positions[batch->partition], batch->partition);
-    }
-    *ret_change = batch->records[watch->returned++];
-    *ret_partition = batch->partition;
-    watch->positions[batch->partition] = ret_change->offset + 1;
-    served_observe(watch->table, batch->partition, ret_change->offset + 1);
+    *ret_change = *change;
+    *ret_partition = watch->batch.partition;
+    served_observe(watch->table, *ret_partition, watch->partitions[*ret_partition].read_end);
     return PYR_OK;
 }

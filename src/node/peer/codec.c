@@ -64,10 +64,15 @@ static const struct field install_snapshot[] = {
 };
 
 static const struct field repair[] = {
-    FIELD(repair.offset, repair.offset),       FIELD(repair.offset_end, repair.offset_end),
-    FIELD(repair.is_copy, repair.is_copy),     FIELD(repair.is_compacted, repair.is_compacted),
-    FIELD(repair.checksum, repair.checksum),   FIELD(repair.cleaned_to, repair.cleaned_to),
-    FIELD(repair.purged_to, repair.purged_to), FIELD(repair.internal_count, repair.internal_count),
+    FIELD(repair.offset, repair.offset),
+    FIELD(repair.offset_end, repair.offset_end),
+    FIELD(repair.is_copy, repair.is_copy),
+    FIELD(repair.is_compacted, repair.is_compacted),
+    FIELD(repair.checksum, repair.checksum),
+    FIELD(repair.cleaned_to, repair.cleaned_to),
+    FIELD(repair.purged_to, repair.purged_to),
+    FIELD(repair.internal_count, repair.internal_count),
+    FIELD(repair.marker_span, repair.marker_span),
 };
 
 /* Every wire body starts with a struct wire_replica, which is all that TIMEOUT_NOW has. */

@@ -425,7 +425,7 @@ static enum pyr_err fetch_view(struct hosted_partition *hosted,
     }
     /* An earlier try may have changed `cleaned_to` without returning any records. */
     fetch->cleaned_to = fetch->cleaned_to_given;
-    return partition_view_continue(partition, *ret_raw, NULL, &fetch->cleaned_to, ret_view, reterr);
+    return partition_view_consume(partition, *ret_raw, &fetch->cleaned_to, ret_view, reterr);
 }
 
 /* Return the raw offset of the first transactional batch in the cached @view, or else its end. */

@@ -27,6 +27,9 @@
  *
  * A reader that may have seen an older record, and would now miss its tombstone, gets an error from
  * partition_view_continue() and must restart at the log start.
+ *
+ * Transaction markers take the same steps. Consumers do not need them, so each step also tracks how
+ * far it applies to tombstones.
  */
 #include "base/assert.h"
 #include "base/mutant.h"
@@ -138,13 +141,18 @@ static void tombstones_age(struct partition *partition)
         partition->compaction.retaining_to = 0;
         partition->compaction.retaining_since_ms = 0;
         partition->compaction.retained_to = 0;
+        partition->compaction.tombstones_retaining_to = 0;
+        partition->compaction.tombstones_retained_to = 0;
     }
     if (partition->compaction.retaining_to > partition->compaction.retained_to &&
         (has_passed(partition, partition->compaction.retaining_since_ms, retention_ms) ||
          MUTANT(tombstones_not_retained))) {
         partition->compaction.retained_to = partition->compaction.retaining_to;
+        partition->compaction.tombstones_retained_to =
+            partition->compaction.tombstones_retaining_to;
     }
-    int64_t end = MIN(partition->compaction.tombstones_end, partition->cleaned.end);
+    int64_t end = MAX(partition->compaction.tombstones_end, partition->compaction.markers_end);
+    end = MIN(end, partition->cleaned.end);
     if (partition->is_replicated && end > 0) {
         end = replica_purge_limit(partition->replica, end, retention_ms,
                                   &partition->shard->cleaner.wake_ns);
@@ -152,10 +160,13 @@ static void tombstones_age(struct partition *partition)
     if (partition->compaction.retaining_to <= partition->compaction.retained_to &&
         end > partition->compaction.retained_to) {
         partition->compaction.retaining_to = end;
+        partition->compaction.tombstones_retaining_to =
+            MIN(end, partition->compaction.tombstones_end);
         partition->compaction.retaining_since_ms = partition_now_ms(partition);
         partition->shard->needs_check = true;
     }
-    partition_purge_below(partition, partition->compaction.retained_to);
+    partition_purge_markers_below(partition, partition->compaction.retained_to);
+    partition_purge_below(partition, partition->compaction.tombstones_retained_to);
 }
 
 /* Return whether to compact just to remove the tombstones below offset @horizon. Always false if
@@ -218,7 +229,8 @@ static void compaction_start(struct partition *partition)
     const struct segment_compact_options options = {
         .offset_clean = partition->cleaned.end,
         .offset_limit = limit,
-        .purge_horizon = partition->checkpoint.durable.purge,
+        .purge_horizon = partition->checkpoint.durable.tombstone_purge,
+        .marker_horizon = partition->checkpoint.durable.purge,
         .keyless_end = partition->cleaned.keyless_end,
         .map_bytes = map_bytes(partition, limit),
         .seed = io_random_seed(partition->shard->io),
@@ -282,6 +294,7 @@ static void compaction_end(struct partition *partition, bool is_done)
         shard_report_job(partition->shard, partition, "compaction", NULL);
         cleaned_on_end(partition, &report, err);
         partition->compaction.tombstones_end = report.tombstones_end;
+        partition->compaction.markers_end = report.markers_end;
         tombstones_age(partition);
     }
     uint32_t index = 0;

@@ -15,7 +15,9 @@ enum {
     ROW_FLAG_RETAINING = 4,
     ROW_FLAG_INLINE = 8,
     ROW_FLAG_ASSIGNMENT = 16, /* The upper bits of the flags hold the assignment epoch. */
+    ROW_FLAG_MARKERS = 32,
     ROW_ASSIGNMENT_SHIFT = 8,
+    ROW_MARKERS_BYTES = 16,
     ROW_RETAINING_BYTES = 16,
     ROW_INLINE_BYTES = 12,
     ROW_EPOCH_BYTES = 12,
@@ -29,12 +31,18 @@ size_t checkpoint_header_bytes(void)
     return STATE_HEADER_BYTES;
 }
 
+static bool has_marker_spans(const struct log_state *state)
+{
+    return state->purged_marker_span > 0 || state->retaining_marker_span > 0;
+}
+
 size_t checkpoint_entry_bytes(const struct log_state *state)
 {
     size_t name_bytes = strlen(state->name);
     ASSERT(name_bytes < LOG_NAME_BYTES_MAX);
     return ROW_FIXED_BYTES + (size_t)ROW_EPOCH_BYTES * state->epoch_count + name_bytes +
            state->tail.count + ROW_END_BYTES + (state->retaining_to > 0 ? ROW_RETAINING_BYTES : 0) +
+           (has_marker_spans(state) ? ROW_MARKERS_BYTES : 0) +
            (state->is_inline ? ROW_INLINE_BYTES : 0) + state->peer_acks.count + state->cached_bytes;
 }
 
@@ -56,6 +64,7 @@ static uint32_t row_flags(const struct log_state *state)
     return assignment | (state->is_replicated ? ROW_FLAG_REPLICATED : 0) |
            (state->has_relaxed_acks ? ROW_FLAG_RELAXED : 0) |
            (state->retaining_to > 0 ? ROW_FLAG_RETAINING : 0) |
+           (has_marker_spans(state) ? ROW_FLAG_MARKERS : 0) |
            (state->is_inline ? ROW_FLAG_INLINE : 0);
 }
 
@@ -106,6 +115,11 @@ size_t checkpoint_entry_encode(uint8_t *data, const struct log_state *state)
         put_le64(cursor, (uint64_t)state->retaining_to);
         put_le64(cursor + 8, (uint64_t)state->retaining_since_ms);
         cursor += ROW_RETAINING_BYTES;
+    }
+    if (has_marker_spans(state)) {
+        put_le64(cursor, (uint64_t)state->purged_marker_span);
+        put_le64(cursor + 8, (uint64_t)state->retaining_marker_span);
+        cursor += ROW_MARKERS_BYTES;
     }
     if (state->is_inline) {
         put_le32(cursor, state->assignment_epoch);
@@ -162,7 +176,9 @@ static bool row_end_get(struct bytes end, struct log_state *state)
 {
     bool is_retaining = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_RETAINING);
     state->is_inline = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_INLINE);
-    size_t bytes = ROW_END_BYTES + (is_retaining ? ROW_RETAINING_BYTES : 0);
+    bool has_spans = end.count >= ROW_END_BYTES && (get_le32(end.data) & ROW_FLAG_MARKERS);
+    size_t spans_position = ROW_END_BYTES + (is_retaining ? ROW_RETAINING_BYTES : 0);
+    size_t bytes = spans_position + (has_spans ? ROW_MARKERS_BYTES : 0);
     bytes += state->is_inline ? ROW_INLINE_BYTES : 0;
     if (end.count < bytes) {
         return false;
@@ -175,6 +191,10 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     }
     state->retaining_to = is_retaining ? (int64_t)get_le64(end.data + ROW_END_BYTES) : 0;
     state->retaining_since_ms = is_retaining ? (int64_t)get_le64(end.data + ROW_END_BYTES + 8) : 0;
+    if (has_spans) {
+        state->purged_marker_span = (int64_t)get_le64(end.data + spans_position);
+        state->retaining_marker_span = (int64_t)get_le64(end.data + spans_position + 8);
+    }
     size_t peer_acks_bytes = get_le32(end.data + 16);
     size_t left = end.count - bytes;
     if (peer_acks_bytes > left || get_le32(end.data + 4) != left - peer_acks_bytes) {
@@ -189,7 +209,9 @@ static bool row_end_get(struct bytes end, struct log_state *state)
     state->internal_count = (int64_t)get_le64(end.data + 40);
     state->peer_acks = (struct bytes){end.data + bytes, peer_acks_bytes};
     state->cached = (struct bytes){state->peer_acks.data + peer_acks_bytes, left - peer_acks_bytes};
-    return state->purged_to >= 0 && state->retaining_since_ms >= 0 &&
+    return state->purged_marker_span >= 0 && state->purged_to >= state->purged_marker_span &&
+           state->retaining_marker_span >= 0 &&
+           state->retaining_to >= state->retaining_marker_span && state->retaining_since_ms >= 0 &&
            state->record_start.value >= 0 && state->internal_count >= 0;
 }
 

@@ -24,13 +24,14 @@
  *    .   4  flags: 1 replicated, 2 may acknowledge before fsync (partition/replica/relaxed_ack.c),
  *           16 the upper 24 bits are a copy of the assignment epoch
  *    .   4  size of the cached batches (see below)
- *    .   8  offset below which tombstones may have been purged
+ *    .   8  offset below which tombstones or transaction markers may have been purged
  *    .   4  size of the log positions that peers have acknowledged (partition/replica/peer_acks.c)
  *    .  12  epoch and end offset of the log before it lost a damaged last segment, or zeros
  *           (partition/log/lost_tail.c)
  *    .   8  log start offset, not counting internal entries (partition/log/offsets.h)
  *    .   8  number of internal entries before the recovery point
  *    .  16  only with flag 4: an offset, and the time when the tombstones below it were compacted
+ *    .  16  only with flag 32: purged_marker_span and retaining_marker_span (struct log_state)
  *    .  12  only with flag 8, for an inline log: its assignment epoch and its commit offset
  *    .      the positions that peers have acknowledged, then the cached batches
  *
@@ -75,6 +76,10 @@ struct log_state {
     int64_t purged_to;
     int64_t retaining_to; /* See struct partition. */
     int64_t retaining_since_ms;
+    /* The number of offsets just below `purged_to` and `retaining_to` in which only transaction
+     * markers are purged. Both are 0 in a log that never had any, so version 0.1.0 can read it. */
+    int64_t purged_marker_span;
+    int64_t retaining_marker_span;
     const struct segment_epoch *epochs; /* Borrowed for encoding; NULL after decoding. */
     uint32_t epoch_count;
     /* Copy of the segment's partial last disk block, up to segment_position. Borrowed. */

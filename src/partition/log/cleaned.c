@@ -4,11 +4,18 @@
  */
 #include "partition/log/internal.h"
 
-void partition_purge_below(struct partition *partition, int64_t offset)
+void partition_purge_markers_below(struct partition *partition, int64_t offset)
 {
     ASSERT(offset <= partition->offset_committed);
 
     partition->cleaned.purge_wanted = MAX(offset, partition->cleaned.purge_wanted);
+}
+
+void partition_purge_below(struct partition *partition, int64_t offset)
+{
+    partition_purge_markers_below(partition, offset);
+    partition->cleaned.tombstone_purge_wanted =
+        MAX(offset, partition->cleaned.tombstone_purge_wanted);
 }
 
 void partition_drop_keyless(struct partition *partition, int64_t offset)
@@ -26,6 +33,7 @@ void cleaned_on_start(struct partition *partition, int64_t limit, enum pyr_err e
     partition->cleaned.keyless_done = MIN(limit, partition->cleaned.keyless_end);
     if (err == PYR_OK) {
         partition->cleaned.purged_to = partition->checkpoint.durable.purge;
+        partition->cleaned.tombstones_purged_to = partition->checkpoint.durable.tombstone_purge;
     }
     if (has_work) {
         partition->cleaned.thinned_to = MAX(limit, partition->cleaned.thinned_to);
@@ -57,9 +65,14 @@ void cleaned_on_reset(struct partition *partition)
     partition->cleaned.keyless_done = 0;
 }
 
-void cleaned_on_install(struct partition *partition, int64_t cleaned_to, int64_t purged_to)
+void cleaned_on_install(struct partition *partition,
+                        int64_t cleaned_to,
+                        int64_t purged_to,
+                        int64_t tombstones_purged_to)
 {
     partition->cleaned.end = cleaned_to;
     partition->cleaned.purge_wanted = purged_to;
     partition->cleaned.purged_to = purged_to;
+    partition->cleaned.tombstone_purge_wanted = tombstones_purged_to;
+    partition->cleaned.tombstones_purged_to = tombstones_purged_to;
 }

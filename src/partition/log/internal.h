@@ -115,4 +115,7 @@ void cleaned_on_repair(struct partition *partition);
 void cleaned_on_reset(struct partition *partition);
 
 /** Set the compaction progress after segments were replaced or dropped. */
-void cleaned_on_install(struct partition *partition, int64_t cleaned_to, int64_t purged_to);
+void cleaned_on_install(struct partition *partition,
+                        int64_t cleaned_to,
+                        int64_t purged_to,
+                        int64_t tombstones_purged_to);

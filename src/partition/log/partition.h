@@ -212,7 +212,8 @@ struct compaction_marks {
     /* The batches are compacted up to this offset: a record has been removed if a newer record with
      * the same key lies below this offset. */
     int64_t cleaned_to;
-    int64_t purged_to; /* The batches may lack tombstones below this offset. */
+    int64_t purged_to;   /* The batches may lack tombstones and markers below this offset. */
+    int64_t marker_span; /* In this many offsets just below `purged_to`, they lack only markers. */
 };
 
 /** Return the log's compaction progress, which a reader of @segment needs to detect that it missed
@@ -254,6 +255,16 @@ MUST_CHECK enum pyr_err partition_view_continue(struct partition *partition,
                                                 int64_t *cleaned_to,
                                                 struct partition_view *ret_view,
                                                 struct pyr_error *reterr);
+
+/** Like partition_view_continue(), for a reader that may miss transaction markers. */
+MUST_CHECK enum pyr_err partition_view_consume(struct partition *partition,
+                                               int64_t offset,
+                                               int64_t *cleaned_to,
+                                               struct partition_view *ret_view,
+                                               struct pyr_error *reterr);
+
+/** Allow compaction to drop transaction markers, but not tombstones, below @offset. */
+void partition_purge_markers_below(struct partition *partition, int64_t offset);
 
 /** Allow compaction to drop tombstones below @offset, once the older records of their keys are
  * gone. */

@@ -116,8 +116,12 @@ void partition_view_release(struct partition *partition, struct partition_view *
 struct compaction_marks partition_compaction_marks(const struct partition *partition,
                                                    const struct segment_view *segment)
 {
-    return (struct compaction_marks){partition->cleaned.end,
-                                     segment->info.is_cleaned ? partition->cleaned.purged_to : 0};
+    struct compaction_marks marks = {.cleaned_to = partition->cleaned.end};
+    if (segment->info.is_cleaned) {
+        marks.purged_to = partition->cleaned.purged_to;
+        marks.marker_span = marks.purged_to - partition->cleaned.tombstones_purged_to;
+    }
+    return marks;
 }
 
 bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int64_t *cleaned_to)
@@ -133,6 +137,32 @@ bool compaction_marks_accept(struct compaction_marks marks, int64_t offset, int6
     return true;
 }
 
+/* Release @view and fail if its reader may miss a tombstone or, if it @needs_markers, a marker. */
+static enum pyr_err view_check_purged(struct partition *partition,
+                                      struct partition_view *view,
+                                      int64_t offset,
+                                      bool needs_markers,
+                                      int64_t *cleaned_to,
+                                      struct pyr_error *reterr)
+{
+    if (view->kind == PARTITION_VIEW_NONE) {
+        return PYR_OK;
+    }
+    struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
+    if (view->kind == PARTITION_VIEW_SEGMENT) {
+        marks = partition_compaction_marks(partition, &view->segment);
+        marks.purged_to -= needs_markers ? 0 : marks.marker_span;
+    }
+    if (compaction_marks_accept(marks, offset, cleaned_to) || MUTANT(reader_ignores_purge)) {
+        return PYR_OK;
+    }
+    partition_view_release(partition, view);
+    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
+                   "log '%s': compaction has purged tombstones that follow the reader's position, "
+                   "so it may miss deletions; restart from the log start",
+                   partition->name);
+}
+
 enum pyr_err partition_view_continue(struct partition *partition,
                                      int64_t offset,
                                      struct cache_cursor *cursor,
@@ -142,19 +172,15 @@ enum pyr_err partition_view_continue(struct partition *partition,
 {
     struct cache_cursor unused = {0};
     TRY(partition_view_acquire(partition, offset, cursor ? cursor : &unused, ret_view, reterr));
-    if (ret_view->kind == PARTITION_VIEW_NONE) {
-        return PYR_OK;
-    }
-    struct compaction_marks marks = {0}; /* Cached batches are never compacted. */
-    if (ret_view->kind == PARTITION_VIEW_SEGMENT) {
-        marks = partition_compaction_marks(partition, &ret_view->segment);
-    }
-    if (compaction_marks_accept(marks, offset, cleaned_to) || MUTANT(reader_ignores_purge)) {
-        return PYR_OK;
-    }
-    partition_view_release(partition, ret_view);
-    return err_set(reterr, PYR_ERR_OUT_OF_RANGE,
-                   "log '%s': compaction has purged tombstones that follow the reader's position, "
-                   "so it may miss deletions; restart from the log start",
-                   partition->name);
+    return view_check_purged(partition, ret_view, offset, true, cleaned_to, reterr);
+}
+
+enum pyr_err partition_view_consume(struct partition *partition,
+                                    int64_t offset,
+                                    int64_t *cleaned_to,
+                                    struct partition_view *ret_view,
+                                    struct pyr_error *reterr)
+{
+    TRY(partition_view_acquire(partition, offset, &(struct cache_cursor){0}, ret_view, reterr));
+    return view_check_purged(partition, ret_view, offset, false, cleaned_to, reterr);
 }

@@ -123,8 +123,9 @@ void partition_install(struct partition *partition, const struct segment_install
     ASSERT(manifest->purged_to <= manifest->cleaned_to);
 
     partition->has_removal = true; /* No removal could start during the switch. */
-    cleaned_on_install(partition, manifest->cleaned_to, manifest->purged_to);
-    checkpoint_on_install(partition, manifest->purged_to);
+    cleaned_on_install(partition, manifest->cleaned_to, manifest->purged_to,
+                       manifest->tombstones_purged_to);
+    checkpoint_on_install(partition);
     flush_on_install(partition, end->offset);
     if (end->offset > partition->offset_committed) {
         pending_on_reset(partition, end->offset, false);

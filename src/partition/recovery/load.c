@@ -154,14 +154,16 @@ static struct partition *partition_alloc(struct shard *shard, const struct log_s
     partition->flush.clock_synced_ms = state->clock_ms;
     partition->offset_start = state->offset_start;
     partition->record_start = state->record_start;
-    partition->cleaned.end = state->cleaned_to;
     partition->compaction.retaining_to = state->retaining_to;
     partition->compaction.retaining_since_ms = state->retaining_since_ms;
-    partition->cleaned.purge_wanted = state->purged_to;
-    partition->cleaned.purged_to = state->purged_to;
+    partition->compaction.tombstones_retaining_to =
+        state->retaining_to - state->retaining_marker_span;
+    int64_t tombstone_purge = state->purged_to - state->purged_marker_span;
+    cleaned_on_install(partition, state->cleaned_to, state->purged_to, tombstone_purge);
     partition->checkpoint.written = (struct checkpoint_marks){.start = state->offset_start,
                                                               .segment = state->segment_base,
-                                                              .purge = state->purged_to};
+                                                              .purge = state->purged_to,
+                                                              .tombstone_purge = tombstone_purge};
     partition->checkpoint.durable = partition->checkpoint.written;
     peer_acks_store(partition, state->peer_acks);
     partition->previous_log_end = state->previous_log_end;
@@ -224,12 +226,14 @@ static enum pyr_err partition_open_without_tail(struct partition *partition,
                        partition->name);
     }
     int64_t cleaned_to = MIN(partition->cleaned.end, left.offset_end);
-    cleaned_on_install(partition, cleaned_to, MIN(partition->cleaned.purged_to, cleaned_to));
+    cleaned_on_install(partition, cleaned_to, MIN(partition->cleaned.purged_to, cleaned_to),
+                       MIN(partition->cleaned.tombstones_purged_to, cleaned_to));
     partition->offset_start = left.offset_start;
     partition->checkpoint.written =
         (struct checkpoint_marks){.start = left.offset_start,
                                   .segment = left.offset_end,
-                                  .purge = partition->cleaned.purged_to};
+                                  .purge = partition->cleaned.purged_to,
+                                  .tombstone_purge = partition->cleaned.tombstones_purged_to};
     partition->checkpoint.durable = partition->checkpoint.written;
     struct pyr_error ignored; /* The original error is more informative. */
     TRY(partition_segments_open(partition, &left, ret_found, &ignored));
@@ -277,6 +281,7 @@ static enum pyr_err install_recover(struct log_load *load, bool *ret_is_found)
     state->is_replicated = true;
     state->cleaned_to = manifest.cleaned_to;
     state->purged_to = manifest.purged_to;
+    state->purged_marker_span = 0; /* Unknown, so assume that tombstones were purged too. */
     return PYR_OK;
 }
 

@@ -199,6 +199,7 @@ static bool staging_init(struct replica_install *install, const struct segment_m
         segment_install_init(&install->files, install->replica->partition->segments, manifest);
     install->files.manifest.cleaned_to = manifest->end.offset;
     install->files.manifest.purged_to = 0;
+    install->files.manifest.tombstones_purged_to = 0;
     install->offset = manifest->offset_start;
     return has_memory;
 }
@@ -337,7 +338,7 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     /* Verify the response's checksum too. A batch's own checksum does not cover its offset, and
      * compaction leaves gaps, so a corrupt offset would look valid. */
     bool is_valid = response->offset_end > response->offset &&
-                    response->offset_end <= manifest->end.offset &&
+                    response->offset_end <= manifest->end.offset && response->marker_span >= 0 &&
                     response->checksum == checksum_crc32c(0, msg->batches);
     const struct compaction_marks marks = {.cleaned_to = response->cleaned_to,
                                            .purged_to =
@@ -351,6 +352,10 @@ void install_on_batches(struct replica *replica, const struct peer_msg *msg)
     }
     if (marks.purged_to > install->offset && marks.purged_to <= cleaned_to) {
         manifest->purged_to = marks.purged_to;
+        int64_t tombstones_to = MIN(response->purged_to - response->marker_span, marks.purged_to);
+        if (tombstones_to > install->offset) {
+            manifest->tombstones_purged_to = tombstones_to;
+        }
     }
     manifest->cleaned_to = cleaned_to;
     install->failures = 0;

@@ -621,6 +621,7 @@ void repair_on_request(struct replica *replica, const struct peer_msg *msg)
     struct compaction_marks marks = partition_compaction_marks(replica->partition, &read->log.view);
     read->message.as.repair.cleaned_to = marks.cleaned_to;
     read->message.as.repair.purged_to = marks.purged_to;
+    read->message.as.repair.marker_span = marks.marker_span;
     peer_read_start(read);
 }
 

@@ -59,10 +59,12 @@ void checkpoint_cover(struct partition *partition)
     partition->checkpoint.entry_number = partition->entry_number;
 }
 
-void checkpoint_on_install(struct partition *partition, int64_t offset)
+void checkpoint_on_install(struct partition *partition)
 {
-    partition->checkpoint.written.purge = offset;
-    partition->checkpoint.durable.purge = offset;
+    partition->checkpoint.written.purge = partition->cleaned.purged_to;
+    partition->checkpoint.written.tombstone_purge = partition->cleaned.tombstones_purged_to;
+    partition->checkpoint.durable.purge = partition->cleaned.purged_to;
+    partition->checkpoint.durable.tombstone_purge = partition->cleaned.tombstones_purged_to;
 }
 
 void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted)
@@ -251,6 +253,13 @@ int64_t checkpoint_purge_offset(const struct partition *partition)
     return MAX(line, partition->checkpoint.written.purge);
 }
 
+/* Return how many offsets just below checkpoint_purge_offset() must keep their tombstones. */
+static int64_t purge_marker_span(const struct partition *partition)
+{
+    int64_t span = checkpoint_purge_offset(partition) - partition->cleaned.tombstone_purge_wanted;
+    return span > 0 && !MUTANT(purge_unsaved) ? span : 0;
+}
+
 /* The entry describes the log as of the end of its synced data. */
 void checkpoint_entry_fill(const struct partition *partition, struct log_state *state)
 {
@@ -280,6 +289,9 @@ void checkpoint_entry_fill(const struct partition *partition, struct log_state *
         .retaining_to = partition->compaction.retaining_to,
         .retaining_since_ms = partition->compaction.retaining_since_ms,
         .purged_to = checkpoint_purge_offset(partition),
+        .purged_marker_span = purge_marker_span(partition),
+        .retaining_marker_span =
+            partition->compaction.retaining_to - partition->compaction.tombstones_retaining_to,
         .is_replicated = partition->is_replicated,
         .is_inline = partition->is_inline,
         .assignment_epoch = partition->assignment_epoch,
@@ -317,6 +329,7 @@ static enum pyr_err checkpoint_body_build(struct shard *shard, struct bytes_mut 
         partition->checkpoint.written.segment = state.segment_base;
         partition->checkpoint.written.end = state.offset_end;
         partition->checkpoint.written.purge = state.purged_to;
+        partition->checkpoint.written.tombstone_purge = state.purged_to - state.purged_marker_span;
         partition->checkpoint.is_previous_end_written =
             partition->checkpoint.is_previous_end_unsaved;
         partition->checkpoint.relaxed_ack.is_written = partition->checkpoint.relaxed_ack.is_wanted;
@@ -360,6 +373,7 @@ static void mark_logs_durable(struct shard *shard)
         at->checkpoint.durable.segment = at->checkpoint.written.segment;
         at->checkpoint.durable.end = at->checkpoint.written.end;
         at->checkpoint.durable.purge = at->checkpoint.written.purge;
+        at->checkpoint.durable.tombstone_purge = at->checkpoint.written.tombstone_purge;
         at->checkpoint.is_previous_end_unsaved &= !at->checkpoint.is_previous_end_written;
         at->checkpoint.relaxed_ack.is_saved = at->checkpoint.relaxed_ack.is_written;
         if (at->checkpoint.written.start > at->checkpoint.durable.start) {

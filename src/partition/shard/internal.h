@@ -321,7 +321,7 @@ void shard_check_done(struct shard *shard, uint64_t due_ns);
 /** Schedule a retention and compaction check if the shard has been active since the last one. */
 void shard_idle_step(struct shard *shard);
 
-/** Return the offset below which tombstones may be purged once the next checkpoint is durable. */
+/** Return the offset below which compaction may purge once the next checkpoint is durable. */
 int64_t checkpoint_purge_offset(const struct partition *partition);
 
 /** Fill @state with the checkpoint entry of @partition, which must have been flushed as far as the
@@ -338,8 +338,8 @@ size_t checkpoint_entry_write(const struct partition *partition,
 /** Make the next checkpoint entry of @partition cover the log as it is now. */
 void checkpoint_cover(struct partition *partition);
 
-/** Record that install.state durably allows purging the tombstones below @offset. */
-void checkpoint_on_install(struct partition *partition, int64_t offset);
+/** Record that install.state durably allows the purges that `cleaned` describes. */
+void checkpoint_on_install(struct partition *partition);
 
 /** Set or clear the relaxed acknowledgement flag in the next checkpoint. */
 void checkpoint_set_relaxed_ack(struct partition *partition, bool is_wanted);

@@ -99,7 +99,8 @@ struct checkpoint_marks {
     int64_t start;   /* The log start offset. */
     int64_t segment; /* Base offset of the segment in which crash recovery starts. */
     int64_t end;   /* The recovery point; 0 until the first checkpoint since the log was opened. */
-    int64_t purge; /* Tombstones may be dropped below this offset. */
+    int64_t purge; /* Transaction markers may be dropped below this offset. */
+    int64_t tombstone_purge; /* The same for tombstones; at most `purge`. */
 };
 
 struct partition_checkpoint {
@@ -140,12 +141,16 @@ struct partition_clock {
 struct partition_cleaned {
     int64_t end;           /* The log is compacted below this offset. */
     int64_t thinned_to;    /* Compactions since startup may have dropped records below here. */
-    int64_t purged_to;     /* Tombstones may be gone below this offset. */
+    int64_t purged_to;     /* Tombstones and markers may be gone below this offset. */
     int64_t purge_wanted;  /* See partition_purge_below(). */
     int64_t keyless_end;   /* See partition_drop_keyless(). */
     int64_t keyless_done;  /* The last compaction dropped keyless records below this offset. */
     int64_t failed_ms;     /* When a compaction last failed, by the log's clock, or 0. */
     bool is_index_damaged; /* That compaction found a damaged .digest file. */
+
+    /* The same for tombstones alone. They are lower only in a log that has had markers. */
+    int64_t tombstones_purged_to;
+    int64_t tombstone_purge_wanted;
 };
 
 struct partition_compaction {
@@ -160,6 +165,11 @@ struct partition_compaction {
     int64_t retained_to;    /* The tombstones below this offset have been retained long enough. */
     int64_t retaining_to;   /* Tombstones below this have waited since `retaining_since_ms`. */
     int64_t retaining_since_ms;
+
+    /* Markers share that timer, so the last tombstone that it covers may be at a lower offset. */
+    int64_t markers_end; /* The offset after the last marker that compaction has kept. */
+    int64_t tombstones_retained_to;
+    int64_t tombstones_retaining_to;
 };
 
 /* The only calls from the storage layers up to a replica. replica_open installs them. */

@@ -76,6 +76,27 @@ TEST(checkpoint_entry, round_trips)
     CHECK_INT(got.epoch_count, put.epoch_count);
 }
 
+/* The spans take no space in a log without markers, whose entry version 0.1.0 must read. */
+TEST(checkpoint_entry, stores_marker_spans_only_if_needed)
+{
+    uint8_t body[BODY_BYTES];
+    struct log_state put = state_sample();
+    struct log_state got;
+    size_t position = checkpoint_header_bytes();
+    put.retaining_to = 5;
+    size_t plain_bytes = body_build(body, &put);
+    put.purged_marker_span = 3;
+    put.retaining_marker_span = 2;
+    size_t bytes = body_build(body, &put);
+
+    CHECK_INT(checkpoint_entry_decode((struct bytes){body, bytes}, &position, &got, NULL), PYR_OK);
+
+    CHECK_INT(bytes, plain_bytes + 16);
+    CHECK_INT(got.retaining_to, 5);
+    CHECK_INT(got.purged_marker_span, 3);
+    CHECK_INT(got.retaining_marker_span, 2);
+}
+
 /* A tail longer than its segment position would make recovery write before the start of the
  * file. */
 TEST(checkpoint_entry, rejects_impossible_bounds)

@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "client/table/held.h"
+
+#include "base/checksum.h"
+
+enum { BUCKET_COUNT = 4096 };
+
+static struct bytes key_of(const struct pyr_record *record)
+{
+    return record->key ? (struct bytes){record->key, record->key_bytes} : bytes_of_text("");
+}
+
+static struct list *bucket_of(const struct held_changes *held, struct bytes key)
+{
+    return &held->buckets[checksum_crc32c(0, key) % BUCKET_COUNT];
+}
+
+static struct held_change *last_of_key(const struct held_changes *held, struct bytes key)
+{
+    const struct list *bucket = bucket_of(held, key);
+    LIST_FOREACH (node, bucket) {
+        struct held_change *change = container_of(node, struct held_change, link);
+        if (bytes_equal(key_of(&change->record), key)) {
+            return change;
+        }
+    }
+    return NULL;
+}
+
+bool held_has_key(const struct held_changes *held, const struct pyr_record *record)
+{
+    return !list_is_empty(&held->order) && last_of_key(held, key_of(record));
+}
+
+/* Copy @data, unless it is NULL, to *@at. Advance *@at, and return the copy. */
+static const void *copy_field(const void *data, size_t bytes, uint8_t **at)
+{
+    const void *copy = data ? memcpy(*at, data, bytes) : NULL;
+    *at += bytes;
+    return copy;
+}
+
+static struct held_change *change_create(struct io *io,
+                                         const struct pyr_record *record,
+                                         size_t bytes_max)
+{
+    size_t bytes = sizeof(struct held_change) + record->key_bytes + record->value_bytes;
+    for (size_t index = 0; index < record->header_count; index++) {
+        const struct pyr_header *header = &record->headers[index];
+        bytes += sizeof *header + header->key_bytes + header->value_bytes;
+    }
+    struct held_change *change =
+        bytes <= bytes_max ? io_alloc(io, bytes, _Alignof(struct held_change)) : NULL;
+    if (!change) {
+        return NULL;
+    }
+    uint8_t *at = (uint8_t *)(change->headers + record->header_count);
+    change->bytes = bytes;
+    change->record = *record;
+    change->record.key = copy_field(record->key, record->key_bytes, &at);
+    change->record.value = copy_field(record->value, record->value_bytes, &at);
+    change->record.headers = record->header_count > 0 ? change->headers : NULL;
+    for (size_t index = 0; index < record->header_count; index++) {
+        struct pyr_header *header = &change->headers[index];
+        *header = record->headers[index];
+        header->key = copy_field(header->key, header->key_bytes, &at);
+        header->value = copy_field(header->value, header->value_bytes, &at);
+    }
+    return change;
+}
+
+size_t held_add(struct held_changes *held,
+                struct io *io,
+                const struct pyr_record *record,
+                int64_t producer_id,
+                size_t bytes_max)
+{
+    if (!held->buckets) {
+        held->buckets = io_alloc(io, BUCKET_COUNT * sizeof *held->buckets, _Alignof(struct list));
+    }
+    struct held_change *change = held->buckets ? change_create(io, record, bytes_max) : NULL;
+    if (!change) {
+        return 0;
+    }
+    struct held_change *previous = last_of_key(held, key_of(record));
+    if (previous) {
+        list_remove(&previous->link);
+        previous->next_of_key = change;
+        change->is_blocked = true;
+    }
+    change->producer_id = producer_id;
+    list_push_front(bucket_of(held, key_of(record)), &change->link);
+    list_push_back(&held->order, &change->order_link);
+    return change->bytes;
+}
+
+/* Make @change and the later changes of its key ready, up to the first that must still wait. */
+static void release_key(struct held_changes *held, struct held_change *change)
+{
+    for (; change && change->producer_id < 0 && !change->is_blocked; change = change->next_of_key) {
+        if (change->next_of_key) {
+            change->next_of_key->is_blocked = false;
+        } else {
+            list_remove(&change->link);
+        }
+        list_push_back(&held->ready, &change->link);
+    }
+}
+
+void held_resolve(struct held_changes *held, const struct marker *marker)
+{
+    int64_t first = marker->first.record.value;
+    struct list_node *node = first >= 0 ? list_last(&held->order) : NULL;
+
+    /* Search backward, so that an old open transaction does not slow down every marker. */
+    while (node && node != list_first(&held->order) &&
+           container_of(node, struct held_change, order_link)->record.offset > first) {
+        node = node->previous;
+    }
+    for (; node; node = list_next(&held->order, node)) {
+        struct held_change *change = container_of(node, struct held_change, order_link);
+        if (change->producer_id == marker->producer_id) {
+            change->producer_id = -1;
+            change->is_aborted = !marker->is_commit;
+            release_key(held, change);
+        }
+    }
+}
+
+void held_remove(struct held_change *change)
+{
+    list_remove(&change->order_link);
+    if (list_is_linked(&change->link)) {
+        list_remove(&change->link);
+    }
+}
+
+void held_deinit(struct held_changes *held, struct io *io)
+{
+    LIST_FOREACH (node, &held->order) {
+        io_free(io, container_of(node, struct held_change, order_link));
+    }
+    io_free(io, held->buckets);
+}

@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Prints a historical view of a served table, for test_table_watch.py. That test also covers
+ * client/table/held.c.
+ *
+ *     table_view ADDRESS TABLE VERSION
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "pyralog.h"
+
+int main(int argc, char **argv)
+{
+    struct pyr_error error = {.message = "usage: table_view ADDRESS TABLE VERSION"};
+    struct pyr_client *client = NULL;
+    struct pyr_kv *kv = NULL;
+    struct pyr_kv *view = NULL;
+    struct pyr_kv_reader *reader = NULL;
+    struct pyr_kv_entry entry;
+    struct pyr_kv_options options;
+
+    pyr_kv_options_init(&options);
+    options.is_ordered = true;
+    bool is_open =
+        argc == 4 && pyr_client_open(argv[1], NULL, &client, &error) == PYR_OK &&
+        pyr_kv_connect(client, argv[2], NULL, &kv, &error) == PYR_OK &&
+        pyr_kv_open_as_of(kv, strtoll(argv[3], NULL, 10), &options, &view, &error) == PYR_OK &&
+        pyr_kv_reader_open(view, &reader, &error) == PYR_OK &&
+        pyr_kv_scan(reader, NULL, &error) == PYR_OK;
+    while (is_open && pyr_kv_next(reader, &entry)) {
+        (void)printf("%.*s@%" PRId64 " ", (int)entry.key_bytes, (const char *)entry.key,
+                     entry.version);
+    }
+    (void)puts(is_open ? "" : error.message);
+    pyr_kv_reader_close(reader);
+    pyr_kv_close(view);
+    pyr_kv_close(kv);
+    pyr_client_close(client);
+    return 0;
+}
