@@ -52,7 +52,8 @@ static void fetch_complete(struct hosted_partition *hosted,
 {
     read_check_end(hosted, &fetch->check);
     fetch->bounds = partition_record_bounds(hosted->partition);
-    fetch->stable = stable_offset(hosted).record;
+    fetch->stable = replica_may_have_transactions(hosted->replica) ? stable_offset(hosted).record
+                                                                   : fetch->bounds.committed;
     if (fetch->offset_next.value == fetch->offset.value) {
         fetch->cleaned_to = fetch->cleaned_to_given;
     }
@@ -445,11 +446,12 @@ static void view_isolate(struct hosted_partition *hosted,
                          struct partition_view *view,
                          int64_t raw)
 {
-    if (fetch->isolation == ISOLATION_UNCOMMITTED || view->kind == PARTITION_VIEW_NONE) {
+    bool is_cached = view->kind == PARTITION_VIEW_CACHE;
+    if (fetch->isolation == ISOLATION_UNCOMMITTED || view->kind == PARTITION_VIEW_NONE ||
+        (is_cached && !replica_may_have_transactions(hosted->replica))) {
         return;
     }
     const struct offset_pair stable = stable_offset(hosted);
-    bool is_cached = view->kind == PARTITION_VIEW_CACHE;
     int64_t end = stable.record.value > fetch->offset.value ? stable.raw : raw;
 
     fetch->stable = stable.record;
