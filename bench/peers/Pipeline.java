@@ -31,6 +31,8 @@ import org.apache.kafka.common.serialization.*;
 
 public class Pipeline {
     static final int VALUE_BYTES = 1000, JOIN_SECONDS_MAX = 120, TRANSACTION_RECORDS = 10;
+    // Kafka answers CONCURRENT_TRANSACTIONS until the previous transaction has its markers. The default backoff is 100 ms.
+    static final int RETRY_BACKOFF_MS = 2;
     // Each bucket of the histogram is 1% wider than the one before. The last one starts at more than an hour.
     static final int BUCKETS = 3000;
     static final double BUCKET_WIDTH = Math.log(1.01);
@@ -81,7 +83,7 @@ public class Pipeline {
     void transact(String id) {
         var value = ByteBuffer.allocate(VALUE_BYTES);
         new Random(1).nextBytes(value.array());
-        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", id);
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "transactional.id", id, "retry.backoff.ms", RETRY_BACKOFF_MS);
         try (var producer = new KafkaProducer<>(settings, new LongSerializer(), new ByteArraySerializer())) {
             int partitionCount = producer.partitionsFor(topic).size();
             producer.initTransactions();

@@ -76,7 +76,7 @@ class Servers(contextlib.ExitStack):
         self.numbers, self.is_kafka = range(1, count + 1), side != OURS
         if self.is_kafka:
             settings = {"min.insync.replicas": min(count, 2), "log.segment.delete.delay.ms": 0, "log.initial.task.delay.ms": 0,
-                        "log.retention.check.interval.ms": 1000}
+                        "log.retention.check.interval.ms": 1000, "add.partitions.to.txn.retry.backoff.ms": 2}
             self.cluster = self.enter_context(apache_kafka.Cluster(count, settings, apache_kafka.JVM_FOR_BENCHMARKS, directory))
             relay = self.relay_brokers() if apart_ms else None
             self.cluster.format()
